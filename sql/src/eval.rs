@@ -90,7 +90,7 @@ pub fn cast(
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
         CastKind::InOut => {
-            let _reservation = memory_limit::reserve(value.shallow_memory().saturating_mul(2))?;
+            let _reservation = memory_limit::reserve(value.estimated_memory().saturating_mul(2))?;
             let mut text = String::new();
             match &value {
                 Datum::Text(s) if !is_array(from.oid) && from.oid != Oid::BPCHAR => {

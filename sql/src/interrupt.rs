@@ -43,7 +43,7 @@ const STEPS: u32 = 4_096;
 const DISCONNECT_POLL_MS: u64 = 100;
 
 thread_local! {
-    static CURRENT: RefCell<Option<Bounds>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Interrupts>> = const { RefCell::new(None) };
     /// Whether this thread is inside [`catch_interrupt`].
     static CATCHES: Cell<bool> = const { Cell::new(false) };
 }
@@ -56,7 +56,7 @@ static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// # Errors
 /// The statement was cancelled or timed out, or its client disconnected.
 pub fn check() -> Result<(), SqlError> {
-    CURRENT.with_borrow(|current| current.as_ref().map_or(Ok(()), Bounds::check))
+    CURRENT.with_borrow(|current| current.as_ref().map_or(Ok(()), Interrupts::check))
 }
 
 /// Adds to the bytes allocated by this thread's statement; returns the previous total.
@@ -260,14 +260,14 @@ impl fmt::Debug for CancelHandle {
 
 /// A statement's cancel handle and deadline. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct Interrupts {
     /// Cancel requests.
     pub(crate) cancel: CancelHandle,
     /// `statement_timeout`.
     pub(crate) deadline: Option<Instant>,
 }
 
-impl Bounds {
+impl Interrupts {
     /// Fails if the statement is cancelled or past its deadline.
     pub(crate) fn check(&self) -> Result<(), SqlError> {
         if self.cancel.is_raised() {
@@ -289,14 +289,14 @@ impl Bounds {
     }
 
     /// Installs these bounds during each poll of `work`.
-    pub(crate) async fn watched<F: Future>(&self, work: F) -> F::Output {
+    pub(crate) async fn scope<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         poll_fn(|cx| self.sync_scope(|| work.as_mut().poll(cx))).await
     }
 }
 
 /// Restores the previous bounds on drop, including during a panic.
-struct Restore(Option<Bounds>);
+struct Restore(Option<Interrupts>);
 
 impl Drop for Restore {
     fn drop(&mut self) {
@@ -324,8 +324,8 @@ pub(crate) fn timed_out() -> SqlError {
 mod tests {
     use super::*;
 
-    fn bounds(deadline: Option<Instant>) -> Bounds {
-        Bounds {
+    fn bounds(deadline: Option<Instant>) -> Interrupts {
+        Interrupts {
             cancel: CancelHandle::default(),
             deadline,
         }
@@ -349,7 +349,7 @@ mod tests {
         let timed_out = bounds(Some(Instant::now()));
         let alone = bounds(None);
         alone.cancel.watch_client(Box::new(|| true));
-        let ended = |bounds: &Bounds| bounds.sync_scope(endless).message.clone();
+        let ended = |bounds: &Interrupts| bounds.sync_scope(endless).message.clone();
         assert_eq!(ended(&cancelled), "canceling statement due to user request");
         let late = "canceling statement due to statement timeout";
         assert_eq!(ended(&timed_out), late);

@@ -4,7 +4,7 @@
 //! The session thread serves a request without a cross-core handoff, which would dominate the cost of a short
 //! statement. But a long computation there blocks the thread's other sessions, and idle threads cannot steal
 //! them. Work that may be long therefore calls [`move_to_pool`] before it begins. Work that turns out to be long
-//! calls [`pause_when_long`], which moves it to the pool or, if it is there already, yields so that the
+//! calls [`yield_if_long`], which moves it to the pool or, if it is there already, yields so that the
 //! socket and timers are polled. Work that cannot yield, such as binding and planning, keeps its thread and
 //! hands the other sessions to a new one ([`hand_off_if_long`]).
 //!
@@ -96,7 +96,7 @@ pub async fn move_to_pool() {
 }
 
 /// Yields if this poll has run long, so that the session can handle pending events.
-pub async fn pause_when_long() {
+pub async fn yield_if_long() {
     let state = STATE.get();
     if state.began.is_some_and(|began| began.elapsed() >= LONG) {
         match state.place {
@@ -174,7 +174,7 @@ mod tests {
     fn a_session_goes_on_only_where_it_wants_to_be() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut session = pin!(async {
-            pause_when_long().await;
+            yield_if_long().await;
             assert_eq!(here(), Some(Place::SessionThread));
             move_to_pool().await;
             assert_eq!(here(), Some(Place::Pool));
@@ -183,11 +183,11 @@ mod tests {
             return_to_session_thread().await;
             assert_eq!(here(), Some(Place::SessionThread));
             std::thread::sleep(LONG);
-            pause_when_long().await;
+            yield_if_long().await;
             assert_eq!(here(), Some(Place::Pool));
             std::thread::sleep(LONG);
-            pause_when_long().await;
-            pause_when_long().await;
+            yield_if_long().await;
+            yield_if_long().await;
         });
         let mut at = |place| poll(place, || session.as_mut().poll(&mut cx));
         assert_eq!(at(Place::SessionThread), (Poll::Pending, true));

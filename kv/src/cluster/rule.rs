@@ -178,7 +178,7 @@ impl Rules {
         let touched = self
             .0
             .iter()
-            .filter(|(rule_span, _)| holds_catalog || rule_span.common(span).is_some());
+            .filter(|(rule_span, _)| holds_catalog || rule_span.intersection(span).is_some());
         let wanted = touched.filter_map(|(_, rule)| rule.retention_ms);
         wanted.fold(usual, u64::max)
     }
@@ -188,7 +188,7 @@ impl Rules {
         let mut touched = self
             .0
             .iter()
-            .filter(|(rule_span, _)| rule_span.common(span).is_some());
+            .filter(|(rule_span, _)| rule_span.intersection(span).is_some());
         touched.any(|(_, rule)| rule.retention_ms.is_some())
     }
 

@@ -72,7 +72,7 @@ impl ReadSpan {
     pub fn within(&self, span: &Span) -> Option<Self> {
         match self {
             Self::Point(key) => span.contains(key).then(|| self.clone()),
-            Self::Range(read) => read.common(span).map(Self::Range),
+            Self::Range(read) => read.intersection(span).map(Self::Range),
         }
     }
 }

@@ -48,7 +48,7 @@ impl Span {
     }
 
     /// The intersection with `other`; `None` if it is empty.
-    pub fn common(&self, other: &Span) -> Option<Span> {
+    pub fn intersection(&self, other: &Span) -> Option<Span> {
         let start = (&self.start).max(&other.start);
         let end = (&self.end).min(&other.end);
         (start < end).then(|| Span {
@@ -59,7 +59,7 @@ impl Span {
 
     /// The parts of it that do not lie in another.
     pub fn without(&self, other: &Self) -> Vec<Self> {
-        if self.common(other).is_none() {
+        if self.intersection(other).is_none() {
             return vec![self.clone()];
         }
         let before = Self {

@@ -10,7 +10,7 @@ use crate::placement::plan::{Members, Plan, has_caught_up};
 impl Plan<'_> {
     /// Promotes learners, and removes misplaced or surplus voters. The leader is never removed:
     /// leadership is transferred first.
-    pub(super) fn exchange(
+    pub(super) fn change_voters(
         &self,
         range: &RangeReport,
         members: &Members,

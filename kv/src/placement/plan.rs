@@ -499,7 +499,7 @@ impl<'a> Plan<'a> {
             };
             return Some((ChangeKind::Add(node), why));
         }
-        self.exchange(range, &members, target)
+        self.change_voters(range, &members, target)
     }
 
     /// The best leadership transfer target: by leader preference, then by fewest leaderships.

@@ -8,7 +8,7 @@ use crate::placement::PlacementConfig;
 
 /// Explains how the ranges that overlap `span` violate a rule; `None` if they satisfy it.
 pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
-    let held = |range: &&RangeReport| range.descriptor.span.common(span).is_some();
+    let held = |range: &&RangeReport| range.descriptor.span.intersection(span).is_some();
     let ranges = overview.ranges.iter().filter(held);
     let mut left = vec![span.clone()];
     let mut wrong = None;

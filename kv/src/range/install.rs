@@ -103,7 +103,7 @@ fn merged_into(
             && descriptor.span.contains(&other.span.start)
         {
             found.push(other);
-        } else if other.span.common(&descriptor.span).is_some() {
+        } else if other.span.intersection(&descriptor.span).is_some() {
             return Err(StorageError::new(format!(
                 "a snapshot of range {} overlaps range {} on this node",
                 descriptor.range, other.range

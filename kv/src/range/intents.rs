@@ -85,7 +85,7 @@ impl IntentRuns {
                 start: first.clone(),
                 end: after(&key_run.last),
             };
-            all.common(span)
+            all.intersection(span)
         })
     }
 

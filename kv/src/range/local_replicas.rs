@@ -98,7 +98,7 @@ impl LocalReplicas {
         let mut others = held.by_range.values();
         let found = others.find(|replica| {
             let state = replica.state();
-            state.range != range && state.claimed_span().common(span).is_some()
+            state.range != range && state.claimed_span().intersection(span).is_some()
         });
         found.map(|replica| replica.state().range)
     }

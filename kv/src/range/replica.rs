@@ -60,7 +60,7 @@ enum Attempt {
 
 /// The result of proposing a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Sent {
+pub(super) enum ProposalOutcome {
     /// It takes effect.
     Done,
     /// It has no effect.
@@ -597,20 +597,20 @@ impl Replica {
         }
         guard.release_reads();
         let body = Body::Commit(evaluate::rows(request, replaced, commit));
-        Ok(match self.send(guard, leadership, body).await? {
-            Sent::Done => Attempt::Committed(commit),
-            Sent::Refused => Attempt::Again,
-            Sent::Unknown => Attempt::Unknown,
+        Ok(match self.propose_latched(guard, leadership, body).await? {
+            ProposalOutcome::Done => Attempt::Committed(commit),
+            ProposalOutcome::Refused => Attempt::Again,
+            ProposalOutcome::Unknown => Attempt::Unknown,
         })
     }
 
     /// Replicates a command evaluated under `guard` in `leadership`. The latches are released on apply.
-    pub(super) async fn send(
+    pub(super) async fn propose_latched(
         &self,
         guard: LatchGuard,
         leadership: Leadership,
         body: Body,
-    ) -> Result<Sent, Error> {
+    ) -> Result<ProposalOutcome, Error> {
         let command = Command {
             term: leadership.term,
             generation: self.state.descriptor.read().generation,
@@ -622,7 +622,7 @@ impl Replica {
         // Invariant: a frozen range proposes only `Thaw`. Freezing latches the whole range, so every later
         // latch holder sees the frozen state.
         if self.state.is_frozen() && command.body != Body::Thaw {
-            return Ok(Sent::Refused);
+            return Ok(ProposalOutcome::Refused);
         }
         // Invariant: every proposed command can be applied.
         check_keys(&command.body)?;
@@ -713,7 +713,11 @@ fn check_keys(body: &Body) -> Result<(), Error> {
 }
 
 /// Proposes a command under the latches of `guard`.
-async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Result<Sent, Error> {
+async fn replicate(
+    group: Group,
+    mut guard: LatchGuard,
+    command: Command,
+) -> Result<ProposalOutcome, Error> {
     guard.in_flight(command.term);
     let encoded = command.encode();
     // A merge can be rejected on apply for reasons other than term and bounds.
@@ -729,19 +733,19 @@ async fn replicate(group: Group, mut guard: LatchGuard, command: Command) -> Res
         // readers and other requests until then.
         Ok(Committed::Unapplied) => {
             guard.mark_acknowledged();
-            Ok(Sent::Done)
+            Ok(ProposalOutcome::Done)
         }
         Ok(Committed::Applied(done)) => match Outcome::decode(&done.reply) {
-            Some(Outcome::Applied) => Ok(Sent::Done),
+            Some(Outcome::Applied) => Ok(ProposalOutcome::Done),
             Some(Outcome::OtherTerm | Outcome::OtherBounds | Outcome::KeyTooLong) => {
-                Ok(Sent::Refused)
+                Ok(ProposalOutcome::Refused)
             }
-            None => Ok(Sent::Unknown),
+            None => Ok(ProposalOutcome::Unknown),
         },
-        Err(ProposeError::Ambiguous { .. }) => Ok(Sent::Unknown),
+        Err(ProposeError::Ambiguous { .. }) => Ok(ProposalOutcome::Unknown),
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => {
             guard.not_proposed();
-            Ok(Sent::Refused)
+            Ok(ProposalOutcome::Refused)
         }
         Err(ProposeError::TooLarge { bytes, limit }) => {
             guard.not_proposed();

@@ -25,7 +25,7 @@ use crate::keys::meta;
 use crate::range::command::{AbortMerge, Body, Merge, Split};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::range::machine::MERGED;
-use crate::range::replica::{Refusal, Replica, Sent};
+use crate::range::replica::{ProposalOutcome, Refusal, Replica};
 use crate::range::two_phase::Evaluated;
 use crate::storage::Space;
 use crate::timestamp::Timestamp;
@@ -262,10 +262,10 @@ impl Replica {
         body: Body,
         before: u64,
     ) -> Result<(), Refusal> {
-        match self.send(guard, leadership, body).await? {
-            Sent::Done => {}
-            Sent::Refused => return Err(self.leader_changed_error()),
-            Sent::Unknown => return Err(Error::Ambiguous.into()),
+        match self.propose_latched(guard, leadership, body).await? {
+            ProposalOutcome::Done => {}
+            ProposalOutcome::Refused => return Err(self.leader_changed_error()),
+            ProposalOutcome::Unknown => return Err(Error::Ambiguous.into()),
         }
         let applied = async {
             while self.state().descriptor.read().generation == before {

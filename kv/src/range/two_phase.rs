@@ -29,7 +29,7 @@ use crate::oracle::{Moment, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::evaluate::{WriteEntry, Writes};
 use crate::range::intents::ForeignIntent;
-use crate::range::replica::{ATTEMPTS_MAX, RETRY, Refusal, Replica, Sent};
+use crate::range::replica::{ATTEMPTS_MAX, ProposalOutcome, RETRY, Refusal, Replica};
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
 
@@ -144,8 +144,8 @@ impl Replica {
                 attempt.await
             };
             match attempt {
-                Ok((Sent::Done, Some(result))) => return Ok(result),
-                Ok((Sent::Unknown, _)) => unknown = true,
+                Ok((ProposalOutcome::Done, Some(result))) => return Ok(result),
+                Ok((ProposalOutcome::Unknown, _)) => unknown = true,
                 Ok(_) => self.runtime.sleep(RETRY).await,
                 // Only another leader or range knows the outcome of the earlier attempt.
                 Err(
@@ -169,7 +169,7 @@ impl Replica {
         keys: &Arc<[Bytes]>,
         timestamps: Option<&dyn TimestampSource>,
         evaluate: &impl Fn(Moment) -> Result<Evaluated<T>, Refusal>,
-    ) -> Result<(Sent, Option<T>), Refusal> {
+    ) -> Result<(ProposalOutcome, Option<T>), Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
         }
@@ -185,17 +185,17 @@ impl Replica {
         let replaced = self.rows_epoch();
         // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
-            return Ok((Sent::Refused, None));
+            return Ok((ProposalOutcome::Refused, None));
         };
         let evaluated = evaluate(moment);
         if replaced != self.rows_epoch() {
-            return Ok((Sent::Refused, None));
+            return Ok((ProposalOutcome::Refused, None));
         }
         match evaluated? {
-            Evaluated::Done(result) => Ok((Sent::Done, Some(result))),
+            Evaluated::Done(result) => Ok((ProposalOutcome::Done, Some(result))),
             Evaluated::Replicate(body, from, result) => {
                 guard.set_commit(from);
-                let sent = self.send(guard, leadership, body).await?;
+                let sent = self.propose_latched(guard, leadership, body).await?;
                 Ok((sent, Some(result)))
             }
         }
@@ -448,7 +448,7 @@ impl Replica {
             if self.leadership().is_none() {
                 self.await_leadership().await?;
             }
-            let Some(mut here) = self.state().descriptor().span.common(span) else {
+            let Some(mut here) = self.state().descriptor().span.intersection(span) else {
                 return Err(Refusal::Moved);
             };
             here.start = here.start.max(from.clone());

@@ -314,7 +314,7 @@ impl Router {
                 self.wait_for_ranges(deadline).await?;
                 continue;
             };
-            let (here, elsewhere) = part(left.clone(), &route.span());
+            let (here, elsewhere) = partition_reads(left.clone(), &route.span());
             match self.validate_in(&route, &here, own, upto, deadline).await {
                 Ok(()) if here.is_empty() => self.wait_for_ranges(deadline).await?,
                 Ok(()) => {
@@ -463,7 +463,7 @@ pub(crate) fn unambiguous(error: Error) -> Error {
 }
 
 /// Splits reads into the parts inside and outside `span`.
-fn part(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) {
+fn partition_reads(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) {
     let (mut here, mut elsewhere) = (Vec::new(), Vec::new());
     for ReadEntry { span: read, at } in reads {
         here.extend(read.within(span).map(|span| ReadEntry { span, at }));

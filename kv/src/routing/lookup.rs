@@ -82,7 +82,7 @@ impl Router {
             self.route(&span.start).ok()
         };
         let part = found.and_then(|route| {
-            let part = route.span().common(span)?;
+            let part = route.span().intersection(span)?;
             Some((route, part))
         });
         part.ok_or(Refusal::Moved)

@@ -129,7 +129,7 @@ impl RangeCache {
         let mut by_start = self.by_start.write();
         let span = &address.descriptor.span;
         let overlapping =
-            |known: &Arc<RemoteRange>| known.address.descriptor.span.common(span).is_some();
+            |known: &Arc<RemoteRange>| known.address.descriptor.span.intersection(span).is_some();
         let newer = |known: &&Arc<RemoteRange>| {
             overlapping(known)
                 && (known.address == address || known.address.is_newer_than(&address))

@@ -297,7 +297,7 @@ impl FjallEngine {
     /// Whether a keyspace has at least `tables` level-0 tables while a compaction runs. Without a
     /// running compaction the count may not drop until the next flush, so callers must not wait for
     /// it.
-    fn merges_more_than(&self, tables: usize) -> bool {
+    fn has_l0_backlog(&self, tables: usize) -> bool {
         let Spaces { kv, history, meta } = &self.spaces;
         let mut spaces = [kv, history, meta].into_iter();
         self.database.active_compactions() > 0
@@ -429,7 +429,7 @@ impl Engine for FjallEngine {
             || self.journal.is_scarce()
             || self.flushes.is_lacking()
             || spaces.iter().any(|space| space.sealed_memtable_count() > 0)
-            || self.merges_more_than(L0_TABLES_STALL)
+            || self.has_l0_backlog(L0_TABLES_STALL)
     }
 
     fn is_behind(&self) -> bool {
@@ -437,7 +437,7 @@ impl Engine for FjallEngine {
         let spaces = [kv, history, meta];
         let sealed = spaces.map(|space| space.sealed_memtable_count());
         sealed.into_iter().any(|count| count >= SEALED_BEHIND)
-            || self.merges_more_than(L0_TABLES_BEHIND)
+            || self.has_l0_backlog(L0_TABLES_BEHIND)
     }
 
     fn persist(&self) -> Result<(), Error> {

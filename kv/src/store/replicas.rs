@@ -319,7 +319,7 @@ impl Store {
         let open = self.router.ranges.overlapping(*range, span);
         // The child of an applied split is in the store before it is open.
         let mut others = stored_except(&*self.engine, *range)?;
-        let stored = others.find(|other| other.span.common(span).is_some());
+        let stored = others.find(|other| other.span.intersection(span).is_some());
         match open.or(stored.map(|other| other.range)) {
             Some(other) => Err(Error::Unavailable {
                 message: format!("keys of range {range} are held for range {other} yet"),

@@ -22,7 +22,7 @@ const REQUESTS_MAX: usize = 8;
 impl Txn {
     /// Reads several keys; the values come in the order asked.
     pub async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, Error> {
-        let (read, own, mut values) = self.known(keys)?;
+        let (read, own, mut values) = self.known_values(keys)?;
         let mut left = Vec::new();
         for (number, (key, value)) in keys.iter().zip(&mut values).enumerate() {
             if value.is_none() {

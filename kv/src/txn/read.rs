@@ -156,7 +156,7 @@ impl Txn {
 
     /// The read timestamp and, per key, whether it has a buffered write and its value if known without a
     /// read.
-    pub(super) fn known(
+    pub(super) fn known_values(
         &self,
         keys: &[Key],
     ) -> Result<(Timestamp, Vec<bool>, Vec<KnownValue>), Error> {

@@ -29,12 +29,12 @@ pub struct RequestStats {
 
 /// Collects a transaction's request statistics while enabled.
 #[derive(Debug, Default)]
-pub(crate) struct RequestedRanges {
+pub(crate) struct RequestCounters {
     wanted: AtomicBool,
     ranges: Mutex<BTreeMap<(u64, Option<NodeId>), RequestStats>>,
 }
 
-impl RequestedRanges {
+impl RequestCounters {
     /// Whether collection is enabled.
     pub(crate) fn is_enabled(&self) -> bool {
         self.wanted.load(Ordering::Relaxed)
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_range_and_leader() {
-        let asked = RequestedRanges::default();
+        let asked = RequestCounters::default();
         assert!(!asked.is_enabled());
         asked.begin();
         assert!(asked.is_enabled());

@@ -21,12 +21,12 @@ use crate::txn::numbers::Numbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
-use crate::txn::request_stats::RequestedRanges;
+use crate::txn::request_stats::RequestCounters;
 
 /// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
 
-pub(super) struct Saved {
+pub(super) struct SavepointState {
     pub(super) id: u64,
     pub(super) writes: WriteView,
     pub(super) private: PrivateRows,
@@ -43,7 +43,7 @@ pub(super) struct State {
     pub(super) private: PrivateBuffers,
     /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::spill_if_full`](super::Txn::spill_if_full).
     pub(super) pieces: usize,
-    pub(super) savepoints: Vec<Saved>,
+    pub(super) savepoints: Vec<SavepointState>,
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,
     /// Keys locked at local leaders, in order of acquisition.
@@ -52,7 +52,7 @@ pub(super) struct State {
     pub(super) has_compressed_locks: bool,
     /// Ranges with remote leaders in which it may hold locks.
     pub(super) remote: Vec<Route>,
-    pub(super) absent_keys: Unwritten,
+    pub(super) absent_keys: AbsentKeys,
     pub(super) prefetched: Prefetched,
     /// Parent keys whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
@@ -66,13 +66,13 @@ const UNWRITTEN_MAX: usize = 32_768;
 /// Keys that had no version when they were locked, which is after the read timestamp. Reads of them find
 /// nothing, and writes replace nothing.
 #[derive(Default)]
-pub(super) struct Unwritten {
+pub(super) struct AbsentKeys {
     /// The read timestamp for which `keys` is valid.
     pub(super) read: Timestamp,
     pub(super) keys: BTreeSet<Bytes>,
 }
 
-impl Unwritten {
+impl AbsentKeys {
     pub(super) fn add(&mut self, read: Timestamp, key: Key) {
         if self.read != read || self.keys.len() >= UNWRITTEN_MAX {
             self.keys.clear();
@@ -145,7 +145,7 @@ pub(super) struct Inner {
     pub(super) validates_now: AtomicBool,
     /// The read timestamp is old enough for follower reads.
     pub(super) reads_past: bool,
-    pub(super) request_stats: RequestedRanges,
+    pub(super) request_stats: RequestCounters,
     pub(super) wait_observer: OnceLock<Arc<dyn WaitObserver>>,
     pub(super) state: Mutex<State>,
 }

@@ -23,9 +23,9 @@ use crate::txn::numbers::Numbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
-use crate::txn::request_stats::RequestedRanges;
+use crate::txn::request_stats::RequestCounters;
 use crate::txn::run::Run;
-use crate::txn::state::{HeldLocks, Inner, Saved, State, Unwritten};
+use crate::txn::state::{AbsentKeys, HeldLocks, Inner, SavepointState, State};
 
 /// Minimum age of a read timestamp for follower reads.
 const FOLLOWER_READ_AGE_MIN_MS: u64 = 100;
@@ -150,7 +150,7 @@ impl Txn {
             locks: Vec::new(),
             has_compressed_locks: false,
             remote: Vec::new(),
-            absent_keys: Unwritten::default(),
+            absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
             numbers: Numbers::of(start),
@@ -165,7 +165,7 @@ impl Txn {
             validates,
             validates_now: AtomicBool::new(false),
             reads_past,
-            request_stats: RequestedRanges::default(),
+            request_stats: RequestCounters::default(),
             wait_observer: OnceLock::new(),
             state: Mutex::new(state),
         };
@@ -442,7 +442,7 @@ impl Txn {
         let view = {
             let mut state = self.inner.state.lock();
             // Safe to drop: this cache only saves lookups of inserted keys.
-            state.absent_keys = Unwritten::default();
+            state.absent_keys = AbsentKeys::default();
             state.writes.view()
         };
         if view.layers().1.is_empty() {
@@ -470,7 +470,7 @@ impl Txn {
         let id = state.next_savepoint;
         let (writes, locks) = (state.writes.view(), state.locks.len());
         let private = state.private.view();
-        state.savepoints.push(Saved {
+        state.savepoints.push(SavepointState {
             id,
             writes,
             private,

@@ -3,7 +3,7 @@
 #[path = "../../../sqllogictest/tests/source/golden.rs"]
 mod golden;
 
-use super::frame::{self, Head, Seal};
+use super::frame::{self, ChecksumSeed, Head};
 use super::record::{self, GroupMeta, Record};
 use crate::transport::Vote;
 use crate::{
@@ -52,7 +52,7 @@ fn records() -> [(&'static str, Record); 9] {
 #[test]
 fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
-    let seal = Seal {
+    let seal = ChecksumSeed {
         nonce: 10,
         sequence: 11,
     };

@@ -38,12 +38,12 @@ const VERSION_UNBLOCKED: u32 = 1;
 
 /// The seed of a frame's checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Seal {
+pub(super) struct ChecksumSeed {
     pub(super) nonce: u64,
     pub(super) sequence: u64,
 }
 
-impl Seal {
+impl ChecksumSeed {
     fn checksum(self, header: &[u8], body: &[u8]) -> u32 {
         let seed = crc32c::crc32c(&self.nonce.to_be_bytes());
         let seed = crc32c::crc32c_append(seed, &self.sequence.to_be_bytes());
@@ -73,17 +73,24 @@ pub(super) fn begin(buffer: &mut Vec<u8>) -> usize {
 }
 
 /// Fills in the header reserved at `start` for the body that follows it. The caller adds the padding.
-pub(super) fn finish(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, count: u64) {
+pub(super) fn finish(buffer: &mut [u8], start: usize, seal: ChecksumSeed, lsn: u64, count: u64) {
     finish_kind(buffer, start, seal, lsn, count, BATCH);
 }
 
 /// Appends an end-of-log marker.
-pub(super) fn put_end_marker(buffer: &mut Vec<u8>, seal: Seal, lsn: u64) {
+pub(super) fn put_end_marker(buffer: &mut Vec<u8>, seal: ChecksumSeed, lsn: u64) {
     let start = begin(buffer);
     finish_kind(buffer, start, seal, lsn, 0, MARK);
 }
 
-fn finish_kind(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, count: u64, kind: u8) {
+fn finish_kind(
+    buffer: &mut [u8],
+    start: usize,
+    seal: ChecksumSeed,
+    lsn: u64,
+    count: u64,
+    kind: u8,
+) {
     let body_length = buffer.len() - start - FRAME_HEADER_BYTES;
     let mut tail = Vec::with_capacity(FRAME_HEADER_BYTES - 12);
     tail.put_u8(kind);
@@ -107,7 +114,7 @@ fn finish_kind(buffer: &mut [u8], start: usize, seal: Seal, lsn: u64, count: u64
 }
 
 /// Reads the frame at the start of `bytes`, if there is a valid one.
-pub(super) fn read(bytes: &Bytes, seal: Seal) -> Option<Frame> {
+pub(super) fn read(bytes: &Bytes, seal: ChecksumSeed) -> Option<Frame> {
     let mut reader = Reader::new(
         bytes
             .get(..FRAME_HEADER_BYTES)
@@ -147,7 +154,7 @@ pub(super) fn looks_like_frame(bytes: &[u8]) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) store: u64,
-    pub(super) seal: Seal,
+    pub(super) seal: ChecksumSeed,
     /// The LSN of the segment's first record.
     pub(super) lsn: u64,
     /// The length of the segment file.
@@ -200,7 +207,7 @@ impl Head {
         }
         let (version, block) = (reader.u32()?, reader.u32()?);
         let store = reader.u64()?;
-        let seal = Seal {
+        let seal = ChecksumSeed {
             nonce: reader.u64()?,
             sequence: reader.u64()?,
         };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::{Disk, DiskFile};
-use super::frame::{self, BLOCK_MIN, BadHead, Head, SEGMENT_HEAD_BYTES, Seal};
+use super::frame::{self, BLOCK_MIN, BadHead, ChecksumSeed, Head, SEGMENT_HEAD_BYTES};
 use super::index::Location;
 use super::manifest::{self, Manifest};
 use super::record::{self, GroupMeta, Record};
@@ -68,7 +68,7 @@ struct SegmentFile {
     head: Result<Head, BadHead>,
 }
 
-struct Reading<'a> {
+struct Recovery<'a> {
     disk: &'a dyn Disk,
     store: u64,
     slots: BTreeMap<u64, SegmentFile>,
@@ -89,7 +89,7 @@ fn io_error<'a>(
 /// Recovers the log. `None` if the directory contains neither a log nor remnants of one.
 pub(super) fn recover(disk: &dyn Disk, store: u64) -> Result<Option<Recovered>, LogOpenError> {
     let names = disk.list().map_err(io_error(disk, "read directory", ""))?;
-    let mut reading = Reading {
+    let mut reading = Recovery {
         disk,
         store,
         slots: BTreeMap::new(),
@@ -110,7 +110,7 @@ pub(super) fn recover(disk: &dyn Disk, store: u64) -> Result<Option<Recovered>, 
 /// The manifest with the file that it was read from.
 type OpenManifest = (Arc<dyn DiskFile>, Manifest);
 
-impl Reading<'_> {
+impl Recovery<'_> {
     fn damaged(&self, name: &str, offset: usize, reason: impl Into<String>) -> LogOpenError {
         let (path, offset) = (self.disk.path(name), offset as u64);
         LogOpenError::Damaged {
@@ -266,7 +266,7 @@ impl Reading<'_> {
             if sequences.contains_key(&sequence) {
                 continue;
             }
-            let seal = Seal {
+            let seal = ChecksumSeed {
                 nonce: manifest.nonce,
                 sequence,
             };
@@ -317,7 +317,12 @@ impl Reading<'_> {
         Ok(Bytes::from(bytes))
     }
 
-    fn any_frame(&self, number: u64, slot: &SegmentFile, seal: Seal) -> Result<bool, LogOpenError> {
+    fn any_frame(
+        &self,
+        number: u64,
+        slot: &SegmentFile,
+        seal: ChecksumSeed,
+    ) -> Result<bool, LogOpenError> {
         let bytes = self.read_file(number, slot, Vec::new())?;
         Ok(later_frame(&bytes, SEGMENT_HEAD_BYTES.min(bytes.len()), seal, 0).is_some())
     }
@@ -371,7 +376,7 @@ impl Reading<'_> {
 }
 
 /// The offset of the first valid frame or end marker at or after `from` whose LSN is at least `lsn`.
-fn later_frame(bytes: &Bytes, from: usize, seal: Seal, lsn: u64) -> Option<usize> {
+fn later_frame(bytes: &Bytes, from: usize, seal: ChecksumSeed, lsn: u64) -> Option<usize> {
     let mut at = from.next_multiple_of(BLOCK_MIN);
     while at < bytes.len() {
         if frame::looks_like_frame(bytes.get(at..).unwrap_or_default())

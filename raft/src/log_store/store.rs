@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use super::disk::{Disk, DiskFile};
 use super::engine::Done;
-use super::frame::{self, FRAME_HEADER_BYTES, Head, SEGMENT_HEAD_BYTES, Seal};
+use super::frame::{self, ChecksumSeed, FRAME_HEADER_BYTES, Head, SEGMENT_HEAD_BYTES};
 use super::index::{BytesBySegment, EntrySource, Location};
 use super::manifest::{self, Manifest};
 use super::record::{self, Record};
@@ -321,8 +321,8 @@ impl Store {
         Ok(())
     }
 
-    fn checksum_seed(&self) -> Seal {
-        Seal {
+    fn checksum_seed(&self) -> ChecksumSeed {
+        ChecksumSeed {
             nonce: self.manifest.nonce,
             sequence: self.current,
         }
@@ -506,7 +506,7 @@ impl Store {
     fn begin_segment(&mut self, bytes: usize) -> Result<(), StorageError> {
         let pending = std::mem::take(&mut self.buffer);
         let sequence = self.current + 1;
-        let seal = Seal {
+        let seal = ChecksumSeed {
             nonce: self.manifest.nonce,
             sequence,
         };

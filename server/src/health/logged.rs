@@ -16,7 +16,7 @@ const ROUNDS_MIN: u32 = 5;
 const REPEATED_AFTER_ROUNDS: u32 = 60;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Kind {
+struct HealthSummary {
     silent: BTreeSet<NodeId>,
     lacks_majority: bool,
     is_degraded: bool,
@@ -27,9 +27,9 @@ struct Kind {
 /// The last logged state, with the history for debouncing.
 #[derive(Debug, Default)]
 pub(super) struct LogDebouncer {
-    last_logged: Kind,
+    last_logged: HealthSummary,
     /// The latest state and the number of consecutive rounds that found it.
-    found: (Kind, u32),
+    found: (HealthSummary, u32),
     /// Of each recent line about full disks: whether writes were refused, and its age in rounds.
     recent: Vec<(bool, u32)>,
 }
@@ -42,7 +42,7 @@ impl LogDebouncer {
 
     /// Takes the diagnosis of a round; true if it is to be logged.
     pub(super) fn is_change(&mut self, diagnosis: &Diagnosis) -> bool {
-        let kind = Kind {
+        let kind = HealthSummary {
             silent: diagnosis.silent.keys().copied().collect(),
             lacks_majority: !diagnosis.unavailable.is_empty(),
             is_degraded: diagnosis.degraded > 0,

@@ -56,7 +56,7 @@ impl Monitor {
         let Some(network) = network else {
             return monitor;
         };
-        let rounds = Rounds {
+        let rounds = MonitorTask {
             monitor: Arc::clone(&monitor),
             network,
             engine: Arc::clone(engine),
@@ -103,7 +103,7 @@ impl Monitor {
     }
 }
 
-struct Rounds {
+struct MonitorTask {
     monitor: Arc<Monitor>,
     network: Network,
     engine: EngineSlot,
@@ -115,7 +115,7 @@ struct Rounds {
     coordinator: Option<NodeId>,
 }
 
-impl Rounds {
+impl MonitorTask {
     async fn run(mut self) {
         loop {
             if !self.ask_suspects().await {

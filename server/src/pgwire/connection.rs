@@ -40,13 +40,13 @@ pub(crate) enum Portal {
     /// Bound, not run.
     Bound(Vec<Format>),
     /// Some rows were sent, more are to come.
-    Suspended(Box<Running>),
+    Suspended(Box<ResultStream>),
     /// Completed. Holds the zero-row command tag for a repeated Execute, if one is allowed.
     Finished(Option<&'static str>),
 }
 
 /// A result set that is being streamed.
-pub(crate) struct Running {
+pub(crate) struct ResultStream {
     /// The source of the rows.
     pub(crate) source: Box<dyn RowSource>,
     /// The encoder for the rows.
@@ -117,7 +117,7 @@ impl<S: Stream> Connection<S> {
 
     /// Serves the client to the end of the session.
     pub(crate) async fn serve(mut self) {
-        self.session.show_idle();
+        self.session.report_idle();
         out::ready(&mut self.io.out, self.session.status());
         self.io.flush().await;
         loop {
@@ -231,7 +231,7 @@ impl<S: Stream> Connection<S> {
             };
             // A long pipeline of short statements.
             if taken.is_multiple_of(STATEMENT_FRAMES) || frame.kind == b'Q' {
-                scheduling::pause_when_long().await;
+                scheduling::yield_if_long().await;
             }
             taken += 1;
             if self.frame(&frame).await == Next::Close {
@@ -347,7 +347,7 @@ impl<S: Stream> Connection<S> {
             self.drop_portals();
         }
         self.side_messages();
-        self.session.show_idle();
+        self.session.report_idle();
         out::ready(&mut self.io.out, status);
         self.io.flush().await;
     }

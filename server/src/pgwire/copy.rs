@@ -34,11 +34,11 @@ impl<S: Stream> Connection<S> {
             match frame.read()? {
                 Frontend::CopyData(piece) => {
                     let Self { io, cancel, .. } = self;
-                    io.watched(cancel, sink.data(&piece)).await?;
+                    io.run_cancellable(cancel, sink.data(&piece)).await?;
                 }
                 Frontend::CopyDone => {
                     let Self { io, cancel, .. } = self;
-                    return io.watched(cancel, sink.done()).await;
+                    return io.run_cancellable(cancel, sink.done()).await;
                 }
                 Frontend::CopyFail(reason) => {
                     return Err(SqlError::new(
@@ -68,7 +68,7 @@ impl<S: Stream> Connection<S> {
         loop {
             let lines = {
                 let Self { io, cancel, .. } = self;
-                io.watched(cancel, source.next()).await?
+                io.run_cancellable(cancel, source.next()).await?
             };
             let Some(lines) = lines else { break };
             for line in lines {

@@ -9,7 +9,7 @@ use pontoon_sql::result::{Format, Outcome, RowsTag, WireValue};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 
-use super::connection::{Connection, Portal, Running};
+use super::connection::{Connection, Portal, ResultStream};
 use super::frames::{self, Frontend, Target};
 use super::io::Stream;
 use super::out;
@@ -29,7 +29,7 @@ impl<S: Stream> Connection<S> {
             cancel,
             ..
         } = self;
-        io.watched(cancel, session.prepare(name, sql, types))
+        io.run_cancellable(cancel, session.prepare(name, sql, types))
             .await?;
         self.io.out.extend_from_slice(out::PARSE_COMPLETE);
         Ok(())
@@ -49,7 +49,7 @@ impl<S: Stream> Connection<S> {
             ..
         } = self;
         let bound = session.bind(portal, statement, parameters, &formats);
-        io.watched(cancel, bound).await?;
+        io.run_cancellable(cancel, bound).await?;
         self.put_portal(portal, Portal::Bound(formats));
         self.io.out.extend_from_slice(out::BIND_COMPLETE);
         Ok(())
@@ -130,7 +130,7 @@ impl<S: Stream> Connection<S> {
     ) -> Result<u64, SqlError> {
         self.metrics.statements.add();
         if self.session.wants_prefetch() {
-            let next = frames::bound_next(&self.io.input);
+            let next = frames::pipelined_binds(&self.io.input);
             let next = next.iter().map_while(|frame| match frame.read() {
                 Ok(Frontend::Bind {
                     statement,
@@ -148,7 +148,7 @@ impl<S: Stream> Connection<S> {
                 cancel,
                 ..
             } = self;
-            io.watched(cancel, session.execute(name)).await?
+            io.run_cancellable(cancel, session.execute(name)).await?
         };
         let tag = match outcome {
             Outcome::Rows {
@@ -157,7 +157,7 @@ impl<S: Stream> Connection<S> {
                 tag,
             } => {
                 let encoder = RowEncoder::new(&columns, formats, self.session.output_context());
-                let running = Box::new(Running {
+                let running = Box::new(ResultStream {
                     source,
                     encoder,
                     tag,
@@ -182,7 +182,7 @@ impl<S: Stream> Connection<S> {
     async fn resume_portal(
         &mut self,
         name: &str,
-        mut running: Box<Running>,
+        mut running: Box<ResultStream>,
         rows_max: usize,
     ) -> Result<u64, SqlError> {
         let (sent, all) = self.send_rows(&mut running, rows_max).await?;
@@ -211,7 +211,7 @@ impl<S: Stream> Connection<S> {
                 cancel,
                 ..
             } = self;
-            io.watched(cancel, session.finish()).await?;
+            io.run_cancellable(cancel, session.finish()).await?;
         }
         self.side_messages();
         out::complete(&mut self.io.out, tag);

@@ -134,7 +134,7 @@ pub(crate) fn peek(input: &[u8]) -> Option<u8> {
 
 /// Pipeline lookahead: the complete, short Bind frames at the start of `input`. Stops at any frame that
 /// prepares a statement or ends a transaction.
-pub(crate) fn bound_next(input: &[u8]) -> Vec<Frame> {
+pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {
     let (mut rest, mut found) = (input, Vec::new());
     while found.len() < LOOKAHEAD_BINDS_MAX
         && let Ok(Some(n)) = frame_bytes(rest)
@@ -408,12 +408,12 @@ mod tests {
             (b"S", 0),
             (b"", 0),
         ] {
-            assert_eq!(bound_next(&batch(kinds)).len(), next, "{kinds:?}");
+            assert_eq!(pipelined_binds(&batch(kinds)).len(), next, "{kinds:?}");
         }
         let cut = batch(b"BEBE");
-        assert_eq!(bound_next(&cut[..cut.len() - 6]).len(), 1);
+        assert_eq!(pipelined_binds(&cut[..cut.len() - 6]).len(), 1);
         assert_eq!(
-            bound_next(&batch(&[b'B'; 1_000])).len(),
+            pipelined_binds(&batch(&[b'B'; 1_000])).len(),
             LOOKAHEAD_BINDS_MAX
         );
     }

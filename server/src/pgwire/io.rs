@@ -1,6 +1,6 @@
 //! The socket of a connection with its input and output buffers.
 //!
-//! While a statement runs, [`Io::watched`] keeps reading: new input is buffered, and a disconnect or a
+//! While a statement runs, [`Io::run_cancellable`] keeps reading: new input is buffered, and a disconnect or a
 //! shutdown of the node cancels the statement.
 
 use std::future::Future;
@@ -135,7 +135,11 @@ impl<S: Stream> Io<S> {
     }
 
     /// Runs `work` to its end; cancels it when the client goes away, or the node shuts down.
-    pub(crate) async fn watched<F: Future>(&mut self, cancel: &CancelHandle, work: F) -> F::Output {
+    pub(crate) async fn run_cancellable<F: Future>(
+        &mut self,
+        cancel: &CancelHandle,
+        work: F,
+    ) -> F::Output {
         let mut work = pin!(work);
         // The usual case: the work needs no waiting, and neither socket nor clock is touched.
         if let std::task::Poll::Ready(done) = futures::poll!(work.as_mut()) {

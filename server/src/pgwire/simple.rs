@@ -9,7 +9,7 @@ use pontoon_sql::SqlError;
 use pontoon_sql::result::{Outcome, RowsTag};
 use pontoon_sql::session::Parsed;
 
-use super::connection::{Connection, Running};
+use super::connection::{Connection, ResultStream};
 use super::io::{FLUSH_BYTES, Stream};
 use super::out;
 use super::rows::RowEncoder;
@@ -75,7 +75,8 @@ impl<S: Stream> Connection<S> {
                 cancel,
                 ..
             } = self;
-            io.watched(cancel, session.run(statement, last)).await?
+            io.run_cancellable(cancel, session.run(statement, last))
+                .await?
         };
         let closing = self.answer(outcome).await?;
         if last {
@@ -85,7 +86,7 @@ impl<S: Stream> Connection<S> {
                 cancel,
                 ..
             } = self;
-            io.watched(cancel, session.finish()).await?;
+            io.run_cancellable(cancel, session.finish()).await?;
         }
         Ok(closing)
     }
@@ -99,7 +100,7 @@ impl<S: Stream> Connection<S> {
             } => {
                 out::row_description(&mut self.io.out, &columns, &[]);
                 let encoder = RowEncoder::new(&columns, &[], self.session.output_context());
-                let mut running = Running {
+                let mut running = ResultStream {
                     source,
                     encoder,
                     tag,
@@ -119,7 +120,7 @@ impl<S: Stream> Connection<S> {
     /// Sends at most `rows_max` rows; gives their number, and whether there are none left.
     pub(crate) async fn send_rows(
         &mut self,
-        running: &mut Running,
+        running: &mut ResultStream,
         rows_max: usize,
     ) -> Result<(usize, bool), SqlError> {
         let mut sent = 0;
@@ -128,7 +129,7 @@ impl<S: Stream> Connection<S> {
                 Some(pending) => pending,
                 None => {
                     let Self { io, cancel, .. } = self;
-                    match io.watched(cancel, running.source.next()).await? {
+                    match io.run_cancellable(cancel, running.source.next()).await? {
                         Some(batch) => (batch, 0),
                         None => return Ok((sent, true)),
                     }

@@ -21,7 +21,7 @@ pub(super) const UNANSWERED_MAX: usize = 65_536;
 
 /// Why a call has no response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Broken {
+pub(super) enum DeliveryError {
     /// It has not been sent.
     Unsent(Arc<str>),
     /// It may have arrived.
@@ -59,7 +59,7 @@ struct Waiting {
 struct Call {
     /// It has been handed to the stream.
     sent: bool,
-    answer: oneshot::Sender<Result<Answer, Broken>>,
+    answer: oneshot::Sender<Result<Answer, DeliveryError>>,
 }
 
 impl Exchange {
@@ -74,7 +74,7 @@ impl Exchange {
     }
 
     /// Registers and queues a call.
-    pub(super) fn take(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, Rejected> {
+    pub(super) fn enqueue(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, Rejected> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         if let Some(reason) = &waiting.down {
@@ -177,9 +177,9 @@ impl Exchange {
         for call in calls.into_values() {
             let reason = Arc::clone(&reason);
             let _ = call.answer.send(Err(if call.sent {
-                Broken::Lost(reason)
+                DeliveryError::Lost(reason)
             } else {
-                Broken::Unsent(reason)
+                DeliveryError::Unsent(reason)
             }));
         }
     }
@@ -208,14 +208,14 @@ impl Exchange {
 pub(super) struct Ticket {
     exchange: Arc<Exchange>,
     id: u64,
-    answer: oneshot::Receiver<Result<Answer, Broken>>,
+    answer: oneshot::Receiver<Result<Answer, DeliveryError>>,
 }
 
 impl Ticket {
     /// Waits for the response.
-    pub(super) async fn wait(mut self) -> Result<Answer, Broken> {
+    pub(super) async fn wait(mut self) -> Result<Answer, DeliveryError> {
         // Not expected: the sender is dropped unused only with the exchange, which `self` keeps alive.
-        let lost = |_| Err(Broken::Lost("the connection has ended".into()));
+        let lost = |_| Err(DeliveryError::Lost("the connection has ended".into()));
         (&mut self.answer).await.unwrap_or_else(lost)
     }
 }

@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 
 use super::class::{Class, Counters};
 use super::codec::{self, FrameReader};
-use super::exchange::{Broken, Exchange, Rejected, Ticket};
+use super::exchange::{DeliveryError, Exchange, Rejected, Ticket};
 use super::handshake::{Hello, Identity};
 use super::obstacle::{NotConnected, Obstacle};
 use super::socket;
@@ -143,14 +143,14 @@ impl Link {
     }
 
     /// Fails fast if the link is down, which saves encoding the request.
-    pub(super) fn check(&self) -> Result<(), Broken> {
+    pub(super) fn check(&self) -> Result<(), DeliveryError> {
         match &self.state.lock().stage {
             Stage::Down { until, reason } if Instant::now() < *until => {
-                Err(Broken::Unsent(Arc::clone(reason)))
+                Err(DeliveryError::Unsent(Arc::clone(reason)))
             }
             Stage::Live(exchange) => exchange.down_reason().map_or(Ok(()), |reason| {
                 // A reconnect is in progress but overdue.
-                Err(Broken::Unsent(reason))
+                Err(DeliveryError::Unsent(reason))
             }),
             Stage::Down { .. } | Stage::Idle => Ok(()),
         }
@@ -172,20 +172,20 @@ impl Link {
     }
 
     /// Queues an encoded request without waiting.
-    pub(super) fn send(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, Broken> {
+    pub(super) fn send(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, DeliveryError> {
         let mut state = self.state.lock();
         let now = Instant::now();
         state.used = now;
         let exchange = match &state.stage {
             Stage::Live(exchange) => exchange,
             Stage::Down { until, reason } if now < *until => {
-                return Err(Broken::Unsent(Arc::clone(reason)));
+                return Err(DeliveryError::Unsent(Arc::clone(reason)));
             }
             Stage::Down { .. } | Stage::Idle => {
                 let exchange = Exchange::new(Arc::clone(&self.counters));
                 state.stage = Stage::Live(Arc::clone(&exchange));
                 // Queue the call before the connection task can fail.
-                let taken = exchange.take(id, message);
+                let taken = exchange.enqueue(id, message);
                 let run = Arc::clone(self).run(exchange);
                 match &self.context.runtime {
                     Some(runtime) => drop(runtime.spawn(run)),
@@ -194,12 +194,12 @@ impl Link {
                 return taken.map_err(|error| self.unsent(error));
             }
         };
-        let taken = exchange.take(id, message);
+        let taken = exchange.enqueue(id, message);
         taken.map_err(|error| self.unsent(error))
     }
 
-    fn unsent(&self, error: Rejected) -> Broken {
-        Broken::Unsent(match error {
+    fn unsent(&self, error: Rejected) -> DeliveryError {
+        DeliveryError::Unsent(match error {
             Rejected::Full => format!("too many messages wait for {}", self.target).into(),
             Rejected::Ended => format!("{}: the connection has just ended", self.target).into(),
             Rejected::Down(reason) => reason,

@@ -16,7 +16,7 @@ use pontoon_sql::exec::remote::SqlTransport;
 use tokio::runtime::Handle;
 
 use super::class::{Class, ClassStats, Counters};
-use super::exchange::Broken;
+use super::exchange::DeliveryError;
 use super::handshake::Identity;
 use super::link::{Link, LinkContext, Target};
 use super::message::{Answer, Operation, OperationResult, RpcRequest};
@@ -83,7 +83,7 @@ impl Network {
         let reason = match asked.await {
             Ok(Answer::Operate(answer)) => return answer,
             Ok(_) => "it could not answer".to_owned(),
-            Err(Broken::Unsent(reason) | Broken::Lost(reason)) => reason.to_string(),
+            Err(DeliveryError::Unsent(reason) | DeliveryError::Lost(reason)) => reason.to_string(),
         };
         self.inner.counters(class).failed();
         Err(reason)
@@ -131,8 +131,8 @@ impl Network {
         }
         match self.inner.send_direct(&link, rpc_request).await {
             Ok(answer) => Answer::Relayed(Box::new(answer)),
-            Err(Broken::Unsent(_)) => Answer::NotRelayed,
-            Err(Broken::Lost(_)) => Answer::Failed,
+            Err(DeliveryError::Unsent(_)) => Answer::NotRelayed,
+            Err(DeliveryError::Lost(_)) => Answer::Failed,
         }
     }
 
@@ -173,7 +173,7 @@ impl Inner {
         target: Target,
         class: Class,
         rpc_request: RpcRequest,
-    ) -> Result<Answer, Broken> {
+    ) -> Result<Answer, DeliveryError> {
         let target_node = match target {
             Target::Node(node) => Some(node),
             Target::Address(_) => None,
@@ -196,7 +196,7 @@ impl Inner {
         link: &Link,
         class: Class,
         rpc_request: RpcRequest,
-    ) -> Option<Result<Answer, Broken>> {
+    ) -> Option<Result<Answer, DeliveryError>> {
         let here = self.link_context.identity.node();
         let others = self.link_context.view_cache.alive().into_iter();
         let others = others.filter(|node| *node != to && *node != here);
@@ -215,8 +215,8 @@ impl Inner {
                 link.suspend_relaying();
                 None
             }
-            Ok(_) => Some(Err(Broken::Lost("it could not be passed on".into()))),
-            Err(Broken::Unsent(_)) => None,
+            Ok(_) => Some(Err(DeliveryError::Lost("it could not be passed on".into()))),
+            Err(DeliveryError::Unsent(_)) => None,
             Err(lost) => Some(Err(lost)),
         }
     }
@@ -227,11 +227,11 @@ impl Inner {
         &self,
         link: &Arc<Link>,
         rpc_request: RpcRequest,
-    ) -> Result<Answer, Broken> {
+    ) -> Result<Answer, DeliveryError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let message = rpc_request
             .encode(id)
-            .map_err(|error| Broken::Unsent(error.to_string().into()))?;
+            .map_err(|error| DeliveryError::Unsent(error.to_string().into()))?;
         drop(rpc_request);
         link.send(id, message)?.wait().await
     }
@@ -259,7 +259,9 @@ impl Transport for Network {
             let error = match tokio::time::timeout(timeout, asking).await {
                 Ok(Ok(Answer::Raft(answer))) => return answer.map_err(TransportError::Refused),
                 Ok(Ok(_)) => unreachable(&format!("{node} could not answer")),
-                Ok(Err(Broken::Unsent(reason) | Broken::Lost(reason))) => unreachable(&reason),
+                Ok(Err(DeliveryError::Unsent(reason) | DeliveryError::Lost(reason))) => {
+                    unreachable(&reason)
+                }
                 Err(_) => TransportError::Timeout,
             };
             inner.counters(class).failed();
@@ -283,8 +285,8 @@ impl Peers for Network {
                 .await
             {
                 Ok(Answer::Call(answer)) => return answer.map_err(PeerError::Refused),
-                Ok(_) | Err(Broken::Lost(_)) => PeerError::Lost,
-                Err(Broken::Unsent(reason)) => PeerError::Unreachable {
+                Ok(_) | Err(DeliveryError::Lost(_)) => PeerError::Lost,
+                Err(DeliveryError::Unsent(reason)) => PeerError::Unreachable {
                     reason: reason.to_string(),
                 },
             };
@@ -304,7 +306,9 @@ impl SqlTransport for Network {
             let reason = match asking.await {
                 Ok(Answer::Sql(answer)) => return answer,
                 Ok(_) => format!("{node} could not answer"),
-                Err(Broken::Unsent(reason) | Broken::Lost(reason)) => reason.to_string(),
+                Err(DeliveryError::Unsent(reason) | DeliveryError::Lost(reason)) => {
+                    reason.to_string()
+                }
             };
             inner.counters(class).failed();
             Err(reason)

@@ -32,7 +32,7 @@ use tonic::{Code, Request, Status};
 use super::class::{Class, Counters};
 use super::codec::tests::FrameCodec;
 use super::codec::{FRAME_BYTES_MAX, Frame, PATH};
-use super::exchange::{Broken, Exchange, Rejected};
+use super::exchange::{DeliveryError, Exchange, Rejected};
 use super::handshake::{Hello, Identity, PROTOCOL};
 use super::message::{self, Answer, Malformed, RpcRequest};
 use super::outbox::{
@@ -806,12 +806,12 @@ fn calls_end_as_unsent_or_lost() {
     let mut frames = Box::pin(exchange.frames());
     assert!(frames.next().now_or_never().is_none());
     exchange.open();
-    let given_up = exchange.take(1, message.clone()).unwrap();
+    let given_up = exchange.enqueue(1, message.clone()).unwrap();
     drop(given_up);
-    let sent = exchange.take(2, message.clone()).unwrap();
+    let sent = exchange.enqueue(2, message.clone()).unwrap();
     let Frame(messages) = frames.next().now_or_never().unwrap().unwrap();
     assert_eq!(messages.len(), 1);
-    let unsent = exchange.take(3, message.clone()).unwrap();
+    let unsent = exchange.enqueue(3, message.clone()).unwrap();
     exchange.end("gone".into());
     assert_eq!(
         sent.wait().now_or_never().unwrap().unwrap_err(),
@@ -822,7 +822,7 @@ fn calls_end_as_unsent_or_lost() {
         Broken::Unsent("gone".into())
     );
     assert!(exchange.is_idle());
-    let refused = exchange.take(4, message).err();
+    let refused = exchange.enqueue(4, message).err();
     assert_eq!(refused, Some(Rejected::Down("gone".into())));
     assert!(frames.next().now_or_never().unwrap().is_none());
 }

@@ -144,7 +144,7 @@ impl CatalogCache {
             snapshot.schemas = initial_schemas().map(|s| (s.oid, Arc::new(s))).into();
         }
         load_all(&mut snapshot, txn).await?;
-        snapshot.index_names();
+        snapshot.rebuild_names();
         add_internal(&mut snapshot);
         Ok(snapshot)
     }

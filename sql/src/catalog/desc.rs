@@ -480,7 +480,7 @@ impl CatalogSnapshot {
     }
 
     /// Rebuilds [`Self::names`].
-    pub(super) fn index_names(&mut self) {
+    pub(super) fn rebuild_names(&mut self) {
         let names = &mut self.names;
         names.clear();
         for table in self.tables.values() {

@@ -68,6 +68,6 @@ pub(crate) async fn merged(base: &CatalogSnapshot, txn: &Txn) -> Result<CatalogS
     scan_into(&mut snapshot.tables, txn, span(RowKind::Table)).await?;
     scan_into(&mut snapshot.sequences, txn, span(RowKind::Sequence)).await?;
     add_schema(&mut snapshot);
-    snapshot.index_names();
+    snapshot.rebuild_names();
     Ok(snapshot)
 }

@@ -77,7 +77,7 @@ impl Decoder {
             let Some(end) = self.find_end() else { break };
             let record = self.buffer.get(start..end).unwrap_or_default().to_vec();
             start = end + 1;
-            self.take(record, out)?;
+            self.parse_record(record, out)?;
         }
         self.buffer.drain(..start.min(self.buffer.len()));
         self.searched -= start.min(self.searched);
@@ -97,7 +97,7 @@ impl Decoder {
         }
         if !self.buffer.is_empty() && !self.ended {
             let record = std::mem::take(&mut self.buffer);
-            self.take(record, out)?;
+            self.parse_record(record, out)?;
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Decoder {
         None
     }
 
-    fn take(&mut self, mut bytes: Vec<u8>, out: &mut Vec<Record>) -> Result<(), SqlError> {
+    fn parse_record(&mut self, mut bytes: Vec<u8>, out: &mut Vec<Record>) -> Result<(), SqlError> {
         if bytes.last() == Some(&b'\r') {
             bytes.pop();
         }

@@ -12,7 +12,7 @@ use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::rows::RowKind;
 use crate::ddl::column_default;
-use crate::engine::cancel::Bounds;
+use crate::engine::cancel::Interrupts;
 use crate::engine::node::virtual_table;
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
@@ -43,7 +43,7 @@ struct CopyIn {
     filter: Option<Expr>,
     options: CopyOptions,
     context: ExecContext,
-    bounds: Bounds,
+    bounds: Interrupts,
     decoder: Decoder,
     binary: BinaryDecoder,
     header_seen: bool,
@@ -340,13 +340,13 @@ impl CopySink for CopyIn {
 
     fn data<'a>(&'a mut self, piece: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>> {
         let bounds = self.bounds.clone();
-        Box::pin(async move { bounds.watched(self.consume_chunk(Some(piece))).await })
+        Box::pin(async move { bounds.scope(self.consume_chunk(Some(piece))).await })
     }
 
     fn done(mut self: Box<Self>) -> BoxFuture<'static, Result<String, SqlError>> {
         Box::pin(async move {
             let bounds = self.bounds.clone();
-            bounds.watched(self.consume_chunk(None)).await?;
+            bounds.scope(self.consume_chunk(None)).await?;
             bounds.run(exec::integrity::finish(&self.context)).await?;
             Ok(format!("COPY {}", self.count))
         })

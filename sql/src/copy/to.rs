@@ -79,7 +79,7 @@ impl CopyOut {
     }
 
     fn row(&self, row: &[Datum], text: &mut String) -> Result<Vec<u8>, SqlError> {
-        let _reservation = memory_limit::reserve(row.iter().map(Datum::shallow_memory).sum())?;
+        let _reservation = memory_limit::reserve(row.iter().map(Datum::estimated_memory).sum())?;
         let mut line = Vec::with_capacity(16 * row.len());
         if self.options.format == CopyFormat::Binary {
             let count = i16::try_from(row.len()).map_err(SqlError::internal)?;

@@ -266,7 +266,7 @@ impl AdvisoryLocks {
 
     /// Whether the transaction's snapshot predates a lock it now holds, and so may miss the previous holder's
     /// writes. Clears the flag.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub(crate) fn take_snapshot_stale(&self) -> bool {
         self.state()
             .is_some_and(|mut state| std::mem::take(&mut state.snapshot_stale))
     }

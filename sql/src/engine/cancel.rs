@@ -7,9 +7,9 @@ use crate::error::SqlError;
 use crate::interrupt::{cancelled, timed_out};
 use crate::scheduling;
 
-pub(crate) use crate::interrupt::{Bounds, CancelHandle};
+pub(crate) use crate::interrupt::{CancelHandle, Interrupts};
 
-impl Bounds {
+impl Interrupts {
     /// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
     /// cancel request does not interrupt a commit.
     pub(crate) async fn await_commit(&self, txn: &pontoon_kv::Txn) -> Result<(), SqlError> {
@@ -28,7 +28,7 @@ impl Bounds {
         &self,
         work: impl Future<Output = Result<T, SqlError>>,
     ) -> Result<T, SqlError> {
-        let work = self.watched(work);
+        let work = self.scope(work);
         tokio::pin!(work);
         match self.deadline {
             None => tokio::select! {
@@ -74,7 +74,7 @@ mod tests {
     #[tokio::test]
     async fn a_cancel_ends_what_runs_but_not_what_follows() {
         let cancel = CancelHandle::default();
-        let bounds = Bounds {
+        let bounds = Interrupts {
             cancel: cancel.clone(),
             deadline: None,
         };
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(ended.unwrap_err().state, SqlState::QUERY_CANCELED);
         cancel.clear();
         assert!(bounds.run(async { Ok(1) }).await.is_ok());
-        let bounds = Bounds {
+        let bounds = Interrupts {
             cancel,
             deadline: Some(Instant::now()),
         };

@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
-use super::cancel::{Bounds, CancelHandle, wait};
+use super::cancel::{CancelHandle, Interrupts, wait};
 use super::sequences::{Position, Sequences};
 use super::termination::Termination;
 use crate::catalog::CatalogCache;
@@ -27,7 +27,7 @@ use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, StatisticsRequest};
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
-use crate::settings::values::{SavedSettings, Settings, Values, isolation_name};
+use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
 use crate::types::UserTypes;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Signal};
@@ -57,13 +57,13 @@ pub(crate) struct SharedSession {
     pub(crate) deferred: Arc<Deferred>,
     pub(crate) temporary: TemporaryObjects,
     messages: Mutex<Vec<SideMessage>>,
-    sequences: Mutex<TakenValues>,
+    sequences: Mutex<SessionSequenceValues>,
     random: Mutex<SmallRng>,
 }
 
 /// Sequence values obtained by the session.
 #[derive(Default)]
-struct TakenValues {
+struct SessionSequenceValues {
     by_sequence: BTreeMap<Oid, i64>,
     last: Option<Oid>,
     /// In this transaction, in order.
@@ -75,7 +75,7 @@ struct TakenValues {
 /// Maximum number of sequence values recorded for replay.
 const REPLAY_VALUES_MAX: usize = 10_000;
 
-impl TakenValues {
+impl SessionSequenceValues {
     fn note(&mut self, sequence: Oid, value: i64) {
         self.by_sequence.insert(sequence, value);
         self.last = Some(sequence);
@@ -126,7 +126,7 @@ impl SharedSession {
     }
 
     /// The variables as they are now.
-    pub(crate) fn values(&self) -> Arc<Values> {
+    pub(crate) fn values(&self) -> Arc<SettingValues> {
         Arc::clone(self.settings.lock().current())
     }
 
@@ -180,17 +180,17 @@ impl SharedSession {
     pub(crate) fn end_transaction(&self) {
         self.settings.lock().end_transaction();
         self.deferred.clear();
-        self.forget_taken();
+        self.clear_sequence_replay();
     }
 
     /// Restores the variables and clears per-transaction state after a rollback.
     pub(crate) fn roll_back_to(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
         self.deferred.clear();
-        self.forget_taken();
+        self.clear_sequence_replay();
     }
 
-    fn forget_taken(&self) {
+    fn clear_sequence_replay(&self) {
         let mut taken = self.sequences.lock();
         taken.in_transaction.clear();
         taken.replay_values.clear();
@@ -217,7 +217,7 @@ impl SharedSession {
 
     /// Discards the session's sequence state (DISCARD).
     pub(crate) fn forget_sequences(&self) {
-        *self.sequences.lock() = TakenValues::default();
+        *self.sequences.lock() = SessionSequenceValues::default();
     }
 }
 
@@ -234,8 +234,8 @@ pub(crate) fn now_micros() -> i64 {
 pub(crate) struct StatementContext {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) catalog: Arc<CatalogSnapshot>,
-    pub(crate) values: Arc<Values>,
-    pub(crate) bounds: Bounds,
+    pub(crate) values: Arc<SettingValues>,
+    pub(crate) bounds: Interrupts,
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_kv::NodeId;
 
-use super::cancel::Bounds;
+use super::cancel::Interrupts;
 use super::run::Runner;
 use crate::catalog::database::TEMPLATE0;
 use crate::catalog::desc::CatalogSnapshot;
@@ -44,7 +44,7 @@ impl Engine {
     fn context_of(
         self: &Arc<Self>,
         part: &PlanFragment,
-    ) -> Result<(ExecContext, Bounds), SqlError> {
+    ) -> Result<(ExecContext, Interrupts), SqlError> {
         let settings = Settings::new(&[])?;
         let shared = SharedSession::new(
             Arc::clone(self),
@@ -53,7 +53,7 @@ impl Engine {
             0,
             settings,
         );
-        let bounds = Bounds {
+        let bounds = Interrupts {
             cancel: shared.cancel.clone(),
             deadline: None,
         };

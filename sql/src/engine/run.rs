@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use pontoon_kv::{IsolationLevel, Key, LockWait, Timestamp, Txn};
 
-use super::cancel::Bounds;
+use super::cancel::Interrupts;
 use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::CatalogSnapshot;
@@ -18,7 +18,7 @@ use crate::error::SqlError;
 use crate::exec::{self, ExecContext, Executable};
 use crate::parse::{self, Statement};
 use crate::result::{Outcome, RowBatch, RowSource};
-use crate::settings::values::Values;
+use crate::settings::values::SettingValues;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, arrow};
 
@@ -27,8 +27,8 @@ use crate::types::{Datum, Oid, arrow};
 pub(crate) struct Runner {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) txn: Txn,
-    pub(crate) values: Arc<Values>,
-    pub(crate) bounds: Bounds,
+    pub(crate) values: Arc<SettingValues>,
+    pub(crate) bounds: Interrupts,
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
@@ -272,7 +272,7 @@ impl RowSource for ReadyRows {
 /// A source that ends with an error when its statement is cancelled or takes too long.
 pub(crate) struct BoundedRows {
     pub(crate) inner: Box<dyn RowSource>,
-    pub(crate) bounds: Bounds,
+    pub(crate) bounds: Interrupts,
 }
 
 impl RowSource for BoundedRows {

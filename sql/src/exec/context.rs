@@ -252,7 +252,7 @@ impl Runtime {
     }
 
     /// Adds inserted rows to the estimate.
-    pub fn add_rows_of(&self, storage: u32, rows: usize) {
+    pub fn add_to_row_estimate(&self, storage: u32, rows: usize) {
         if let Some(known) = self.sizes.read().get(&storage) {
             known.fetch_add(rows as u64, Ordering::Relaxed);
         }

@@ -65,9 +65,9 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
 }
 
 /// The rows that a statement will read by key and possibly lock; `None` if unknown before execution.
-pub fn rows_ahead(executable: &Executable, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
+pub fn rows_to_prefetch(executable: &Executable, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
     let point = executable.point().filter(|_| cx.fast_path)?;
-    point.rows_ahead(cx)
+    point.rows_to_prefetch(cx)
 }
 
 #[cfg(test)]

@@ -107,7 +107,11 @@ impl<'a> TablesByStorage<'a> {
         let tables = self.0.values().filter(|table| {
             let indexes = table.indexes.iter().map(|index| index.id);
             let mut indexes = indexes.chain([PRIMARY]);
-            indexes.any(|index| index_span(table.storage, index).common(span).is_some())
+            indexes.any(|index| {
+                index_span(table.storage, index)
+                    .intersection(span)
+                    .is_some()
+            })
         });
         let mut tables: Vec<_> = tables.collect();
         tables.sort_by_key(|table| table.storage);

@@ -44,7 +44,7 @@ impl SharedSession {
 
 impl Session {
     /// Marks the session as active on `text` since `now`.
-    pub(super) fn show_active(&self, text: &str, now: i64) {
+    pub(super) fn report_active(&self, text: &str, now: i64) {
         let mut activity = self.shared.activity.lock();
         activity.state = BackendState::Active;
         activity.state_changed = now;
@@ -55,7 +55,7 @@ impl Session {
     }
 
     /// Marks the session as idle. The server calls it with each ReadyForQuery.
-    pub fn show_idle(&self) {
+    pub fn report_idle(&self) {
         let mut activity = self.shared.activity.lock();
         activity.state_changed = now_micros();
         activity.state = match self.status() {

@@ -46,7 +46,7 @@ impl Session {
             return Ok(());
         }
         let checked = async move {
-            let (txn, catalog) = self.begin_work().await?;
+            let (txn, catalog) = self.begin_kv_statement().await?;
             // The statements that queued the events already registered the catalog dependencies.
             txn.depend_on(&[]);
             let runner = self.runner(txn);

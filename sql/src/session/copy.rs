@@ -8,7 +8,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::{Copy, CopySubject, Name};
 use crate::result::Outcome;
-use crate::session::{Session, Work, read_only_error};
+use crate::session::{Session, StatementToRun, read_only_error};
 
 impl Session {
     /// COPY.
@@ -57,7 +57,7 @@ impl Session {
         alone: bool,
     ) -> Result<Outcome, SqlError> {
         let outcome = self
-            .run_bound(&Work::Unprepared(statement), Arc::from([]), alone)
+            .run_bound(&StatementToRun::Unprepared(statement), Arc::from([]), alone)
             .await?;
         let Outcome::Rows {
             columns, source, ..
@@ -79,7 +79,7 @@ impl Session {
         options: CopyOptions,
         filter: Option<&sqlparser::ast::Expr>,
     ) -> Result<Outcome, SqlError> {
-        let (txn, catalog) = self.begin_work().await?;
+        let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
         if runner.read_only {
             return Err(read_only_error("COPY FROM"));

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::state::{Session, Work};
+use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
 use crate::engine::run::{ReadyRows, rows_of};
 use crate::error::{SqlError, SqlState};
@@ -148,7 +148,7 @@ impl Session {
     pub(crate) async fn declare(
         &mut self,
         declare: &DeclareCursor,
-        work: &Work<'_>,
+        work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
         if !declare.hold {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::prepared::is_bindable;
-use super::state::{Session, Work};
+use super::state::{Session, StatementToRun};
 use super::statement::text_column;
 use crate::bind::tree::BoundStatement;
 use crate::engine::run::ReadyRows;
@@ -13,7 +13,7 @@ use crate::parse::Statement;
 use crate::parse::statement::Explain;
 use crate::result::{Outcome, RowsTag};
 use crate::settings::table::VARIABLES;
-use crate::settings::values::Values;
+use crate::settings::values::SettingValues;
 use crate::settings::variables::{Variable, option_flag};
 use crate::types::Datum;
 
@@ -35,7 +35,7 @@ impl Session {
     pub(super) async fn explain(
         &mut self,
         explain: &Explain,
-        work: &Work<'_>,
+        work: &StatementToRun<'_>,
         mut params: Arc<[Datum]>,
     ) -> Result<Outcome, SqlError> {
         let options = explain_options(explain)?;
@@ -44,7 +44,7 @@ impl Session {
             Statement::Execute(execute) => {
                 prepared = self.statement_named(&execute.name)?;
                 params = self.arguments(&prepared, &execute.args).await?;
-                inner = Work::Prepared(Arc::clone(&prepared));
+                inner = StatementToRun::Prepared(Arc::clone(&prepared));
                 if !is_bindable(&prepared.parsed.statement) {
                     return Err(SqlError::unsupported("EXPLAIN of this statement"));
                 }
@@ -63,7 +63,7 @@ impl Session {
             .settings
             .then(|| settings_line(&self.shared.values()))
             .flatten();
-        let (txn, catalog) = self.begin_work().await?;
+        let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let bound = inner.bound(&runner, &catalog)?.statement;
@@ -88,7 +88,7 @@ impl Session {
 }
 
 /// The planner's settings that differ from their defaults; `None` when none does.
-fn settings_line(values: &Values) -> Option<String> {
+fn settings_line(values: &SettingValues) -> Option<String> {
     let shown = |variable: &Variable| {
         let name = variable.name;
         let is_tuning =

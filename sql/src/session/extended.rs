@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::prepared::{Prepared, inner_with_parameters, is_bindable};
-use super::state::{Session, Work};
+use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
 use crate::engine::context::now_micros;
 use crate::error::{SqlError, SqlState};
@@ -51,11 +51,11 @@ fn no_portal(name: &str) -> SqlError {
 impl Session {
     /// Parse.
     pub async fn prepare(&mut self, name: &str, sql: &str, types: &[Oid]) -> Result<(), SqlError> {
-        self.begin_bounds();
-        self.show_active(sql, now_micros());
+        self.reset_cancel_and_deadline();
+        self.report_active(sql, now_micros());
         let bounds = self.bounds();
         let result = bounds
-            .watched(Box::pin(self.try_prepare(name, sql, types)))
+            .scope(Box::pin(self.try_prepare(name, sql, types)))
             .await;
         if result.is_err() {
             self.abort();
@@ -153,7 +153,7 @@ impl Session {
         parameters: Vec<WireValue>,
         result_formats: &[Format],
     ) -> Result<(), SqlError> {
-        self.begin_bounds();
+        self.reset_cancel_and_deadline();
         let bounds = self.bounds();
         let loaded = self.statement_to_bind(statement).await;
         let result = loaded.and_then(|prepared| {
@@ -205,7 +205,7 @@ impl Session {
                 ),
             ));
         }
-        let params = self.decoded(&prepared, &parameters)?;
+        let params = self.decode_parameters(&prepared, &parameters)?;
         let columns = prepared.output.as_ref().map_or(0, |o| o.len());
         let formats = match result_formats {
             [] => vec![Format::Text; columns],
@@ -232,7 +232,7 @@ impl Session {
     }
 
     /// Decodes the parameters of a statement.
-    pub(super) fn decoded(
+    pub(super) fn decode_parameters(
         &self,
         prepared: &Prepared,
         parameters: &[WireValue],
@@ -278,7 +278,7 @@ impl Session {
     pub async fn execute(&mut self, portal: &str) -> Result<Outcome, SqlError> {
         self.begin_command();
         let bounds = self.bounds();
-        let result = bounds.watched(Box::pin(self.try_execute(portal))).await;
+        let result = bounds.scope(Box::pin(self.try_execute(portal))).await;
         if result.is_err() {
             self.abort();
         }
@@ -300,12 +300,12 @@ impl Session {
         self.advance_pipeline(&prepared);
         self.has_open_readers = self.has_open_portals(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
-        self.show_active(&parsed.text, self.statement_time);
+        self.report_active(&parsed.text, self.statement_time);
         self.note_start(&parsed);
         if parsed.as_of.is_some() {
             Box::pin(self.apply_as_of(&parsed, &params, &prepared.params)).await?;
         }
-        let work = Work::Prepared(prepared);
+        let work = StatementToRun::Prepared(prepared);
         if is_bindable(&parsed.statement) {
             self.check_not_failed(&parsed.statement)?;
             return self.run_bound(&work, params, false).await;

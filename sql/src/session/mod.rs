@@ -23,7 +23,7 @@ mod transaction;
 pub use crate::interrupt::CancelHandle;
 pub use crate::parse::Parsed;
 pub use state::Session;
-pub(crate) use state::{Work, read_only_error};
+pub(crate) use state::{StatementToRun, read_only_error};
 
 #[cfg(test)]
 mod tests;

@@ -25,7 +25,7 @@ impl Engine {
     /// # Errors
     /// A message for the operator.
     pub async fn name_spans(self: &Arc<Self>, spans: &[Span]) -> Result<Vec<NamedSpan>, String> {
-        let session = self.operator().map_err(|e| notice_text(&e))?;
+        let session = self.operator_session().map_err(|e| notice_text(&e))?;
         let cache = Arc::clone(&session.shared.catalog);
         let newest = async { cache.load(&self.begin_reading().await?).await };
         let catalog = match tokio::time::timeout(CATALOG_TIME_MAX, newest).await {
@@ -53,7 +53,7 @@ impl Engine {
         self: &Arc<Self>,
         statement: &str,
     ) -> Result<Vec<SqlError>, SqlError> {
-        let mut session = self.operator()?;
+        let mut session = self.operator_session()?;
         let statements = session.split(statement)?;
         let [statement] = statements.as_slice() else {
             return Err(not_a_split_statement());
@@ -72,7 +72,7 @@ impl Engine {
     }
 
     /// Opens a superuser session in the database `postgres` without contacting the cluster.
-    fn operator(self: &Arc<Self>) -> Result<Session, SqlError> {
+    fn operator_session(self: &Arc<Self>) -> Result<Session, SqlError> {
         let database = self.catalogs.latest_databases().named("postgres");
         let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);
         let (user, settings) = (DATABASE_OWNER.to_owned(), Settings::new(&[])?);

@@ -36,7 +36,7 @@ impl Session {
             let known = self.statements.get(name).cloned();
             let known = known.filter(|known| is_bindable(&known.parsed.statement));
             let Some(prepared) = known else { break };
-            match self.decoded(&prepared, &parameters) {
+            match self.decode_parameters(&prepared, &parameters) {
                 Ok(params) => ahead.push((prepared, params)),
                 Err(_) => break,
             }
@@ -63,7 +63,7 @@ impl Session {
         cx: &ExecContext,
         runner: &'a Runner,
     ) -> Option<BoxFuture<'a, ()>> {
-        let own = exec::rows_ahead(statement, cx)?;
+        let own = exec::rows_to_prefetch(statement, cx)?;
         // A plain read of one row takes one round trip anyway.
         if self.pipelined.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some())
         {
@@ -72,7 +72,7 @@ impl Session {
         let next = self.pipelined.iter().map_while(|(prepared, params)| {
             let bound = prepared.bound(runner, &cx.catalog).ok()?;
             let cx = runner.context(&cx.catalog, Arc::clone(params));
-            exec::rows_ahead(&bound.statement, &cx)
+            exec::rows_to_prefetch(&bound.statement, &cx)
         });
         runner.txn.prefetch(own.into_iter().chain(next.flatten()))
     }

@@ -40,7 +40,7 @@ impl Session {
             SplitPoints::Unsplit(_) | SplitPoints::UnsplitAll => "UNSPLIT",
         };
         self.require_no_block(&format!("{tag} ... {what}"))?;
-        let (txn, catalog) = self.begin_work().await?;
+        let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
         let Some(target) = Target::find(&runner, &catalog, split)? else {
             let name = names::parts(&split.name).join(".");

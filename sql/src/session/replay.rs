@@ -20,12 +20,12 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::prepared::{Prepared, is_bindable};
-use super::state::{Session, Work};
+use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
 use crate::parse;
 use crate::result::{Outcome, RowBatch, RowSource};
-use crate::settings::values::Values;
+use crate::settings::values::SettingValues;
 use crate::types::{Datum, arrow};
 
 /// Maximum statements and savepoints logged per transaction.
@@ -53,7 +53,7 @@ struct ReplayStatement {
     what: ReplaySource,
     params: Arc<[Datum]>,
     /// The variables at the time of execution.
-    settings: Arc<Values>,
+    settings: Arc<SettingValues>,
     /// Microseconds since 1970 at its start.
     time: i64,
     result_digest: Arc<ResultDigest>,
@@ -186,9 +186,9 @@ impl Session {
     /// with.
     pub(super) fn record_for_replay(
         &mut self,
-        work: &Work<'_>,
+        work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
-        values: &Arc<Values>,
+        values: &Arc<SettingValues>,
         outcome: Outcome,
     ) -> Outcome {
         let (text, time) = (&self.text, self.statement_time);
@@ -206,8 +206,8 @@ impl Session {
         log.statements += 1;
         log.steps.push(Step::Statement(ReplayStatement {
             what: match work {
-                Work::Unprepared(_) => ReplaySource::Text(Arc::clone(text)),
-                Work::Prepared(prepared) => ReplaySource::Prepared(Arc::clone(prepared)),
+                StatementToRun::Unprepared(_) => ReplaySource::Text(Arc::clone(text)),
+                StatementToRun::Prepared(prepared) => ReplaySource::Prepared(Arc::clone(prepared)),
             },
             params,
             settings: Arc::clone(values),
@@ -309,7 +309,7 @@ impl Session {
         let params = Arc::clone(&done.params);
         let outcome = match &done.what {
             ReplaySource::Prepared(prepared) => {
-                let work = Work::Prepared(Arc::clone(prepared));
+                let work = StatementToRun::Prepared(Arc::clone(prepared));
                 self.run_with_retries(&work, params, false).await?
             }
             ReplaySource::Text(text) => {
@@ -321,7 +321,7 @@ impl Session {
                 if !is_bindable(&one.statement) {
                     return Ok(false);
                 }
-                let work = Work::Unprepared(&one.statement);
+                let work = StatementToRun::Unprepared(&one.statement);
                 self.run_with_retries(&work, params, false).await?
             }
         };

@@ -23,7 +23,7 @@ use crate::bind::tree::BoundStatement;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
-use crate::engine::cancel::{Bounds, CancelHandle};
+use crate::engine::cancel::{CancelHandle, Interrupts};
 use crate::engine::context::{SharedSession, now_micros};
 use crate::engine::lock_log::LockLog;
 use crate::engine::registry::Registration;
@@ -37,7 +37,7 @@ use crate::result::{Outcome, SideMessage, TransactionStatus};
 use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
-use crate::settings::values::Values;
+use crate::settings::values::SettingValues;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
@@ -48,21 +48,24 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The statement to run.
 #[derive(Clone)]
-pub(crate) enum Work<'a> {
+pub(crate) enum StatementToRun<'a> {
     /// An unprepared statement, bound at execution.
     Unprepared(&'a Statement),
     /// A prepared one.
     Prepared(Arc<Prepared>),
 }
 
-impl Work<'_> {
+impl StatementToRun<'_> {
     /// The work for `statement`, nested in this DECLARE or EXPLAIN.
-    pub(super) fn inner<'s>(&self, statement: &'s Statement) -> Work<'s> {
+    pub(super) fn inner<'s>(&self, statement: &'s Statement) -> StatementToRun<'s> {
         let prepared = match self {
             Self::Unprepared(_) => None,
             Self::Prepared(prepared) => prepared.inner.clone(),
         };
-        prepared.map_or(Work::Unprepared(statement), Work::Prepared)
+        prepared.map_or(
+            StatementToRun::Unprepared(statement),
+            StatementToRun::Prepared,
+        )
     }
 
     pub(super) fn bound(
@@ -87,7 +90,7 @@ pub struct Session {
     /// The text of the statement that runs, if it came as text.
     pub(super) text: Arc<str>,
     /// The variables of the statement being replayed.
-    pub(super) replayed_settings: Option<Arc<Values>>,
+    pub(super) replayed_settings: Option<Arc<SettingValues>>,
     /// An earlier statement of the transaction may still stream rows to the client.
     pub(super) has_open_readers: bool,
     /// The last statement's catalog, if it has user-defined types: results can be formatted after the commit.
@@ -130,8 +133,8 @@ impl Session {
 
     /// Parses a whole query string.
     pub fn split(&mut self, sql: &str) -> Result<Vec<Parsed>, SqlError> {
-        self.begin_bounds();
-        self.show_active(sql, now_micros());
+        self.reset_cancel_and_deadline();
+        self.report_active(sql, now_micros());
         let statements = self.bounds().sync_scope(|| parse::split(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);
@@ -150,7 +153,7 @@ impl Session {
                 .transaction
                 .as_ref()
                 .is_none_or(|t| !t.block && t.statements == 0);
-        let work = Work::Unprepared(&statement.statement);
+        let work = StatementToRun::Unprepared(&statement.statement);
         let as_of_applied = match statement.as_of {
             Some(_) => Box::pin(self.apply_as_of(statement, &[], &[])).await,
             None => Ok(()),
@@ -159,7 +162,7 @@ impl Session {
             Ok(()) => {
                 let bounds = self.bounds();
                 let done = self.dispatch(&statement.statement, work, Arc::from([]), is_whole_txn);
-                bounds.watched(Box::pin(done)).await
+                bounds.scope(Box::pin(done)).await
             }
             Err(error) => Err(error),
         };
@@ -175,7 +178,7 @@ impl Session {
             return Ok(());
         }
         // The last statement's deadline may have passed long before Sync arrives.
-        self.begin_bounds();
+        self.reset_cancel_and_deadline();
         let done = self.commit_work().await;
         self.drop_portals();
         done
@@ -284,11 +287,11 @@ impl Session {
     pub(crate) fn begin_command(&mut self) {
         self.statement_time = now_micros();
         self.source_as_of = None;
-        self.begin_bounds();
+        self.reset_cancel_and_deadline();
     }
 
     /// Discards earlier cancel requests and starts `statement_timeout`.
-    pub(crate) fn begin_bounds(&mut self) {
+    pub(crate) fn reset_cancel_and_deadline(&mut self) {
         self.shared.cancel.clear();
         if self.shared.termination.is_requested() {
             self.shared.cancel.cancel();
@@ -302,8 +305,8 @@ impl Session {
         self.deadline = None;
     }
 
-    pub(crate) fn bounds(&self) -> Bounds {
-        Bounds {
+    pub(crate) fn bounds(&self) -> Interrupts {
+        Interrupts {
             cancel: self.shared.cancel.clone(),
             deadline: self.deadline,
         }
@@ -410,7 +413,7 @@ impl Session {
     /// seen no results, so a write commits at once.
     pub(crate) async fn run_bound(
         &mut self,
-        work: &Work<'_>,
+        work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
@@ -434,7 +437,7 @@ impl Session {
     /// Runs a query or a write, retrying each time its transaction moves to a new snapshot.
     pub(super) async fn run_with_retries(
         &mut self,
-        work: &Work<'_>,
+        work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
@@ -457,11 +460,11 @@ impl Session {
 
     async fn try_bound(
         &mut self,
-        work: &Work<'_>,
+        work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
-        let (txn, catalog) = self.begin_work().await?;
+        let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let mut bound = work.bound(&runner, &catalog)?;
@@ -542,12 +545,12 @@ impl Session {
         statement: &SchemaChange,
         is_whole_txn: bool,
     ) -> Result<String, SqlError> {
-        let (txn, mut catalog) = self.begin_work().await?;
+        let (txn, mut catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
         let bounds = runner.bounds.clone();
         let locking = ddl::lock_catalog(statement, &runner, &catalog);
         if bounds.run(locking.boxed()).await? {
-            (_, catalog) = self.begin_work().await?;
+            (_, catalog) = self.begin_kv_statement().await?;
         }
         let done = bounds
             .run(Box::pin(ddl::execute(statement, runner, catalog)))
@@ -572,7 +575,7 @@ impl Session {
     /// The catalog for the steps before execution (Parse, Describe).
     pub(crate) async fn catalog_now(&mut self) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
-            let (txn, catalog) = self.begin_work().await?;
+            let (txn, catalog) = self.begin_kv_statement().await?;
             // This lookup adds no catalog dependencies to the transaction.
             txn.depend_on(&[]);
             return Ok((self.runner(txn), catalog));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::prepared::Prepared;
-use super::state::{Session, Work, read_only_error};
+use super::state::{Session, StatementToRun, read_only_error};
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::TableDesc;
 use crate::engine::run::ReadyRows;
@@ -39,7 +39,7 @@ impl Session {
     pub(crate) async fn dispatch(
         &mut self,
         statement: &Statement,
-        work: Work<'_>,
+        work: StatementToRun<'_>,
         params: Arc<[Datum]>,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
@@ -280,7 +280,7 @@ impl Session {
         }
         Box::pin(self.dispatch(
             &parsed.statement,
-            Work::Prepared(prepared),
+            StatementToRun::Prepared(prepared),
             params,
             is_whole_txn,
         ))

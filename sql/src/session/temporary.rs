@@ -15,7 +15,7 @@ impl Session {
 
     /// DISCARD TEMP; a rollback undoes it.
     pub(super) async fn discard_temporary(&mut self) -> Result<(), SqlError> {
-        let (txn, _) = self.begin_work().await?;
+        let (txn, _) = self.begin_kv_statement().await?;
         txn.depend_on(&[]);
         if txn.has_private_rows() {
             txn.set_private_rows(&PrivateRows::default());

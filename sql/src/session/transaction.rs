@@ -157,7 +157,9 @@ impl Session {
     }
 
     /// Begins the KV transaction, or a new statement in it. Returns it with its catalog snapshot.
-    pub(crate) async fn begin_work(&mut self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
+    pub(crate) async fn begin_kv_statement(
+        &mut self,
+    ) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
         let bounds = self.bounds();
         bounds.run(self.begin_unbounded()).await
     }
@@ -192,7 +194,7 @@ impl Session {
         if !fresh {
             txn.begin_statement(has_open_readers).await?;
             // After acquiring an advisory lock, the transaction must see the previous holder's writes.
-            if tx.isolation == IsolationLevel::Serializable && advisory.is_behind() {
+            if tx.isolation == IsolationLevel::Serializable && advisory.take_snapshot_stale() {
                 txn.catch_up().boxed().await?;
             }
         }
@@ -466,7 +468,7 @@ impl Session {
         if !self.in_block() {
             return Err(not_in_block("SAVEPOINT"));
         }
-        let (txn, _) = self.begin_work().await?;
+        let (txn, _) = self.begin_kv_statement().await?;
         txn.depend_on(&[]);
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.transaction_hold_count();
@@ -491,7 +493,7 @@ impl Session {
 
     /// Recreates a savepoint during replay, unless it has been released.
     pub(super) async fn restore_savepoint(&mut self, number: u64) -> Result<(), SqlError> {
-        let (txn, catalog) = self.begin_work().await?;
+        let (txn, catalog) = self.begin_kv_statement().await?;
         let deferred = self.shared.deferred.mark();
         let mut savepoints = self.transaction().savepoints.iter_mut();
         if let Some(entry) = savepoints.find(|entry| entry.number == number) {

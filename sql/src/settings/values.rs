@@ -15,7 +15,7 @@ use crate::types::datetime::Zone;
 
 /// The values of all variables, with parsed copies of those on the statement path.
 #[derive(Clone, Debug)]
-pub(crate) struct Values {
+pub(crate) struct SettingValues {
     /// Canonical values that are not the defaults, by PostgreSQL's spelling of the name.
     changed: BTreeMap<String, String>,
     /// `TimeZone`.
@@ -65,7 +65,7 @@ pub(crate) enum LoggedStatements {
     All,
 }
 
-impl Default for Values {
+impl Default for SettingValues {
     fn default() -> Self {
         let mut values = Self {
             changed: BTreeMap::new(),
@@ -95,7 +95,7 @@ impl Default for Values {
     }
 }
 
-impl Values {
+impl SettingValues {
     /// The canonical value of a variable, `None` if there is none of that name.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         match variables::find(name) {
@@ -196,19 +196,19 @@ pub(crate) fn isolation_name(level: IsolationLevel) -> &'static str {
 /// The layers as saved by a savepoint.
 #[derive(Clone, Debug)]
 pub(crate) struct SavedSettings {
-    session: Arc<Values>,
-    current: Arc<Values>,
+    session: Arc<SettingValues>,
+    current: Arc<SettingValues>,
 }
 
 /// The variables of a session.
 #[derive(Debug)]
 pub(crate) struct Settings {
     /// The values that RESET restores.
-    start: Arc<Values>,
+    start: Arc<SettingValues>,
     /// The values in effect after the transaction commits.
-    session: Arc<Values>,
+    session: Arc<SettingValues>,
     /// The values in effect now. SET LOCAL changes only this layer.
-    current: Arc<Values>,
+    current: Arc<SettingValues>,
     /// Reported variables that changed since they were last taken.
     reports: Vec<&'static str>,
 }
@@ -216,7 +216,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// The values at the start of a session: the defaults and what the client asked for.
     pub(crate) fn new(start: &[(String, String)]) -> Result<Self, SqlError> {
-        let values = Arc::new(Values::default());
+        let values = Arc::new(SettingValues::default());
         let mut settings = Self {
             start: Arc::clone(&values),
             session: Arc::clone(&values),
@@ -232,7 +232,7 @@ impl Settings {
     }
 
     /// The values in effect now.
-    pub(crate) fn current(&self) -> &Arc<Values> {
+    pub(crate) fn current(&self) -> &Arc<SettingValues> {
         &self.current
     }
 
@@ -305,7 +305,7 @@ impl Settings {
         if !folded.contains('.') || !folded.split('.').all(word) {
             return Err(variables::unrecognized(name));
         }
-        let put = |values: &mut Arc<Values>| {
+        let put = |values: &mut Arc<SettingValues>| {
             let changed = &mut Arc::make_mut(values).changed;
             match value {
                 Some(value) => changed.insert(folded.clone(), value.to_owned()),
@@ -352,7 +352,7 @@ impl Settings {
         }
     }
 
-    fn replace_current(&mut self, values: Arc<Values>) {
+    fn replace_current(&mut self, values: Arc<SettingValues>) {
         if Arc::ptr_eq(&values, &self.current) {
             return;
         }

@@ -237,7 +237,7 @@ fn build_binary<'a>(values: impl Iterator<Item = &'a Datum>) -> Result<ArrayRef,
             }
             Datum::Array(v) => {
                 interrupt::check()?;
-                let _reservation = memory_limit::reserve(value.shallow_memory())?;
+                let _reservation = memory_limit::reserve(value.estimated_memory())?;
                 builder.push(Some(&v.to_bytes()))?;
             }
             Datum::Record(fields) => {

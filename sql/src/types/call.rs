@@ -33,7 +33,7 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     };
     match &value {
         Datum::Array(array) => check_items(&array.items)?,
-        other => memory_limit::track_allocation(other.shallow_memory())?,
+        other => memory_limit::track_allocation(other.estimated_memory())?,
     }
     Ok(value)
 }
@@ -44,7 +44,7 @@ fn reserve_result(function: &Function, args: &[Datum]) -> Result<Option<Reservat
     if result.is_some_and(|ty| ty.len > 0) {
         return Ok(None);
     }
-    let bytes: usize = args.iter().map(Datum::shallow_memory).sum();
+    let bytes: usize = args.iter().map(Datum::estimated_memory).sum();
     memory_limit::reserve(bytes.saturating_mul(2)).map(Some)
 }
 
@@ -56,7 +56,7 @@ fn is_large(value: &Datum) -> bool {
     match value {
         Datum::Text(text) | Datum::Json(text) => text.len() > LARGE,
         Datum::Bytea(bytes) => bytes.len() > LARGE,
-        Datum::Array(_) | Datum::Record(_) => value.shallow_memory() > LARGE * size_of::<Datum>(),
+        Datum::Array(_) | Datum::Record(_) => value.estimated_memory() > LARGE * size_of::<Datum>(),
         _ => false,
     }
 }

@@ -162,7 +162,7 @@ impl Datum {
     }
 
     /// An estimate of [`Self::memory`] that looks at the first and the last item of an array only.
-    pub(crate) fn shallow_memory(&self) -> usize {
+    pub(crate) fn estimated_memory(&self) -> usize {
         match self {
             Self::Array(v) => {
                 let ends = v
@@ -170,9 +170,9 @@ impl Datum {
                     .first()
                     .into_iter()
                     .chain(v.items.iter().skip(1).next_back());
-                v.items.len() * ends.map(Self::shallow_memory).min().unwrap_or(0)
+                v.items.len() * ends.map(Self::estimated_memory).min().unwrap_or(0)
             }
-            Self::Record(v) => v.iter().map(|(_, field)| field.shallow_memory()).sum(),
+            Self::Record(v) => v.iter().map(|(_, field)| field.estimated_memory()).sum(),
             other => other.memory(),
         }
     }

@@ -86,14 +86,14 @@ pub fn apply(value: Datum, ty: PgType, explicit: bool) -> Result<Datum, SqlError
     }
     Ok(match value {
         Datum::Text(text) => match ty.oid {
-            Oid::VARCHAR => Datum::Text(character(
+            Oid::VARCHAR => Datum::Text(fit_length(
                 text,
                 ty.typmod - 4,
                 explicit,
                 "character varying",
             )?),
             Oid::BPCHAR => {
-                let cut = character(text, ty.typmod - 4, explicit, "character")?;
+                let cut = fit_length(text, ty.typmod - 4, explicit, "character")?;
                 let trimmed = cut.trim_end_matches(' ');
                 if trimmed.len() == cut.len() {
                     Datum::Text(cut)
@@ -126,7 +126,12 @@ pub fn apply(value: Datum, ty: PgType, explicit: bool) -> Result<Datum, SqlError
     })
 }
 
-fn character(text: Arc<str>, limit: i32, explicit: bool, name: &str) -> Result<Arc<str>, SqlError> {
+fn fit_length(
+    text: Arc<str>,
+    limit: i32,
+    explicit: bool,
+    name: &str,
+) -> Result<Arc<str>, SqlError> {
     let limit = usize::try_from(limit).unwrap_or(0);
     if text.len() <= limit {
         return Ok(text);

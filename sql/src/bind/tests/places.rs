@@ -4,7 +4,7 @@ use std::task::Poll;
 
 use super::fixture::Fixture;
 use crate::bind::Binder;
-use crate::interrupt::{Bounds, CancelHandle};
+use crate::interrupt::{CancelHandle, Interrupts};
 use crate::scheduling::{self, Place};
 
 /// Returns whether the statement is flagged as long-running, and whether a call remains unfolded.
@@ -27,7 +27,7 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
 fn constants_are_computed_no_longer_than_their_statement_may_run() {
     let sql = "select lpad('x', 3000000)";
     assert_eq!(bound(sql, Place::Pool), (false, false));
-    let over = Bounds {
+    let over = Interrupts {
         cancel: CancelHandle::default(),
         deadline: None,
     };

@@ -46,7 +46,7 @@ async fn handle(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     while let Some((subject, events)) = queue.pop_front() {
-        scheduling::pause_when_long().await;
+        scheduling::yield_if_long().await;
         let Subject {
             cause, constraint, ..
         } = subject;

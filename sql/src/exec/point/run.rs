@@ -176,7 +176,7 @@ fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datu
 
 impl PointPlan {
     /// The rows to prefetch and possibly lock; `None` if the exact set of locked rows is unknown.
-    pub fn rows_ahead(&self, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
+    pub fn rows_to_prefetch(&self, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
         let (read, lock) = match self {
             Self::Select { read, .. } => (read, PrefetchLock::None),
             Self::Update { read, .. } if !read.table.children.is_empty() => {

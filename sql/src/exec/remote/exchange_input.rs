@@ -13,7 +13,7 @@ use pontoon_kv::NodeId;
 use crate::error::SqlError;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
-use crate::exec::vector::leaf::OwnExec;
+use crate::exec::vector::leaf::CustomExec;
 
 use super::fetch::{Batches, Cursor, Pages, SharedReadState};
 use super::serve::FragmentId;
@@ -34,7 +34,7 @@ pub fn exchange_input(
             batches,
         )))
     };
-    OwnExec::plan("given", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("given", schema, Vec::new(), Arc::new(start))
 }
 
 fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Batches, SqlError> {

@@ -18,7 +18,7 @@ use crate::error::{Recovery, SqlError, SqlState};
 use crate::exec::context::Runtime;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
-use crate::exec::vector::leaf::OwnExec;
+use crate::exec::vector::leaf::CustomExec;
 
 use super::SqlPeers;
 use super::lease::Renewal;
@@ -120,7 +120,7 @@ pub fn gather(
         let all = stream::select_all(all).boxed();
         Ok(reading.clone().counted(all))
     };
-    OwnExec::plan("gather", schema, vec![local], Arc::new(start))
+    CustomExec::plan("gather", schema, vec![local], Arc::new(start))
 }
 
 /// An operator that concatenates the rows of fragments in order.
@@ -154,7 +154,7 @@ pub fn in_order(
             });
         Ok(reading.counted(rows.boxed()))
     };
-    OwnExec::plan("parts", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("parts", schema, Vec::new(), Arc::new(start))
 }
 
 fn execute(reading: &SharedReadState, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
-use crate::interrupt::{Bounds, CancelHandle};
+use crate::interrupt::{CancelHandle, Interrupts};
 use crate::threads::LongThreads;
 
 use super::produce::{PageResult, Progress, produce};
@@ -133,7 +133,7 @@ impl Cursors {
     pub(crate) async fn answer(
         &self,
         peer_request: &[u8],
-        context: impl FnOnce(&PlanFragment) -> Result<(ExecContext, Bounds), SqlError>,
+        context: impl FnOnce(&PlanFragment) -> Result<(ExecContext, Interrupts), SqlError>,
         sessions: &impl LocalSessions,
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(peer_request)? {
@@ -197,7 +197,7 @@ impl Cursors {
         number: FragmentId,
         part: PlanFragment,
         cx: ExecContext,
-        bounds: Bounds,
+        bounds: Interrupts,
     ) -> Result<Arc<Cursor>, Reply> {
         let mut registry = self.registry.lock();
         if registry.running.len() >= CURSORS_MAX {
@@ -222,7 +222,7 @@ impl Cursors {
         let (work, producer) = abortable(produce(part, cx, senders, Arc::clone(&cursor.progress)));
         self.threads.spawn(async move {
             // An error means that the fragment was aborted.
-            let _ = bounds.watched(work).await;
+            let _ = bounds.scope(work).await;
         });
         let (all, leased) = (Arc::clone(&self.registry), Arc::clone(&cursor));
         let expiry = tokio::spawn(async move {

@@ -20,7 +20,7 @@ use crate::error::SqlError;
 use crate::exec::context::Runtime;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
-use crate::exec::vector::leaf::OwnExec;
+use crate::exec::vector::leaf::CustomExec;
 
 use super::SqlPeers;
 use super::distribution::Shuffled;
@@ -53,7 +53,7 @@ pub fn shuffle(
         let batches = stream::once(opened).flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
 }
 
 /// An open producer.

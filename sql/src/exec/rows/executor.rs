@@ -144,7 +144,7 @@ impl Executor {
     /// Checks for an interrupt, and yields if this poll has run long.
     pub(super) async fn pause(&self) -> Result<(), SqlError> {
         self.cx.eval.check_cancelled()?;
-        scheduling::pause_when_long().await;
+        scheduling::yield_if_long().await;
         Ok(())
     }
 
@@ -444,7 +444,7 @@ impl Executor {
                     .map(|p| layout.datum(&view, *p))
                     .collect::<Result<Values, _>>()?;
                 if exact || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
-                    memory_limit::track_allocation(row.iter().map(Datum::shallow_memory).sum())?;
+                    memory_limit::track_allocation(row.iter().map(Datum::estimated_memory).sum())?;
                     memory_limit::push_row(&mut out, row)?;
                     if out.len() >= wanted {
                         return Ok(out);

@@ -22,7 +22,7 @@ use crate::exec::error::into_datafusion;
 use crate::types::Datum;
 use crate::types::arrow::value_offsets;
 
-use super::leaf::OwnExec;
+use super::leaf::CustomExec;
 use super::lower::unexpected;
 
 /// Rows per batch; fewer if the rows are wide.
@@ -67,7 +67,7 @@ pub(super) fn with_batch_limit<const N: usize>(
         let batches = stream::once(started).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    Ok(OwnExec::plan(
+    Ok(CustomExec::plan(
         "limited",
         schema,
         inputs.into(),
@@ -138,5 +138,5 @@ fn replay(
     let batches = Mutex::new(Some(Box::pin(batches) as SendableRecordBatchStream));
     let twice = || into_datafusion(SqlError::internal("an input was started twice"));
     let start = move |_| batches.lock().take().ok_or_else(twice);
-    OwnExec::plan("replay", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("replay", schema, Vec::new(), Arc::new(start))
 }

@@ -23,7 +23,7 @@ use crate::types::Datum;
 use crate::types::arrow::build_array;
 
 use super::batch_size::{BATCH_ROWS, leading_rows};
-use super::leaf::{OwnExec, schema_of};
+use super::leaf::{CustomExec, schema_of};
 use super::stream::rows_of;
 
 /// Ids of the synthetic CTEs, in a range disjoint from the binder's.
@@ -79,7 +79,7 @@ pub fn bridge(
         let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
         Ok(Box::pin(stream) as SendableRecordBatchStream)
     };
-    OwnExec::plan("rows", schema, execs, Arc::new(start))
+    CustomExec::plan("rows", schema, execs, Arc::new(start))
 }
 
 struct Running {

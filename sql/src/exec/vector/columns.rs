@@ -149,7 +149,7 @@ impl ColumnReader {
                         end,
                     };
                     if self.read_chunk(&chunk, &part).await? {
-                        self.pass(part.end);
+                        self.advance_to(part.end);
                     } else {
                         self.runtime.column_cache().drop_chunk(self.storage, &chunk);
                     }
@@ -161,7 +161,7 @@ impl ColumnReader {
                         Some(range) if start < range => end.min(range),
                         _ => end,
                     };
-                    self.pass(end.clone());
+                    self.advance_to(end.clone());
                     self.open(Span { start, end });
                 }
             }
@@ -169,7 +169,7 @@ impl ColumnReader {
     }
 
     /// Advances the current span to `key`.
-    fn pass(&mut self, key: Key) {
+    fn advance_to(&mut self, key: Key) {
         if let Some(span) = self.spans.front_mut() {
             span.start = key;
         }

@@ -16,7 +16,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 
-use super::leaf::OwnExec;
+use super::leaf::CustomExec;
 
 /// A slice is copied if its buffers exceed its size by this factor.
 const SLACK_MAX: usize = 2;
@@ -33,7 +33,7 @@ pub(super) fn compacted(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan>
             .map(|batch| compact(batch?));
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::plan("compact", schema, vec![input], Arc::new(start))
+    CustomExec::plan("compact", schema, vec![input], Arc::new(start))
 }
 
 fn compact(batch: RecordBatch) -> Result<RecordBatch> {

@@ -88,13 +88,13 @@ impl Evaluator {
     /// The values of an expression.
     pub fn array(&self, expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, SqlError> {
         let value = self.value(expr, batch)?;
-        self.spread(value, expr.ty().oid, batch.num_rows())
+        self.to_array(value, expr.ty().oid, batch.num_rows())
     }
 
     /// The rows for which all conditions are true.
     pub fn mask(&self, conditions: &[Expr], batch: &RecordBatch) -> Result<BooleanArray, SqlError> {
         let value = self.connective(conditions, false, batch)?;
-        let array = self.spread(value, Oid::BOOL, batch.num_rows())?;
+        let array = self.to_array(value, Oid::BOOL, batch.num_rows())?;
         let array = booleans(&array)?;
         Ok(if array.null_count() == 0 {
             array.clone()
@@ -122,7 +122,7 @@ impl Evaluator {
         out.finish()
     }
 
-    fn spread(&self, value: Value, oid: Oid, rows: usize) -> Result<ArrayRef, SqlError> {
+    fn to_array(&self, value: Value, oid: Oid, rows: usize) -> Result<ArrayRef, SqlError> {
         match value {
             Value::Column(array) => Ok(array),
             Value::Single(value) => build_array(oid, std::iter::repeat_n(&value, rows)),
@@ -268,7 +268,7 @@ impl Evaluator {
                 row_args.push(match column {
                     Value::Column(array) => {
                         let value = datum_at(array.as_ref(), row, arg.ty().oid);
-                        memory_limit::track_allocation(value.shallow_memory())?;
+                        memory_limit::track_allocation(value.estimated_memory())?;
                         value
                     }
                     Value::Single(value) => value.clone(),
@@ -305,7 +305,10 @@ impl Evaluator {
         let (left, right) = (self.value(left, batch)?, self.value(right, batch)?);
         let rows = batch.num_rows();
         if let (Value::Single(_), Value::Single(_)) = (&left, &right) {
-            let columns = [self.spread(left, a, rows)?, self.spread(right, b, rows)?];
+            let columns = [
+                self.to_array(left, a, rows)?,
+                self.to_array(right, b, rows)?,
+            ];
             let [l, r] = &columns;
             return compared(comparison, l, false, r, false).map(Some);
         }

@@ -11,7 +11,7 @@ use datafusion::physical_plan::filter::batch_filter;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, future, stream};
 
-use super::leaf::OwnExec;
+use super::leaf::CustomExec;
 
 /// The rows of `input` that satisfy `predicate`.
 pub(super) fn filter(
@@ -28,5 +28,5 @@ pub(super) fn filter(
             .try_filter(|batch| future::ready(batch.num_rows() > 0));
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::plan("filter", schema, vec![input], Arc::new(start))
+    CustomExec::plan("filter", schema, vec![input], Arc::new(start))
 }

@@ -21,7 +21,7 @@ pub type StreamFactory =
     Arc<dyn Fn(Vec<SendableRecordBatchStream>) -> Result<SendableRecordBatchStream> + Send + Sync>;
 
 /// A custom operator.
-pub struct OwnExec {
+pub struct CustomExec {
     name: &'static str,
     inputs: Vec<Arc<dyn ExecutionPlan>>,
     start: StreamFactory,
@@ -37,7 +37,7 @@ pub fn schema_of(columns: &[Column]) -> SchemaRef {
     Arc::new(Schema::new(columns.iter().map(field).collect::<Vec<_>>()))
 }
 
-impl OwnExec {
+impl CustomExec {
     /// An operator with one partition.
     pub fn plan(
         name: &'static str,
@@ -60,19 +60,19 @@ impl OwnExec {
     }
 }
 
-impl fmt::Debug for OwnExec {
+impl fmt::Debug for CustomExec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl DisplayAs for OwnExec {
+impl DisplayAs for CustomExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl ExecutionPlan for OwnExec {
+impl ExecutionPlan for CustomExec {
     fn name(&self) -> &'static str {
         self.name
     }

@@ -15,7 +15,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::error::into_datafusion;
 use crate::scheduling;
 
-use super::leaf::OwnExec;
+use super::leaf::CustomExec;
 
 /// Wraps `exec` with a yield and interrupt check per batch.
 pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
@@ -26,12 +26,12 @@ pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn 
         let batches = futures::stream::iter(inputs).flatten().then(move |batch| {
             let eval = Arc::clone(&eval);
             async move {
-                scheduling::pause_when_long().await;
+                scheduling::yield_if_long().await;
                 eval.check_cancelled().map_err(into_datafusion)?;
                 batch
             }
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    OwnExec::plan("pass", schema, vec![exec], Arc::new(start))
+    CustomExec::plan("pass", schema, vec![exec], Arc::new(start))
 }

@@ -20,7 +20,7 @@ use crate::scheduling;
 
 use super::columns::{ColumnReader, Columns};
 use super::evaluate::Evaluator;
-use super::leaf::{OwnExec, schema_of};
+use super::leaf::{CustomExec, schema_of};
 
 /// The operator of a scan. `limit` may be given only if the scan has no filter.
 pub fn scan(
@@ -36,7 +36,7 @@ pub fn scan(
     let start_schema = Arc::clone(&schema);
     let start = move |_| {
         let keys = keys_of(&cx, &scan, None).map_err(into_datafusion)?;
-        let running = Running {
+        let running = RunningScan {
             reader: ColumnReader::new(&cx, &scan, Arc::clone(&layout), keys, limit),
             scan: Arc::clone(&scan),
             evaluator: Arc::clone(&evaluator),
@@ -51,10 +51,15 @@ pub fn scan(
         let stream = RecordBatchStreamAdapter::new(Arc::clone(&start_schema), batches);
         Ok(Box::pin(stream) as _)
     };
-    Ok(OwnExec::plan("scan", schema, Vec::new(), Arc::new(start)))
+    Ok(CustomExec::plan(
+        "scan",
+        schema,
+        Vec::new(),
+        Arc::new(start),
+    ))
 }
 
-struct Running {
+struct RunningScan {
     reader: ColumnReader,
     scan: Arc<TableScan>,
     evaluator: Arc<Evaluator>,
@@ -65,7 +70,7 @@ struct Running {
     whole: bool,
 }
 
-impl Running {
+impl RunningScan {
     async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         loop {
             let Some(columns) = self.reader.next().await? else {
@@ -81,7 +86,7 @@ impl Running {
                 part.read.fetch_add(columns.rows, Ordering::Relaxed);
             }
             self.evaluator.cx.eval.check_cancelled()?;
-            scheduling::pause_when_long().await;
+            scheduling::yield_if_long().await;
             let batch = self.filtered(columns)?;
             if batch.num_rows() > 0 {
                 return Ok(Some(batch));

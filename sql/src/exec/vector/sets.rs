@@ -19,7 +19,7 @@ use crate::exec::rows::{Executor, RowFilter, Slots, Values};
 use crate::scheduling;
 use crate::types::KEEPS_BLANKS_TYPMOD;
 
-use super::leaf::{OwnExec, schema_of};
+use super::leaf::{CustomExec, schema_of};
 use super::lower::{Lowered, compares_natively};
 use super::sort::distinct;
 use super::stream::rows_of;
@@ -106,7 +106,7 @@ fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
     };
     let inputs = inputs.into_iter().map(|input| input.exec).collect();
     Lowered {
-        exec: OwnExec::plan("append", schema, inputs, Arc::new(start)),
+        exec: CustomExec::plan("append", schema, inputs, Arc::new(start)),
         columns: columns.to_vec(),
     }
 }
@@ -140,7 +140,7 @@ fn filter_rows(
     let inputs = [Some(left.exec), right.map(|right| right.exec)];
     let inputs = inputs.into_iter().flatten().collect();
     Lowered {
-        exec: OwnExec::plan("sieve", schema, inputs, Arc::new(start)),
+        exec: CustomExec::plan("sieve", schema, inputs, Arc::new(start)),
         columns: left.columns,
     }
 }
@@ -199,7 +199,7 @@ async fn next_batch(
     executor: &Executor,
     side: &mut Option<SendableRecordBatchStream>,
 ) -> Result<Option<RecordBatch>, SqlError> {
-    scheduling::pause_when_long().await;
+    scheduling::yield_if_long().await;
     executor.cx.eval.check_cancelled()?;
     let Some(stream) = side else {
         return Ok(None);

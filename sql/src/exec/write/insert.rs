@@ -20,7 +20,7 @@ use crate::types::Datum;
 use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
 use super::number::RowIds;
-use super::pieces::Pieces;
+use super::pieces::BatchedWrite;
 use super::returning::{Returned, outcome};
 
 /// Runs INSERT.
@@ -36,7 +36,7 @@ pub async fn insert(
     };
     let plan = executable.plan(&source, &cx)?;
     let whole = insert.on_conflict.is_some();
-    let mut pieces = Pieces::start(plan, &wanted, &cx, whole).await?;
+    let mut pieces = BatchedWrite::start(plan, &wanted, &cx, whole).await?;
     let mut returned = Returned::default();
     while let Some(sources) = pieces.next(&insert.table).await? {
         let changes = changes_of(insert, sources, &cx).await?;

@@ -1,4 +1,4 @@
-//! [`Pieces`]: reads a write's source rows in batches, so that disk rather than memory limits their number.
+//! [`BatchedWrite`]: reads a write's source rows in batches, so that disk rather than memory limits their number.
 //!
 //! All rows are read as of the start of the statement, so it never sees its own writes. If a row has changed
 //! concurrently, the remaining rows are still locked, and then the statement's writes are undone. The retry
@@ -36,7 +36,7 @@ pub(super) fn reads_once(plan: &Plan) -> bool {
 }
 
 /// Reads a write's source rows and applies their changes in batches.
-pub(super) struct Pieces<'a> {
+pub(super) struct BatchedWrite<'a> {
     cx: &'a ExecContext,
     wanted: &'a [Column],
     /// `None`: all rows were read.
@@ -51,7 +51,7 @@ pub(super) struct Pieces<'a> {
     is_stale: bool,
 }
 
-impl<'a> Pieces<'a> {
+impl<'a> BatchedWrite<'a> {
     /// Starts reading. With `whole`, all rows form one batch, for writes whose checks need them all.
     pub(super) async fn start(
         plan: Arc<Plan>,

@@ -19,7 +19,7 @@ use crate::types::Datum;
 
 use super::change::RowChange;
 use super::constraint::check_row;
-use super::pieces::{Pieces, reads_once};
+use super::pieces::{BatchedWrite, reads_once};
 use super::returning::{Returned, outcome};
 
 /// Expands a source row to all descriptor positions.
@@ -80,7 +80,7 @@ pub async fn update(
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.runtime.checks(table, &cx)?;
-    let mut pieces = Pieces::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
+    let mut pieces = BatchedWrite::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
     let mut returned = Returned::default();
     while let Some(sources) = pieces.next(table).await? {
         let (changes, kept) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
@@ -173,7 +173,7 @@ pub async fn delete(
     let plan = executable.plan(&source, &cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let mut pieces = Pieces::start(plan, &wanted, &cx, false).await?;
+    let mut pieces = BatchedWrite::start(plan, &wanted, &cx, false).await?;
     let mut returned = Returned::default();
     while let Some(sources) = pieces.next(table).await? {
         let mut changes = Vec::with_capacity(sources.len());

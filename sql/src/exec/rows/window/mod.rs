@@ -286,7 +286,7 @@ impl Executor {
             }
             covered = frame.start..frame.end.max(frame.start);
             let value = state.finish(cx)?;
-            memory_limit::track_allocation(value.shallow_memory())?;
+            memory_limit::track_allocation(value.estimated_memory())?;
             out.push(value.clone());
             last = Some((frame, value));
         }
