@@ -86,13 +86,13 @@ impl Target {
     ///
     /// # Errors
     /// When there is no way to an empty database.
-    pub fn fresh(&mut self) -> Result<Client, TargetFailure> {
+    pub fn connect_to_empty(&mut self) -> Result<Client, TargetFailure> {
         self.files += 1;
         match self.engine {
             Engine::Postgres => self.fresh_database(),
             Engine::Pontoon => {
                 if self.files > 1 && self.alive() {
-                    match empty(&self.address) {
+                    match drop_user_objects(&self.address) {
                         Ok(()) => return Ok(Client::connect(&self.address)?),
                         Err(error) if self.server.is_none() => return Err(error),
                         Err(_) => {}
@@ -167,7 +167,7 @@ impl Target {
 }
 
 /// Drops every schema, relation and type that a user made.
-fn empty(address: &Address) -> Result<(), TargetFailure> {
+fn drop_user_objects(address: &Address) -> Result<(), TargetFailure> {
     let mut client = Client::connect(address)?;
     let left = leftovers(&mut client)?;
     for (kind, name) in &left {
@@ -195,7 +195,7 @@ fn leftovers(client: &mut Client) -> Result<Vec<(&'static str, String)>, WireErr
     )?;
     let schemas = client.query(
         "SELECT nspname FROM pg_catalog.pg_namespace WHERE nspname NOT IN \
-         ('public', 'information_schema') AND nspname !~ '^pg_'",
+         ('public', 'information_schema', 'pontoon_internal') AND nspname !~ '^pg_'",
     );
     let mut found = Vec::new();
     for (letter, kind) in [

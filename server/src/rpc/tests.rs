@@ -815,11 +815,11 @@ fn calls_end_as_unsent_or_lost() {
     exchange.end("gone".into());
     assert_eq!(
         sent.wait().now_or_never().unwrap().unwrap_err(),
-        Broken::Lost("gone".into())
+        DeliveryError::Lost("gone".into())
     );
     assert_eq!(
         unsent.wait().now_or_never().unwrap().unwrap_err(),
-        Broken::Unsent("gone".into())
+        DeliveryError::Unsent("gone".into())
     );
     assert!(exchange.is_idle());
     let refused = exchange.enqueue(4, message).err();
