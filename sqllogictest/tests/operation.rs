@@ -442,6 +442,9 @@ fn tables_are_where_their_placement_rules_want_them() {
                of region=mars for 0 of 1 replicas' FROM pontoon_internal.placement_rules \
                WHERE table_name = 'single'";
     wait_for(&mut client, why, "f|t");
+    let stuck = "SELECT DISTINCT why LIKE '%no other node of region=mars can hold one' \
+                 FROM pontoon_internal.moves WHERE what = 'stuck'";
+    wait_for(&mut client, stuck, "t");
     // It moves with another, as does what is written meanwhile; with its storage too.
     client
         .query("ALTER TABLE single SET (placement = 'region=us,zone=b'), ALTER v SET NOT NULL")

@@ -140,6 +140,9 @@ impl Coordinator {
             return Err(refuse(why));
         }
         tracing::debug!(range = number, what = ?operator_request.what, "an operator wants a range changed");
+        let earlier_pin = self
+            .node_reports
+            .operator_requests(|requests| requests.pinned_ranges.get(&number).copied());
         let what = match operator_request.what {
             OperatorAction::Move { from, to } => {
                 // Begins with the next plan, which is made within seconds.
@@ -162,9 +165,11 @@ impl Coordinator {
         };
         let done = self.change_for_operator(range, what, now).await;
         if done.is_err() {
-            self.node_reports.operator_requests(|operator_requests| {
-                operator_requests.pinned_ranges.remove(&number)
-            });
+            self.node_reports
+                .operator_requests(|requests| match earlier_pin {
+                    Some(since) => requests.pinned_ranges.insert(number, since),
+                    None => requests.pinned_ranges.remove(&number),
+                });
         }
         done
     }

@@ -219,6 +219,7 @@ impl Coordinator {
                 .await;
         }
         let mut planner_input = self.planner_input(now);
+        planner_input.rules = self.metadata.cached_rules();
         let start = |range: &RangeReport| range.descriptor.span.start.clone();
         planner_input.ranges.sort_by_key(start);
         let placement_config = &self.router.config.placement;

@@ -187,14 +187,21 @@ impl MetadataWatch {
                 let known = self.cache.lock();
                 if known.metadata_writes == metadata_writes {
                     let rows = known.nodes.values().cloned().collect();
-                    let rules = known.rules.iter();
-                    let rules = rules.map(|(table, rule)| (*table, rule.clone()));
-                    return Ok((rows, known.splits.clone(), rules.collect()));
+                    return Ok((
+                        rows,
+                        known.splits.clone(),
+                        known.rules.clone().into_iter().collect(),
+                    ));
                 }
             }
             let asked = self.next_request(0);
             let watched = self.watch_local(&asked).await.map_err(into_error)?;
             self.apply_response(asked.since, watched, metadata_writes)?;
         }
+    }
+
+    /// The placement rules as last read. Unlike [`Self::metadata`], this needs no quorum.
+    pub(crate) fn cached_rules(&self) -> Rules {
+        self.cache.lock().rules.clone().into_iter().collect()
     }
 }
