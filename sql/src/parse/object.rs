@@ -3,6 +3,7 @@
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
+use super::command::skip_unsupported;
 use super::constraint::optional_columns;
 use super::cursor::{Parse, Parser};
 use super::query::query;
@@ -307,10 +308,7 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
         let name: Ident = p.column_id()?;
         p.expect_words(&["on"])?;
         if p.eat(&["domain"]) {
-            while !p.finished() {
-                p.advance();
-            }
-            return Ok(Statement::Unsupported("COMMENT on this kind of object"));
+            return Ok(skip_unsupported(p, "COMMENT on this kind of object"));
         }
         CommentTarget::Constraint(name, p.qualified()?)
     } else if p.eat(&["database"]) {
@@ -319,10 +317,7 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
         match object_kind(p) {
             Some(kind) => CommentTarget::Object(kind, p.qualified()?),
             None => {
-                while !p.finished() {
-                    p.advance();
-                }
-                return Ok(Statement::Unsupported("COMMENT on this kind of object"));
+                return Ok(skip_unsupported(p, "COMMENT on this kind of object"));
             }
         }
     };

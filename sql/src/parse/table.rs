@@ -655,7 +655,7 @@ pub(super) fn top_query(p: &mut Parser<'_>) -> Parse<Statement> {
         Some("insert") => super::dml::insert(p, with),
         Some("update") => super::dml::update(p, with),
         Some("delete") => super::dml::delete(p, with),
-        Some("merge") => Ok(Statement::Unsupported("MERGE")),
+        Some("merge") => Ok(super::command::skip_unsupported(p, "MERGE")),
         _ => select_into(super::query::query_after_with(p, with)?),
     }
 }

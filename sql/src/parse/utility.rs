@@ -62,7 +62,7 @@ pub(super) fn chain(p: &mut Parser<'_>) -> Parse<bool> {
 /// Parses the rest of ROLLBACK.
 pub(super) fn rollback(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.at(&["prepared"]) {
-        return Ok(Statement::Unsupported("ROLLBACK PREPARED"));
+        return Ok(super::command::skip_unsupported(p, "ROLLBACK PREPARED"));
     }
     skip_work_keyword(p);
     if p.eat(&["to"]) {
@@ -156,11 +156,11 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         let value = SetValue::String(p.string()?);
         return Ok(set_statement("search_path", local, Some(value)));
     }
-    if p.eat(&["role"]) {
-        return Ok(set_statement("role", local, Some(set_value(p)?)));
-    }
     let name = variable(p)?;
     if !p.eat_token(&Token::Eq) {
+        if name == "role" && !p.at(&["to"]) {
+            return Ok(set_statement("role", local, Some(set_value(p)?)));
+        }
         p.expect_words(&["to"])?;
     }
     if p.eat(&["default"]) {

@@ -1,10 +1,11 @@
 //! A session's variables, as three copy-on-write layers: startup, session and transaction. Rolling back a
 //! transaction or savepoint restores two pointers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use pontoon_kv::IsolationLevel;
 
 use super::variables::{self, Changeable, Variable};
@@ -18,6 +19,9 @@ use crate::types::datetime::Zone;
 pub(crate) struct SettingValues {
     /// Canonical values that are not the defaults, by PostgreSQL's spelling of the name.
     changed: BTreeMap<String, String>,
+    /// The custom variables that the session has ever set. All layers share them: after a rollback or a reset
+    /// such a variable is empty, not unknown.
+    custom_names: Arc<Mutex<BTreeSet<String>>>,
     /// `TimeZone`.
     pub(crate) time_zone: Zone,
     /// `statement_timeout`, 0 for none.
@@ -69,6 +73,7 @@ impl Default for SettingValues {
     fn default() -> Self {
         let mut values = Self {
             changed: BTreeMap::new(),
+            custom_names: Arc::default(),
             time_zone: Zone::Fixed(0),
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
@@ -104,10 +109,11 @@ impl SettingValues {
                     .get(variable.name)
                     .map_or(variable.default, String::as_str),
             ),
-            None => self
-                .changed
-                .get(&name.to_ascii_lowercase())
-                .map(String::as_str),
+            None => {
+                let name = name.to_ascii_lowercase();
+                let value = self.changed.get(&name).map(String::as_str);
+                value.or_else(|| self.custom_names.lock().contains(&name).then_some(""))
+            }
         }
     }
 
@@ -278,8 +284,7 @@ impl Settings {
             return Ok(());
         }
         Arc::make_mut(&mut self.current).put(variable, canonical.clone());
-        if local {
-        } else if variable.changeable == Changeable::User || starting {
+        if !local && (variable.changeable == Changeable::User || starting) {
             Arc::make_mut(&mut self.session).put(variable, canonical);
         }
         if variable.reported {
@@ -305,12 +310,13 @@ impl Settings {
         if !folded.contains('.') || !folded.split('.').all(word) {
             return Err(variables::unrecognized(name));
         }
+        self.start.custom_names.lock().insert(folded.clone());
+        let value = value
+            .or_else(|| self.start.value(&folded))
+            .unwrap_or_default();
         let put = |values: &mut Arc<SettingValues>| {
             let changed = &mut Arc::make_mut(values).changed;
-            match value {
-                Some(value) => changed.insert(folded.clone(), value.to_owned()),
-                None => changed.insert(folded.clone(), String::new()),
-            };
+            changed.insert(folded.clone(), value.to_owned());
         };
         put(&mut self.current);
         if !local {
