@@ -14,7 +14,7 @@ use super::tree::{Column, Expr, Rel};
 use super::walk::{every_rel_mut, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::types::{PgType, format_type};
+use crate::types::{Oid, PgType, format_type};
 
 /// A common table expression in scope.
 pub(crate) struct CteEntry {
@@ -202,45 +202,40 @@ impl Binder<'_> {
         all: bool,
         parent: Option<&Level<'_>>,
     ) -> Result<(), SqlError> {
-        let name = &alias.name;
-        let first = self.bind_set_operand(left, parent, true)?;
-        let columns = named_columns(alias, &first)?;
+        let mut first = self.bind_set_operand(left, parent)?;
+        // A recursive reference sees an untyped literal as text.
+        let mut columns = named_columns(alias, &first)?;
+        for (_, ty) in columns.iter_mut().filter(|(_, ty)| ty.oid == Oid::UNKNOWN) {
+            *ty = PgType::new(Oid::TEXT);
+        }
         let slot = self.ctes.len() - 1;
         if let Some(e) = self.ctes.get_mut(slot) {
             e.columns = Some(columns.clone());
             e.uses = 0;
         }
-        let mut second = self.bind_set_operand(right, parent, false)?;
+        let mut second = self.bind_set_operand(right, parent)?;
         if second.columns.len() != first.columns.len() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
                 "each UNION query must have the same number of columns",
             ));
         }
-        let used = self.ctes.get(slot).is_some_and(|e| e.uses > 0);
-        for (i, c) in first.columns.iter().enumerate() {
-            let Some(other) = second.columns.get(i).cloned() else {
-                continue;
-            };
-            if other.ty.oid == c.ty.oid {
+        let is_recursive = self.ctes.get(slot).is_some_and(|e| e.uses > 0);
+        let pairs = first.columns.iter().zip(&second.columns);
+        let types: Vec<_> = pairs.map(|(a, b)| [a.ty, b.ty]).collect();
+        for (i, ((_, ty), terms)) in columns.iter_mut().zip(types).enumerate() {
+            let common = PgType::new(self.common_type(&terms.map(|term| term.oid), "UNION", 0)?);
+            if is_recursive && common.oid != ty.oid {
+                return Err(self.recursive_type_mismatch(alias, i, *ty, common));
+            }
+            if is_recursive && terms.iter().all(|term| term.oid == ty.oid) {
                 continue;
             }
-            let common = self.common_type(&[c.ty.oid, other.ty.oid], "UNION", 0)?;
-            if common != c.ty.oid && used {
-                return Err(SqlError::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    format!(
-                        "recursive query \"{}\" column {} has type {} in non-recursive term \
-                             but type {} overall",
-                        name.value,
-                        i + 1,
-                        format_type(c.ty, self),
-                        format_type(PgType::new(common), self)
-                    ),
-                )
-                .with_hint("Cast the output of the non-recursive term to the correct type."));
+            if !is_recursive && terms != [*ty; 2] {
+                *ty = common;
             }
-            self.coerce_output(&mut second, i, c.ty, 0)?;
+            self.coerce_output(&mut first, i, *ty, 0)?;
+            self.coerce_output(&mut second, i, *ty, 0)?;
         }
         let (query, query_columns) = (with_exact_columns(first.rel, &first.columns), first.columns);
         let second = with_exact_columns(second.rel, &second.columns);
@@ -249,8 +244,8 @@ impl Binder<'_> {
             .map(|(n, t)| self.new_column(Arc::clone(n), *t))
             .collect();
         if let Some(e) = self.ctes.get_mut(slot) {
-            e.uses = 0;
-            if used {
+            (e.uses, e.columns) = (0, Some(columns));
+            if is_recursive {
                 e.recursive = Some((second, all));
                 e.query = Some(query);
                 e.query_columns = query_columns;
@@ -266,6 +261,24 @@ impl Binder<'_> {
             }
         }
         Ok(())
+    }
+
+    fn recursive_type_mismatch(
+        &self,
+        alias: &TableAlias,
+        column: usize,
+        first: PgType,
+        overall: PgType,
+    ) -> SqlError {
+        let message = format!(
+            "recursive query \"{}\" column {} has type {} in non-recursive term but type {} overall",
+            alias.name.value,
+            column + 1,
+            format_type(first, self),
+            format_type(overall, self)
+        );
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            .with_hint("Cast the output of the non-recursive term to the correct type.")
     }
 
     /// Takes `count` CTEs out of scope and wraps them around the query. A CTE that is used once is inlined
@@ -317,27 +330,13 @@ impl Binder<'_> {
         Ok(rel)
     }
 
-    /// One side of a set operation.
+    /// Binds one side of a set operation. Its literals stay untyped.
     pub(crate) fn bind_set_operand(
         &mut self,
         body: &SetExpr,
         parent: Option<&Level<'_>>,
-        resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        let mut bound = self.body(body, &super::query::QueryTail::default(), parent, false)?;
-        if resolves_unknown {
-            for i in 0..bound.columns.len() {
-                if bound
-                    .columns
-                    .get(i)
-                    .is_some_and(|c| c.ty.oid == crate::types::Oid::UNKNOWN)
-                {
-                    let text = PgType::new(crate::types::Oid::TEXT);
-                    self.coerce_output(&mut bound, i, text, 0)?;
-                }
-            }
-        }
-        Ok(bound)
+        self.body(body, &super::query::QueryTail::default(), parent, false)
     }
 
     /// Coerces an output column of a bound query.

@@ -499,8 +499,8 @@ impl Binder<'_> {
             SetQuantifier::Distinct | SetQuantifier::None => false,
             _ => return Err(SqlError::unsupported("UNION BY NAME")),
         };
-        let mut left = with_stack(|| self.bind_set_operand(left, parent, false))?;
-        let mut right = with_stack(|| self.bind_set_operand(right, parent, false))?;
+        let mut left = with_stack(|| self.bind_set_operand(left, parent))?;
+        let mut right = with_stack(|| self.bind_set_operand(right, parent))?;
         if [&left, &right]
             .iter()
             .any(|arm| matches!(arm.rel, Rel::Lock { .. }))
