@@ -215,14 +215,38 @@ impl<'a> Binder<'a> {
         columns: &[Column],
         clause: &'static str,
     ) -> Result<Expr, SqlError> {
+        let bound = self.untyped_over_columns(e, table, columns, clause)?;
+        self.resolve_unknown(bound)
+    }
+
+    /// Binds the boolean argument of `keyword`, such as WHERE, over the given columns.
+    pub fn condition_over_columns(
+        &mut self,
+        e: &ast::Expr,
+        table: &str,
+        columns: &[Column],
+        clause: &'static str,
+        keyword: &'static str,
+    ) -> Result<Expr, SqlError> {
+        let bound = self.untyped_over_columns(e, table, columns, clause)?;
+        self.coerce_to_bool(bound, keyword, super::position_of(e))
+    }
+
+    /// As [`Self::over_columns`], but a literal stays untyped for the caller to coerce.
+    fn untyped_over_columns(
+        &mut self,
+        e: &ast::Expr,
+        table: &str,
+        columns: &[Column],
+        clause: &'static str,
+    ) -> Result<Expr, SqlError> {
         crate::parse::depth::with_stack(|| {
             let next = columns.iter().map(|c| c.id.0 + 1).max().unwrap_or(0);
             self.next_column = self.next_column.max(next);
             let ns = Namespace::of_columns(table, columns);
             let level = Level::new(ns, None);
             level.clause.set(super::names::Clause::Plain(clause));
-            let bound = self.expr(e, &level)?;
-            self.resolve_unknown(bound)
+            self.expr(e, &level)
         })
     }
 

@@ -100,8 +100,8 @@ pub fn canonical(
             (bound, "DEFAULT expression")
         }
         StoredKind::Check => {
-            let bound = binder.over_columns(e, table, columns, "check constraints")?;
-            let bound = binder.coerce_to_bool(bound, "CHECK", super::position_of(e))?;
+            let bound =
+                binder.condition_over_columns(e, table, columns, "check constraints", "CHECK")?;
             (bound, "check constraint")
         }
         StoredKind::Generated(column, ty) => {

@@ -452,31 +452,33 @@ pub(crate) fn copy_in(
             ty: c.ty,
         })
         .collect();
-    let over = |expr: &sqlparser::ast::Expr, clause: &'static str| {
-        let cx = BindContext {
-            catalog,
-            search_path: &path,
-            params: &[],
-            eval: eval.as_ref(),
-            virtual_table,
-        };
-        Binder::new(&cx).over_columns(expr, &table.name, &visible, clause)
+
+    let cx = BindContext {
+        catalog,
+        search_path: &path,
+        params: &[],
+        eval: eval.as_ref(),
+        virtual_table,
     };
+
     let (mut defaults, mut generated) = (Vec::new(), Vec::new());
     for (position, column) in table.live_columns() {
         if let Some(text) = &column.generated {
             let expr = crate::parse::expression(text)?;
-            generated.push((position, over(&expr, "column generation expressions")?));
+            let clause = "column generation expressions";
+            let bound = Binder::new(&cx).over_columns(&expr, &table.name, &visible, clause)?;
+            generated.push((position, bound));
         } else if !positions.contains(&position)
             && let Some(default) = column_default(catalog, &path, eval.as_ref(), column)?
         {
             defaults.push((position, default));
         }
     }
-    let filter = match filter {
-        Some(expr) => Some(over(expr, "COPY FROM WHERE conditions")?),
-        None => None,
-    };
+    let filter = filter.map(|expr| {
+        let clause = "COPY FROM WHERE conditions";
+        Binder::new(&cx).condition_over_columns(expr, &table.name, &visible, clause, "WHERE")
+    });
+    let filter = filter.transpose()?;
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
     runner.shared.catalog.require_unchanged(&context.txn);

@@ -5,8 +5,9 @@ use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
 use crate::settings::table::VARIABLES;
 use crate::settings::variables::{Changeable, Kind, Variable};
+use crate::types::Oid;
+use crate::types::datetime::Zone;
 use crate::types::registry::EvalContext;
-use crate::types::{Datum, Interval, Oid};
 
 type Rows = Result<Vec<Row>, SqlError>;
 
@@ -97,25 +98,5 @@ pub(super) fn pg_stat_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows
 }
 
 pub(super) fn pg_timezone_names(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    use chrono::{Offset, TimeZone};
-    use chrono_tz::OffsetName;
-    let now = chrono::DateTime::from_timestamp_micros(cx.statement_time()).unwrap_or_default();
-    let row = |zone: &chrono_tz::Tz| {
-        let offset = zone.offset_from_utc_datetime(&now.naive_utc());
-        let east = i64::from(offset.fix().local_minus_utc());
-        let winter =
-            zone.offset_from_utc_datetime(&(now - chrono::Duration::days(183)).naive_utc());
-        let shift = Interval {
-            months: 0,
-            days: 0,
-            micros: east * 1_000_000,
-        };
-        vec![
-            t(zone.name()),
-            t_or_null(offset.abbreviation()),
-            Datum::Interval(shift),
-            b(i64::from(winter.fix().local_minus_utc()) < east),
-        ]
-    };
-    Ok(chrono_tz::TZ_VARIANTS.iter().map(row).collect())
+    Ok(Zone::catalog_rows(cx.transaction_time()))
 }

@@ -4,10 +4,12 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use chrono::{DateTime, NaiveDateTime, Offset, TimeZone};
+use chrono_tz::OffsetComponents;
 
 use super::civil::{check_timestamp, civil_from_days, days_from_civil, is_leap, weekday};
 use super::{DAY, HOUR, INFINITY, NEG_INFINITY, SECOND};
 use crate::error::{SqlError, SqlState};
+use crate::types::{Datum, Interval};
 
 /// A time zone of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +101,15 @@ impl Zone {
         }
     }
 
+    /// Whether daylight saving time is in force at an instant.
+    fn is_dst_at(&self, utc_micros: i64) -> bool {
+        match self {
+            Self::Fixed(_) => false,
+            Self::Named(tz) => naive(utc_micros)
+                .is_some_and(|t| !tz.offset_from_utc_datetime(&t).dst_offset().is_zero()),
+        }
+    }
+
     /// Abbreviation at an instant ("CET").
     pub fn abbreviation_at(&self, utc_micros: i64) -> String {
         match self {
@@ -111,6 +122,25 @@ impl Zone {
             Self::Named(tz) => naive(utc_micros)
                 .map_or_else(String::new, |t| tz.offset_from_utc_datetime(&t).to_string()),
         }
+    }
+
+    /// The rows of `pg_timezone_names` at an instant.
+    pub fn catalog_rows(utc_micros: i64) -> Vec<Vec<Datum>> {
+        let row = |tz: &chrono_tz::Tz| {
+            let zone = Self::Named(*tz);
+            let offset = Interval {
+                months: 0,
+                days: 0,
+                micros: i64::from(zone.offset_at(utc_micros)) * SECOND,
+            };
+            vec![
+                Datum::text(tz.name()),
+                Datum::text(zone.abbreviation_at(utc_micros)),
+                Datum::Interval(offset),
+                Datum::Bool(zone.is_dst_at(utc_micros)),
+            ]
+        };
+        chrono_tz::TZ_VARIANTS.iter().map(row).collect()
     }
 
     /// Seconds east of UTC for a local time: in a gap the offset before it, in an overlap the later one.

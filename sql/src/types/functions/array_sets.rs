@@ -3,6 +3,7 @@
 use crate::error::SqlError;
 use crate::memory_limit;
 use crate::types::body::{Args, Set};
+use crate::types::datetime::Zone;
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
@@ -79,28 +80,8 @@ fn keywords(_: &dyn EvalContext, _: &[Datum]) -> Rows {
     Ok(all().iter().map(row).collect())
 }
 
-/// The zones of the tz database with their offset at this moment.
 fn timezone_names(cx: &dyn EvalContext, _: &[Datum]) -> Rows {
-    use crate::types::datetime::Zone;
-    let now = cx.transaction_time();
-    Ok(chrono_tz::TZ_VARIANTS
-        .iter()
-        .map(|tz| {
-            let zone = Zone::Named(*tz);
-            let offset = i64::from(zone.offset_at(now)) * 1_000_000;
-            let january = zone.offset_at(now - now.rem_euclid(31_557_600_000_000));
-            vec![
-                Datum::text(tz.name()),
-                Datum::text(zone.abbreviation_at(now)),
-                Datum::Interval(crate::types::Interval {
-                    months: 0,
-                    days: 0,
-                    micros: offset,
-                }),
-                Datum::Bool(zone.offset_at(now) > january),
-            ]
-        })
-        .collect())
+    Ok(Zone::catalog_rows(cx.transaction_time()))
 }
 
 pub(super) const SETS: &[Set] = &[

@@ -203,21 +203,11 @@ fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
-fn nulls(a: &[Datum]) -> Vec<bool> {
-    match a {
-        [Datum::Array(array)] => array.items.iter().map(Datum::is_null).collect(),
-        _ => a.iter().map(Datum::is_null).collect(),
-    }
-}
 fn num_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Int4(
-        nulls(a).into_iter().filter(|n| *n).count() as i32
-    ))
+    Ok(Datum::Int4(a.iter().filter(|v| v.is_null()).count() as i32))
 }
 fn num_nonnulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Int4(
-        nulls(a).into_iter().filter(|n| !*n).count() as i32
-    ))
+    Ok(Datum::Int4(a.iter().filter(|v| !v.is_null()).count() as i32))
 }
 
 fn encoding_name(_: &dyn EvalContext, a: &[Datum]) -> Value {

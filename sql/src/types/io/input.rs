@@ -40,7 +40,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::BYTEA => Datum::Bytea(parse_bytea(text)?.into()),
         Oid::UUID => Datum::Uuid(parse_uuid(text)?),
         Oid::JSON => {
-            json::parse_raw(text)?;
+            json::parse_structure(text)?;
             Datum::Json(text.into())
         }
         Oid::JSONB => Datum::Json(json::parse_value(text)?.to_text().into()),

@@ -10,7 +10,7 @@ use crate::types::fault::invalid_parameter;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
-use super::parse::{Raw, RawKind, parse_raw, parse_value};
+use super::parse::{Raw, RawKind, parse_raw, parse_structure, parse_value};
 use super::value::{Json, position};
 
 fn jsonb(value: Json) -> Datum {
@@ -452,10 +452,10 @@ fn insert(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 fn json_typeof(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::text(parse_raw(a.text(0)?)?.type_name()))
+    Ok(Datum::text(parse_structure(a.text(0)?)?.type_name()))
 }
 fn array_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    match parse_raw(a.text(0)?)?.kind {
+    match parse_structure(a.text(0)?)?.kind {
         RawKind::Array(items) => Ok(Datum::Int4(items.len() as i32)),
         RawKind::Object(_) => Err(invalid_parameter("cannot get array length of a non-array")),
         _ => Err(invalid_parameter("cannot get array length of a scalar")),

@@ -73,8 +73,19 @@ impl Raw<'_> {
 
 /// Parses a json text.
 pub fn parse_raw(text: &str) -> Result<Raw<'_>, SqlError> {
+    parse(text, true)
+}
+
+/// Parses only the structure of a json text. Strings omit their `\u` escapes, which in the type json need not
+/// stand for a character.
+pub fn parse_structure(text: &str) -> Result<Raw<'_>, SqlError> {
+    parse(text, false)
+}
+
+fn parse(text: &str, decodes_unicode: bool) -> Result<Raw<'_>, SqlError> {
     let mut parser = Parser {
         text,
+        decodes_unicode,
         at: 0,
         depth: 0,
         steps: InterruptCounter::default(),
@@ -96,6 +107,7 @@ pub fn parse_value(text: &str) -> Result<Json, SqlError> {
 
 struct Parser<'a> {
     text: &'a str,
+    decodes_unicode: bool,
     at: usize,
     depth: usize,
     steps: InterruptCounter,
@@ -365,6 +377,7 @@ impl<'a> Parser<'a> {
             Some('n') => '\n',
             Some('r') => '\r',
             Some('t') => '\t',
+            Some('u') if !self.decodes_unicode => return self.hex().map(drop),
             Some('u') => {
                 let first = self.hex()?;
                 if first == 0 {

@@ -10,8 +10,9 @@ use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
 use crate::types::fault::invalid_parameter;
 use crate::types::io;
-use crate::types::oid::Oid;
+use crate::types::reference::parse_value;
 use crate::types::registry::EvalContext;
+use crate::types::{Oid, PgType};
 
 use super::basic::char_count;
 use super::bytes::literal;
@@ -34,6 +35,25 @@ fn number(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Option
         );
     }
     Ok(out)
+}
+
+/// The index of the argument that `n$` names.
+fn argument_position(n: i64) -> Result<usize, SqlError> {
+    match n {
+        0 => Err(invalid_parameter(
+            "format specifies argument 0, but arguments are numbered from 1",
+        )),
+        _ => Ok(n as usize),
+    }
+}
+
+/// The width that `*` takes from an argument of any type.
+fn width_argument(value: &Datum, cx: &dyn EvalContext) -> Result<i64, SqlError> {
+    if value.is_null() {
+        return Ok(0);
+    }
+    let width = parse_value(&formatted('s', value, cx)?, PgType::new(Oid::INT4), cx)?;
+    Ok(width.as_i64().unwrap_or(0))
 }
 
 /// `format(text, ...)`: %s, %I, %L with positions, widths and the minus flag.
@@ -67,12 +87,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         if let Some(n) = lead {
             if chars.peek() == Some(&'$') {
                 chars.next();
-                if n == 0 {
-                    return Err(invalid_parameter(
-                        "format specifies argument 0, but arguments are numbered from 1",
-                    ));
-                }
-                position = Some(n as usize);
+                position = Some(argument_position(n)?);
             } else {
                 width = n;
                 need_width = false;
@@ -92,8 +107,8 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
                                 "width argument position must be ended by \"$\"",
                             ));
                         }
-                        next = n as usize + 1;
-                        n as usize
+                        next = argument_position(n)? + 1;
+                        next - 1
                     }
                     None => {
                         next += 1;
@@ -103,7 +118,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
                 if at >= a.len() {
                     return Err(too_few_arguments());
                 }
-                width = a.datum(at).as_i64().unwrap_or(0);
+                width = width_argument(a.datum(at), cx)?;
                 if width < 0 {
                     left = true;
                     width = -width;
