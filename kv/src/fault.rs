@@ -38,12 +38,12 @@ pub(crate) enum Fault {
     IgnoresChildren,
     /// A change of the bounds does not wait for another one.
     OverlapsSplits,
-    /// A new coordinator ignores its predecessors' announcements.
-    ForgetAnnounced,
+    /// A new coordinator ignores its predecessors' catalog changes.
+    ForgetCatalogChange,
     /// Readers do not wait for commits that are under way.
     SkipWaits,
     /// Changes of the catalog are not announced.
-    SkipAnnouncing,
+    UnreportedCatalogChange,
     /// Ranges are merged before they are frozen on all nodes.
     SkipFreezeWait,
     /// Commits over several ranges take their timestamps before their intents are in place.
@@ -65,7 +65,7 @@ pub(crate) enum Fault {
     /// Metadata watches do not wait for commits in progress.
     WatchSkipsCommitWait,
     /// Announcements of catalog changes are not replicated, so only the current coordinator has them.
-    UnreplicatedAnnouncement,
+    UnreplicatedCatalogChange,
     /// A metadata watch subscribes to changes only after its read.
     SubscribesLate,
 }

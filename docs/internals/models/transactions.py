@@ -424,7 +424,7 @@ class World(Leaders):
                 latch.apply()
         home.latches, home.locks, home.passed = [], {}, {}
 
-    def reshape(self, home):
+    def split_or_merge(self, home):
         """Splits a range, or has it absorb the next one, while nothing is at work there."""
         index = self.ranges.index(home) + 1
         after = self.ranges[index:index + 1]
@@ -462,7 +462,7 @@ class World(Leaders):
 
     def run(self):
         """Runs everything to its end; returns the transactions."""
-        transactions, events = [], [self.change_leader, self.reshape, self.collect, self.clear, self.die]
+        transactions, events = [], [self.change_leader, self.split_or_merge, self.collect, self.clear, self.die]
         mixture = [self.rng.choice([1, 2, 12]) for _ in events]
         while self.live or self.intents or len(transactions) < TRANSACTIONS:
             self.step += 1

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::{NodeRow, NodeState, Report, View, WatchRequest, WatchResponse};
 use crate::concurrency::{LockInfo, MovedLocks, Owner};
 use crate::keys::{self, Span};
-use crate::oracle::Moment;
+use crate::oracle::OracleReading;
 use crate::range::{Descriptor, FrozenRange, RequestSource};
 use crate::requests::{Request, Response};
 use crate::timestamp::Timestamp;
@@ -62,9 +62,9 @@ pub enum Call {
     /// Transfers leadership of all ranges away from the node.
     Drain,
     /// A forwarded [`Self::Heartbeat`], which is not forwarded again.
-    Relayed(Report),
+    RelayedHeartbeat(Report),
     /// Waits until the node's replica of a range is durably frozen for a merge.
-    Settle(FrozenRange),
+    AwaitFrozen(FrozenRange),
     /// Asks whether the node knows that a range was merged into another.
     IsMerged {
         /// The range.
@@ -94,7 +94,7 @@ pub enum Call {
     Watch(WatchRequest),
     /// Like [`Self::Now`], for one commit timestamp that the oracle then announces with every later
     /// timestamp, so that all nodes notice a catalog change.
-    Announce,
+    CatalogTimestamp,
     /// Asks which of these transactions are open on the node.
     OpenTxns(Vec<Timestamp>),
     /// Requests the blockers of one of the node's transactions, or of another one in its session.
@@ -104,7 +104,7 @@ pub enum Call {
     /// Asks the coordinator for the time since a node's last heartbeat.
     HeartbeatAgeOf(NodeId),
     /// Transfers the row locks of a range to the node that is about to lead it.
-    Inherit {
+    TransferLocks {
         /// The range.
         range: u64,
         /// The locks.
@@ -114,7 +114,7 @@ pub enum Call {
     OldestRead,
     /// Requests the ranges that the node leads and that hold no intent of a transaction started
     /// before this timestamp.
-    SettledBefore(Timestamp),
+    IntentFreeSpans(Timestamp),
     /// Discards all versions of keys that are no longer read from a timestamp on.
     Discard {
         /// The keys.
@@ -123,9 +123,9 @@ pub enum Call {
         at: Timestamp,
     },
     /// The disk of a node is full: leaders refuse rows for it, and the coordinator moves its replicas away.
-    Full(NodeId),
+    DiskFull(NodeId),
     /// A node's disk reserve is used up too, and its replicas accept no log entries.
-    Exhausted(NodeId),
+    ReserveExhausted(NodeId),
 }
 
 /// SHA-256 of the secret of a join token.
@@ -152,7 +152,7 @@ pub enum Denial {
     Gone(NodeId),
     /// The node has an id from another cluster.
     #[error("the data directory belongs to a node of another cluster")]
-    Foreign,
+    OtherCluster,
 }
 
 /// The cluster as the coordinator sees it.
@@ -322,8 +322,8 @@ pub struct Joined {
 pub enum Answer {
     /// To [`Call::Range`].
     Range(Response),
-    /// To [`Call::Now`]: the first of the consecutive timestamps. Also to [`Call::Announce`].
-    Now(Moment),
+    /// To [`Call::Now`]: the first of the consecutive timestamps. Also to [`Call::CatalogTimestamp`].
+    Now(OracleReading),
     /// To [`Call::Join`].
     Joined(Joined),
     /// To [`Call::Heartbeat`].
@@ -360,11 +360,11 @@ pub enum Answer {
     /// To [`Call::Locks`].
     Locks(Vec<LockInfo>),
     /// To [`Call::HeartbeatAgeOf`], in milliseconds.
-    Silence(u64),
+    HeartbeatAge(u64),
     /// To [`Call::OldestRead`]; `None` when there is no such transaction.
     OldestRead(Option<Timestamp>),
-    /// To [`Call::SettledBefore`]: the spans of those ranges.
-    Settled(Vec<Span>),
+    /// To [`Call::IntentFreeSpans`]: the spans of those ranges.
+    Spans(Vec<Span>),
     /// To [`Call::Discard`]: whether it is done on the node.
     Discarded(bool),
 }

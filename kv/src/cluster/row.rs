@@ -58,7 +58,7 @@ pub enum NodeState {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct NodeRow {
     /// A random id drawn when the store is created; it makes join requests idempotent.
-    pub birth: u64,
+    pub store_nonce: u64,
     /// Its node id and store id.
     pub place: Place,
     /// Its RPC address, `host:port`.
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn stored_rows_are_read() {
         let row = NodeRow {
-            birth: 7,
+            store_nonce: 7,
             place: Place {
                 node: NodeId(2),
                 store: StoreId(2),

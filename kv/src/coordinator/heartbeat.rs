@@ -164,7 +164,7 @@ impl Coordinator {
             return elsewhere;
         };
         let recipient = Recipient::Node(leader_hint.place.node);
-        let called = peers.call(recipient, Call::Relayed(report));
+        let called = peers.call(recipient, Call::RelayedHeartbeat(report));
         match self.runtime.timeout(RELAY_TIMEOUT, called).await {
             Some(Ok(view @ Answer::View(_))) => Ok(view),
             _ => elsewhere,

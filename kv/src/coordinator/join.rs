@@ -50,7 +50,7 @@ impl Coordinator {
             let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
             let txn = txn.ok_or_else(shutting_down)?;
             if let Some(token) = token
-                && !use_token(&txn, token, candidate.row.birth).await?
+                && !use_token(&txn, token, candidate.row.store_nonce).await?
             {
                 txn.rollback();
                 return Ok(Answer::Denied(Denial::Token));
@@ -163,11 +163,11 @@ impl Coordinator {
 /// The row of a node that has joined before; `None` if it is new.
 fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
     let mut candidates = known.iter();
-    match candidates.find(|row| row.birth == candidate.row.birth) {
+    match candidates.find(|row| row.store_nonce == candidate.row.store_nonce) {
         Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.place.node)),
         Some(row) => Ok(Some(row.clone())),
         None if candidate.row.place == Place::default() => Ok(None),
-        None => Err(Denial::Foreign),
+        None => Err(Denial::OtherCluster),
     }
 }
 

@@ -181,7 +181,7 @@ impl Coordinator {
         what: ChangeKind,
         now: Duration,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
-        let Some(strong) = self.myself.upgrade() else {
+        let Some(strong) = self.weak_self.upgrade() else {
             return future::ready(Err(refuse("the node is shutting down"))).boxed();
         };
         let (number, leader) = (range.descriptor.range, range.leader.place.node);

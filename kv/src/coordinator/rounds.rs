@@ -255,7 +255,7 @@ impl Coordinator {
 
     /// Sends a request to a node in the background.
     pub(super) fn spawn_call(&self, node: NodeId, call: Call, range: Option<u64>) {
-        let Some(strong) = self.myself.upgrade() else {
+        let Some(strong) = self.weak_self.upgrade() else {
             return;
         };
         self.runtime.spawn(async move {
@@ -284,7 +284,7 @@ impl Coordinator {
     /// Asks a node, in the background, to create a missing member. If the node has removed that
     /// replica permanently, marks it as lost.
     fn spawn_open(&self, node: NodeId, opening: OpenReplica) {
-        let Some(strong) = self.myself.upgrade() else {
+        let Some(strong) = self.weak_self.upgrade() else {
             return;
         };
         self.runtime.spawn(async move {

@@ -13,7 +13,7 @@ use crate::txn::Gateway;
 /// Sends this node's heartbeats, and coordinates the cluster while the node leads range 1.
 pub struct Coordinator {
     /// For tasks that outlive the call that starts them.
-    pub(crate) myself: Weak<Self>,
+    pub(crate) weak_self: Weak<Self>,
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     pub(crate) gateway: Arc<Gateway>,
@@ -26,8 +26,8 @@ pub struct Coordinator {
 
 impl Coordinator {
     pub(crate) fn new(store: &Arc<Store>, cluster: u64) -> Arc<Self> {
-        Arc::new_cyclic(|myself| Self {
-            myself: Weak::clone(myself),
+        Arc::new_cyclic(|weak_self| Self {
+            weak_self: Weak::clone(weak_self),
             runtime: store.runtime.clone(),
             router: Arc::clone(&store.router),
             gateway: Arc::clone(&store.gateway),

@@ -1,7 +1,7 @@
 //! Stores the join tokens and the certificate authority of a cluster that uses node certificates.
 //!
 //! A token is stored as a hash of its secret. Invariant: a token admits one node; the transaction
-//! that writes the node's row deletes the token and records it under the node's random `birth` id.
+//! that writes the node's row deletes the token and records it under the node's random `store_nonce`.
 //! If the response is lost, only that node can retry with the token, until the token expires.
 //!
 //! The certificate authority is opaque here; the layer above encodes and decodes it.
@@ -117,11 +117,18 @@ impl Coordinator {
     }
 }
 
-/// Whether the token admits the node with this `birth` id. If so, `txn` consumes the token.
-pub(super) async fn use_token(txn: &Txn, token: &TokenHash, birth: u64) -> Result<bool, Error> {
+/// Whether the token admits the node with this `store_nonce`. If so, `txn` consumes the token.
+pub(super) async fn use_token(
+    txn: &Txn,
+    token: &TokenHash,
+    store_nonce: u64,
+) -> Result<bool, Error> {
     // Expiry uses cluster time, not the local clock.
     let now_ms = txn.start_timestamp().millis();
-    let (unused, used) = (keys::join_token_key(token), keys::admission_key(birth));
+    let (unused, used) = (
+        keys::join_token_key(token),
+        keys::admission_key(store_nonce),
+    );
     let (unused, used) = (Bytes::from(unused), Bytes::from(used));
     if let Some(stored) = txn.get(&unused).await? {
         let UnusedToken { until_ms } = decode_row(&stored)?;
@@ -150,21 +157,21 @@ fn constant_time_eq(a: &TokenHash, b: &TokenHash) -> bool {
 async fn sweep(
     txn: &Txn,
     span: Span,
-    is_over: impl Fn(&[u8]) -> Result<bool, Error>,
+    is_expired: impl Fn(&[u8]) -> Result<bool, Error>,
 ) -> Result<usize, Error> {
     let mut scan = txn.scan(span, ScanOptions::default());
-    let (mut over, mut left) = (Vec::new(), 0);
+    let (mut expired, mut remaining) = (Vec::new(), 0);
     while let Some(batch) = scan.next_batch().await? {
         for (key, stored) in batch.iter() {
-            if is_over(stored)? {
-                over.push(Bytes::copy_from_slice(key));
+            if is_expired(stored)? {
+                expired.push(Bytes::copy_from_slice(key));
             } else {
-                left += 1;
+                remaining += 1;
             }
         }
     }
-    over.into_iter().try_for_each(|key| txn.delete(key))?;
-    Ok(left)
+    expired.into_iter().try_for_each(|key| txn.delete(key))?;
+    Ok(remaining)
 }
 
 fn busy() -> Error {
@@ -192,19 +199,19 @@ mod tests {
         start_in_memory(DbConfig::default(), None).await.unwrap()
     }
 
-    fn born(birth: u64) -> JoinRequest {
+    fn join_request(store_nonce: u64) -> JoinRequest {
         JoinRequest {
             row: NodeRow {
-                birth,
+                store_nonce,
                 ..NodeRow::default()
             },
         }
     }
 
-    async fn ask(node: &Node, birth: u64, token: &TokenHash) -> Result<NodeId, Denial> {
+    async fn ask(node: &Node, store_nonce: u64, token: &TokenHash) -> Result<NodeId, Denial> {
         match node
             .coordinator
-            .admit_by_token(born(birth), token)
+            .admit_by_token(join_request(store_nonce), token)
             .await
             .unwrap()
         {
@@ -264,7 +271,7 @@ mod tests {
     async fn removed_and_foreign_nodes_are_not_admitted() {
         let node = node().await;
         let gone = NodeRow {
-            birth: 5,
+            store_nonce: 5,
             place: Place {
                 node: NodeId(4),
                 store: StoreId(4),
@@ -278,12 +285,15 @@ mod tests {
             .unwrap();
         node.coordinator.store_token(&TOKEN, HOUR_MS).await.unwrap();
         assert_eq!(ask(&node, 5, &TOKEN).await, Err(Denial::Gone(NodeId(4))));
-        let row = NodeRow { birth: 6, ..gone };
+        let row = NodeRow {
+            store_nonce: 6,
+            ..gone
+        };
         let answer = node
             .coordinator
             .admit_by_token(JoinRequest { row }, &TOKEN)
             .await;
-        assert!(matches!(answer, Ok(Answer::Denied(Denial::Foreign))));
+        assert!(matches!(answer, Ok(Answer::Denied(Denial::OtherCluster))));
         // Neither has used the token up.
         assert_eq!(ask(&node, 7, &TOKEN).await, Ok(NodeId(5)));
     }

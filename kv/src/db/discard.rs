@@ -32,9 +32,9 @@ impl Db {
     /// safe point of the neighbour.
     pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
         let node = self.node();
-        let answers = node.router.call_all_nodes(Call::SettledBefore(at)).await;
+        let answers = node.router.call_all_nodes(Call::IntentFreeSpans(at)).await;
         let settled = answers.into_iter().flat_map(|answer| match answer {
-            Some(Answer::Settled(spans)) => spans,
+            Some(Answer::Spans(spans)) => spans,
             _ => Vec::new(),
         });
         if !cover_all_keys(settled.collect()) {

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use crate::cluster::{Answer, Call};
 use crate::db::node::Node;
 use crate::error::Error;
-use crate::oracle::Moment;
+use crate::oracle::OracleReading;
 use crate::range::Refusal;
 use crate::routing::CallHandler;
 use crate::txn::as_millis;
@@ -32,10 +32,12 @@ impl Node {
                 self.router.check_coordinator()?;
                 Ok(Answer::Now(self.store.oracle.next_block(count).await?))
             }
-            Call::Announce => {
+            Call::CatalogTimestamp => {
                 self.router.check_coordinator()?;
-                let announced = self.store.oracle.next_announced().await?;
-                Ok(Answer::Now(Moment::without_announcements(announced)))
+                let catalog_changed_at = self.store.oracle.next_for_catalog_change().await?;
+                Ok(Answer::Now(OracleReading::with_unknown_catalog(
+                    catalog_changed_at,
+                )))
             }
             Call::Join(candidate) => self.coordinator.admit(candidate, None).await,
             // The layer that signs certificates intercepts this request and calls `admit_by_token`.
@@ -47,7 +49,9 @@ impl Node {
                 Ok(Answer::Done)
             }
             Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
-            Call::Relayed(report) => self.coordinator.receive_report(report).map(Answer::View),
+            Call::RelayedHeartbeat(report) => {
+                self.coordinator.receive_report(report).map(Answer::View)
+            }
             Call::Open(request) => {
                 let opened = self.store.open_member(&request).await?;
                 Ok(opened.map_or(Answer::Closed, Answer::Opened))
@@ -63,8 +67,8 @@ impl Node {
             Call::Change(change) => Box::pin(self.store.change(change))
                 .await
                 .map(|()| Answer::Done),
-            Call::Settle(frozen) => {
-                self.store.settle_frozen(&frozen.descriptor()).await?;
+            Call::AwaitFrozen(frozen) => {
+                self.store.await_frozen(&frozen.descriptor()).await?;
                 Ok(Answer::Done)
             }
             Call::IsMerged { range } => Ok(Answer::Merged(self.store.is_merged(range)?)),
@@ -88,19 +92,19 @@ impl Node {
             }
             Call::HeartbeatAgeOf(node) => {
                 let silence = self.coordinator.time_since_heartbeat(node)?;
-                Ok(Answer::Silence(as_millis(silence)))
+                Ok(Answer::HeartbeatAge(as_millis(silence)))
             }
-            Call::SettledBefore(at) => Ok(Answer::Settled(self.store.settled_before(at).await)),
+            Call::IntentFreeSpans(at) => Ok(Answer::Spans(self.store.intent_free_spans(at).await)),
             Call::Discard { span, at } => {
                 Ok(Answer::Discarded(self.store.discard_local(span, at).await?))
             }
-            Call::Full(node) | Call::Exhausted(node) => {
+            Call::DiskFull(node) | Call::ReserveExhausted(node) => {
                 self.store
-                    .note_full(node, matches!(call, Call::Exhausted(_)));
+                    .note_full(node, matches!(call, Call::ReserveExhausted(_)));
                 Ok(Answer::Done)
             }
             Call::Locks => Ok(Answer::Locks(self.gateway.local_locks())),
-            Call::Inherit { range, locks } => {
+            Call::TransferLocks { range, locks } => {
                 let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
                 replica.state().inherit_locks(locks);
                 Ok(Answer::Done)

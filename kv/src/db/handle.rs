@@ -66,7 +66,7 @@ pub(crate) async fn start_in_memory(
         events: Arc::new(LogFailure),
         seed: 1,
         me,
-        bootstrap: Bootstrap::Founder(vec![me]),
+        bootstrap: Bootstrap::NewCluster(vec![me]),
         row: NodeRow::default(),
         cluster: 0,
         view_cache: Arc::default(),

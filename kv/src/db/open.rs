@@ -89,9 +89,9 @@ struct Identity {
     /// The cluster id.
     cluster: u64,
     /// A random id drawn when the store is created.
-    birth: u64,
+    store_nonce: u64,
     /// This store bootstrapped the cluster.
-    founder: bool,
+    creates_cluster: bool,
 }
 
 impl Identity {
@@ -101,11 +101,11 @@ impl Identity {
             self.place.node.0,
             self.place.store.0,
             self.cluster,
-            self.birth,
+            self.store_nonce,
         ] {
             encoded.put_u64(number);
         }
-        encoded.put_u8(u8::from(self.founder));
+        encoded.put_u8(u8::from(self.creates_cluster));
         encoded.into()
     }
 
@@ -124,15 +124,17 @@ impl Identity {
             return Ok(Self {
                 place,
                 cluster: place.store.0,
-                birth: place.node.0,
-                founder: true,
+                store_nonce: place.node.0,
+                creates_cluster: true,
             });
         };
         Ok(Self {
             place,
             cluster,
-            birth: number()?,
-            founder: stored.try_get_u8().is_ok_and(|founder| founder == 1),
+            store_nonce: number()?,
+            creates_cluster: stored
+                .try_get_u8()
+                .is_ok_and(|creates_cluster| creates_cluster == 1),
         })
     }
 
@@ -184,8 +186,8 @@ impl Identity {
                 store: StoreId(1),
             },
             cluster: random_id(),
-            birth: random_id(),
-            founder: true,
+            store_nonce: random_id(),
+            creates_cluster: true,
         }
     }
 }
@@ -296,7 +298,7 @@ async fn join(
         let address = addresses.pop_front().unwrap_or_default();
         let candidate = JoinRequest {
             row: NodeRow {
-                birth: identity.birth,
+                store_nonce: identity.store_nonce,
                 place: identity.place,
                 ..options.row.clone()
             },
@@ -440,13 +442,13 @@ pub(super) async fn open(
         events: Arc::new(EndProcess),
         seed: entropy_seed(),
         me,
-        bootstrap: if identity.founder {
-            Bootstrap::Founder(vec![me])
+        bootstrap: if identity.creates_cluster {
+            Bootstrap::NewCluster(vec![me])
         } else {
             Bootstrap::Nothing
         },
         row: NodeRow {
-            birth: identity.birth,
+            store_nonce: identity.store_nonce,
             ..row
         },
         cluster: identity.cluster,
@@ -473,8 +475,8 @@ async fn establish_identity(
         None if joins => Identity {
             place: Place::default(),
             cluster: 0,
-            birth: random_id(),
-            founder: false,
+            store_nonce: random_id(),
+            creates_cluster: false,
         },
         None if has_data_role(cluster_options) => {
             tracing::info!(
@@ -496,7 +498,7 @@ async fn establish_identity(
         }
         renew_own_row(engine, options, identity.place)?;
     }
-    // Persist `birth` before joining, so that a repeated request is recognized as the same node.
+    // Persist `store_nonce` before joining, so that a repeated request is recognized as the same node.
     identity.persist(engine, None)?;
     if let Some(options) = &cluster_options {
         options.view_cache.note_seeds(options.join.clone());

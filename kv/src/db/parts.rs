@@ -27,7 +27,7 @@ use crate::txn::Gateway;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
     /// It initializes them with these members. One node of a new cluster does this.
-    Founder(Vec<Peer>),
+    NewCluster(Vec<Peer>),
     /// It is one of the members, and waits for the leader to contact it.
     Member,
     /// It takes no part in the bootstrap.
@@ -113,7 +113,7 @@ impl NodeParts {
             engine: Arc::clone(&self.engine),
             me: self.me,
             bootstrap_members: match &self.bootstrap {
-                Bootstrap::Founder(members) => Some(members.clone()),
+                Bootstrap::NewCluster(members) => Some(members.clone()),
                 Bootstrap::Member | Bootstrap::Nothing => None,
             },
             time_limit: Duration::from_millis(self.config.request_timeout_ms),
@@ -128,7 +128,7 @@ impl NodeParts {
     pub(super) fn initial_ranges(&self) -> Vec<Descriptor> {
         match &self.bootstrap {
             Bootstrap::Nothing => Vec::new(),
-            Bootstrap::Founder(_) | Bootstrap::Member => self.config.initial_ranges(),
+            Bootstrap::NewCluster(_) | Bootstrap::Member => self.config.initial_ranges(),
         }
     }
 
@@ -151,8 +151,8 @@ impl NodeParts {
             None => Arc::clone(oracle) as Arc<dyn TimestampSource>,
         };
 
-        Arc::new_cyclic(|myself| Router {
-            myself: Weak::clone(myself),
+        Arc::new_cyclic(|weak_self| Router {
+            weak_self: Weak::clone(weak_self),
             local_handler: OnceLock::new(),
             config: self.config.clone(),
             runtime: runtime.clone(),

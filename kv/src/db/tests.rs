@@ -148,7 +148,7 @@ async fn a_directory_is_locked_until_all_of_it_is_closed() {
 async fn ranges_that_were_split_are_there_after_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
-    let founded = db.node().router.replicas().len();
+    let initial_ranges = db.node().router.replicas().len();
     for name in ["a", "m", "z"] {
         put(&db, name, Some("before")).await;
     }
@@ -163,7 +163,7 @@ async fn ranges_that_were_split_are_there_after_a_kill() {
     txn.commit().await.unwrap();
     drop(txn);
     for (killed, splits) in [(true, 2), (true, 3), (false, 4)] {
-        assert_eq!(db.node().router.replicas().len(), founded + splits);
+        assert_eq!(db.node().router.replicas().len(), initial_ranges + splits);
         if killed {
             // Simulates a killed process.
             db.node().kill().await;
@@ -185,7 +185,7 @@ async fn ranges_that_were_split_are_there_after_a_kill() {
 async fn ranges_that_became_one_are_one_after_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
-    let founded = db.node().router.replicas().len();
+    let initial_ranges = db.node().router.replicas().len();
     let names = ["a", "m", "t", "z"];
     for (round, killed) in (0..).zip([true, true, false]) {
         for name in ["m", "t"] {
@@ -211,10 +211,10 @@ async fn ranges_that_became_one_are_one_after_a_kill() {
         }
         drop(db);
         db = reopen(directory.path()).await;
-        assert_eq!(db.node().router.replicas().len(), founded);
+        assert_eq!(db.node().router.replicas().len(), initial_ranges);
         // The interrupted cleanup finishes in the background.
         let mut looks = 0..1_000;
-        while db.node().store.log.groups().len() != founded {
+        while db.node().store.log.groups().len() != initial_ranges {
             assert!(looks.next().is_some(), "a log was left");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -137,7 +137,7 @@ pub fn descriptor(range_id: u64) -> Vec<u8> {
 }
 
 /// Initial members of a range.
-pub fn founders(range_id: u64) -> Vec<u8> {
+pub fn initial_members(range_id: u64) -> Vec<u8> {
     range(range_id, b'f')
 }
 
@@ -184,7 +184,7 @@ pub fn safe_point(range_id: u64) -> Vec<u8> {
 }
 
 /// Timestamp of the last catalog change announced by the oracle (range 1).
-pub fn announced(range_id: u64) -> Vec<u8> {
+pub fn catalog_changed_at(range_id: u64) -> Vec<u8> {
     range(range_id, b'n')
 }
 

@@ -161,9 +161,9 @@ pub fn join_token_span() -> Span {
     Span::prefix(&[JOIN_TOKEN])
 }
 
-/// The join token that a node used; `birth` is the random id of its store.
-pub fn admission_key(birth: u64) -> Vec<u8> {
-    with_id(ADMISSION, birth)
+/// The join token that a node used; `store_nonce` is the random id of its store.
+pub fn admission_key(store_nonce: u64) -> Vec<u8> {
+    with_id(ADMISSION, store_nonce)
 }
 
 /// All used join tokens.

@@ -37,14 +37,14 @@ impl MetadataWatch {
     ///
     /// # Errors
     /// [`Refusal::NotLeader`] if the target is not the coordinator, with a hint if it has one.
-    pub(crate) async fn watch(&self, asked: WatchRequest) -> Result<WatchResponse, Refusal> {
+    pub(crate) async fn watch(&self, request: WatchRequest) -> Result<WatchResponse, Refusal> {
         if self.router.coordinating().is_ok() {
-            return self.watch_local(&asked).await;
+            return self.watch_local(&request).await;
         }
-        let time_limit = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX) + RPC_TIMEOUT;
+        let time_limit = Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX) + RPC_TIMEOUT;
         match self
             .router
-            .call_coordinator(Call::Watch(asked), time_limit)
+            .call_coordinator(Call::Watch(request), time_limit)
             .await?
         {
             Answer::Watched(watched) => Ok(watched),
@@ -53,14 +53,17 @@ impl MetadataWatch {
     }
 
     /// Serves a watch on the coordinator. Returns as soon as there are events, or when the wait ends.
-    pub(crate) async fn watch_local(&self, asked: &WatchRequest) -> Result<WatchResponse, Refusal> {
-        let wait = Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX);
+    pub(crate) async fn watch_local(
+        &self,
+        request: &WatchRequest,
+    ) -> Result<WatchResponse, Refusal> {
+        let wait = Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         let until = self.runtime.monotonic() + wait;
         loop {
             let (system, _) = self.router.coordinating()?;
             // Sample the counter first: the read sees earlier writes, and later ones end the wait.
             let metadata_writes = system.state().metadata_writes.count();
-            let watched = self.read_metadata(&system, asked).await?;
+            let watched = self.read_metadata(&system, request).await?;
             if watched.has_events() || self.runtime.monotonic() >= until {
                 return Ok(watched);
             }
@@ -102,15 +105,15 @@ impl MetadataWatch {
     async fn read_metadata(
         &self,
         system: &Replica,
-        asked: &WatchRequest,
+        request: &WatchRequest,
     ) -> Result<WatchResponse, Refusal> {
-        let spans: Vec<Span> = asked.topics.iter().map(|topic| topic.span()).collect();
+        let spans: Vec<Span> = request.topics.iter().map(|topic| topic.span()).collect();
         let change_page = loop {
             let at = match self.router.timestamps.try_now() {
                 Some(now) => now,
                 None => self.router.timestamps.now().await?,
             };
-            let change_page = system.changes(&spans, asked.since, at, CHANGES_MAX).await;
+            let change_page = system.changes(&spans, request.since, at, CHANGES_MAX).await;
             match change_page {
                 Ok(change_page) => break (change_page, at),
                 Err(Refusal::Intent(foreign)) => {
@@ -129,7 +132,7 @@ impl MetadataWatch {
         };
         Ok(match change_page {
             (ChangePage::Changes(changes, upto), _) => {
-                debug_assert!(asked.since <= upto, "Invariant: revisions do not go back");
+                debug_assert!(request.since <= upto, "Invariant: revisions do not go back");
                 WatchResponse {
                     revision: upto,
                     kind: WatchedKind::Changes,
@@ -138,7 +141,7 @@ impl MetadataWatch {
             }
             (ChangePage::Rows(rows), at) => WatchResponse {
                 revision: at,
-                kind: match asked.since {
+                kind: match request.since {
                     Timestamp::ZERO => WatchedKind::Rows,
                     _ => WatchedKind::Compacted,
                 },

@@ -14,11 +14,11 @@
 //! Invariant: a timestamp is handed out only below a replicated bound.
 //! Invariant: a leader begins at or above every bound of earlier leaders.
 //!
-//! Commits that change the catalog take their timestamps from [`TimestampSource::announce`], and every
-//! timestamp comes with that of the last such *announced* commit. A node thus learns from its next timestamp
+//! Commits that change the catalog take their timestamps from [`TimestampSource::for_catalog_change`], and every
+//! timestamp comes with that of the last such commit. A node thus learns from its next timestamp
 //! whether its cached catalog is current, without an extra request.
 //!
-//! Invariant: every timestamp above an announced commit reports that commit or a later one.
+//! Invariant: every timestamp above a catalog change reports that commit or a later one.
 
 mod window;
 
@@ -31,37 +31,40 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::timestamp::Timestamp;
 
-/// A timestamp, with the last announced commit (catalog change) at the time it was issued.
+/// A timestamp, with the last catalog change at the time it was issued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Moment {
+pub struct OracleReading {
     /// The timestamp.
     pub at: Timestamp,
-    /// No announced commit lies after this timestamp and at or below [`Self::at`].
-    pub announced: Timestamp,
+    /// No catalog change lies after this timestamp and at or below [`Self::at`].
+    pub catalog_changed_at: Timestamp,
 }
 
-impl Moment {
-    /// A timestamp without information about announced commits.
-    pub fn without_announcements(at: Timestamp) -> Self {
-        let announced = Timestamp::MAX;
-        Self { at, announced }
+impl OracleReading {
+    /// A timestamp without information about catalog changes.
+    pub fn with_unknown_catalog(at: Timestamp) -> Self {
+        let catalog_changed_at = Timestamp::MAX;
+        Self {
+            at,
+            catalog_changed_at,
+        }
     }
 
-    /// Whether it is certain that no announced commit lies after `since` and at or below this timestamp.
-    pub fn has_no_announcement_since(&self, since: Timestamp) -> bool {
-        self.announced <= since
+    /// Whether it is certain that no catalog change lies after `since` and at or below this timestamp.
+    pub fn catalog_unchanged_since(&self, since: Timestamp) -> bool {
+        self.catalog_changed_at <= since
     }
 }
 
 /// Where a node gets its timestamps from.
 pub trait TimestampSource: Send + Sync + 'static {
     /// A timestamp, if one is available without waiting or a remote request.
-    fn try_moment(&self) -> Option<Moment>;
+    fn try_reading(&self) -> Option<OracleReading>;
 
     /// A timestamp above every one handed out before the call.
-    fn moment(&self) -> BoxFuture<'_, Result<Moment, Error>>;
+    fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>>;
 
-    /// Like [`Self::try_moment`], but reserves `count` consecutive timestamps and returns the first.
+    /// Like [`Self::try_reading`], but reserves `count` consecutive timestamps and returns the first.
     fn try_block(&self, count: u32) -> Option<Timestamp>;
 
     /// Reserves `count` consecutive timestamps for the caller, above all issued before the call, and returns
@@ -70,25 +73,25 @@ pub trait TimestampSource: Send + Sync + 'static {
 
     /// Like [`Self::now`], for a catalog change: every later timestamp reports it, whether or not the commit
     /// takes effect.
-    fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>>;
+    fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>>;
 
-    /// [`Self::try_moment`], returning only the timestamp.
+    /// [`Self::try_reading`], returning only the timestamp.
     fn try_now(&self) -> Option<Timestamp> {
-        self.try_moment().map(|moment| moment.at)
+        self.try_reading().map(|reading| reading.at)
     }
 }
 
 impl dyn TimestampSource {
-    /// [`Self::moment`], without the cost of a boxed future where none is needed.
-    pub async fn next(&self) -> Result<Moment, Error> {
-        match self.try_moment() {
-            Some(moment) => Ok(moment),
-            None => self.moment().await,
+    /// [`Self::reading`], without the cost of a boxed future where none is needed.
+    pub async fn next(&self) -> Result<OracleReading, Error> {
+        match self.try_reading() {
+            Some(reading) => Ok(reading),
+            None => self.reading().await,
         }
     }
 
     /// [`Self::next`], returning only the timestamp.
     pub async fn now(&self) -> Result<Timestamp, Error> {
-        self.next().map(|moment| Ok(moment?.at)).await
+        self.next().map(|reading| Ok(reading?.at)).await
     }
 }

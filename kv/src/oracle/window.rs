@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 #[cfg(test)]
 use pontoon_raft::invariant::{Violation, ensure};
 
-use super::Moment;
+use super::OracleReading;
 use crate::fault::{Fault, Planted};
 use crate::timestamp::Timestamp;
 
@@ -23,9 +23,9 @@ pub struct Window {
     /// The term that owns the window; 0 for none.
     term: AtomicU64,
     /// The last timestamp announced by this or an earlier leader; `u64::MAX` during an announcement.
-    announced: AtomicU64,
-    /// Serializes updates of `announced`.
-    announcing: Mutex<()>,
+    catalog_changed_at: AtomicU64,
+    /// Serializes updates of `catalog_changed_at`.
+    catalog_change_lock: Mutex<()>,
     pub(crate) planted: Planted,
 }
 
@@ -34,33 +34,40 @@ impl Window {
     ///
     /// Ordering: sequentially consistent. If a reader sees no latch after taking its timestamp, any later
     /// latch holder gets a later timestamp.
-    pub fn take(&self, term: u64, wall_ms: u64) -> Option<Moment> {
+    pub fn take(&self, term: u64, wall_ms: u64) -> Option<OracleReading> {
         self.take_block(term, wall_ms, 1)
     }
 
     /// Like [`Self::take`], but reserves `count` consecutive timestamps and returns the first.
-    pub fn take_block(&self, term: u64, wall_ms: u64, count: u32) -> Option<Moment> {
-        let at = self.take_unannounced(term, wall_ms, count)?;
-        // Invariant: loaded after the timestamp is taken. An announced commit with a smaller timestamp
-        // updates `announced` before taking its own.
-        let announced = Timestamp(self.announced.load(Ordering::SeqCst));
-        Some(Moment { at, announced })
+    pub fn take_block(&self, term: u64, wall_ms: u64, count: u32) -> Option<OracleReading> {
+        let at = self.take_timestamps(term, wall_ms, count)?;
+        // Invariant: loaded after the timestamp is taken. A catalog change with a smaller timestamp
+        // updates `catalog_changed_at` before taking its own.
+        let catalog_changed_at = Timestamp(self.catalog_changed_at.load(Ordering::SeqCst));
+        Some(OracleReading {
+            at,
+            catalog_changed_at,
+        })
     }
 
-    /// Like [`Self::take`], for an announced commit. The timestamp must be replicated before use, so that
+    /// Like [`Self::take`], for a catalog change. The timestamp must be replicated before use, so that
     /// later leaders report it too.
-    pub fn announce(&self, term: u64, wall_ms: u64) -> Option<Timestamp> {
-        let _guard = self.announcing.lock();
+    pub fn for_catalog_change(&self, term: u64, wall_ms: u64) -> Option<Timestamp> {
+        let _guard = self.catalog_change_lock.lock();
         // Invariant: set before the timestamp is taken, so that callers with a larger one see it.
-        let before = self.announced.swap(u64::MAX, Ordering::SeqCst);
-        let taken = self.take_unannounced(term, wall_ms, 1);
-        let announced = taken.map_or(before, |taken| taken.0);
-        debug_assert!(before <= announced, "Invariant: announcements rise");
-        self.announced.store(announced, Ordering::SeqCst);
+        let before = self.catalog_changed_at.swap(u64::MAX, Ordering::SeqCst);
+        let taken = self.take_timestamps(term, wall_ms, 1);
+        let catalog_changed_at = taken.map_or(before, |taken| taken.0);
+        debug_assert!(
+            before <= catalog_changed_at,
+            "Invariant: catalog changes are in order"
+        );
+        self.catalog_changed_at
+            .store(catalog_changed_at, Ordering::SeqCst);
         taken
     }
 
-    fn take_unannounced(&self, term: u64, wall_ms: u64, count: u32) -> Option<Timestamp> {
+    fn take_timestamps(&self, term: u64, wall_ms: u64, count: u32) -> Option<Timestamp> {
         if self.term.load(Ordering::SeqCst) != term {
             return None;
         }
@@ -91,17 +98,18 @@ impl Window {
     }
 
     /// Extends the window to `bound`, which was replicated in `term`. `before` is the previous highest bound;
-    /// no commit announced by earlier leaders lies above `announced`.
-    pub fn open(&self, term: u64, before: u64, announced: u64, bound: u64) {
+    /// no commit announced by earlier leaders lies above `catalog_changed_at`.
+    pub fn open(&self, term: u64, before: u64, catalog_changed_at: u64, bound: u64) {
         if self.term.load(Ordering::SeqCst) != term {
-            let _guard = self.announcing.lock();
+            let _guard = self.catalog_change_lock.lock();
             self.term.store(0, Ordering::SeqCst);
             self.last.fetch_max(before, Ordering::SeqCst);
-            let announced = match self.planted.has(Fault::ForgetAnnounced) {
+            let catalog_changed_at = match self.planted.has(Fault::ForgetCatalogChange) {
                 true => 0,
-                false => announced,
+                false => catalog_changed_at,
             };
-            self.announced.fetch_max(announced, Ordering::SeqCst);
+            self.catalog_changed_at
+                .fetch_max(catalog_changed_at, Ordering::SeqCst);
         }
         self.limit.fetch_max(bound, Ordering::SeqCst);
         self.term.store(term, Ordering::SeqCst);
@@ -150,11 +158,11 @@ mod tests {
         let bound = window.next_bound(5, 0);
         window.open(1, 0, 0, bound);
         assert_eq!(window.take(2, 5), None);
-        let next = |wall_ms| window.take(1, wall_ms).map(|moment| moment.at);
+        let next = |wall_ms| window.take(1, wall_ms).map(|reading| reading.at);
         assert_eq!(next(5), Some(Timestamp::from_millis(5)));
         assert_eq!(next(4), Some(Timestamp(Timestamp::from_millis(5).0 + 1)));
         assert_eq!(window.take(1, 5 + WINDOW_MS), None);
-        let block = window.take_block(1, 4, 10).map(|moment| moment.at);
+        let block = window.take_block(1, 4, 10).map(|reading| reading.at);
         assert_eq!(block, Some(Timestamp(Timestamp::from_millis(5).0 + 2)));
         assert_eq!(next(4), Some(Timestamp(Timestamp::from_millis(5).0 + 12)));
         assert_eq!(window.take_block(1, 5 + WINDOW_MS - 1, 1 << 20), None);
@@ -168,31 +176,34 @@ mod tests {
         let old = Timestamp::from_millis(90_000).0;
         // Its clock is far behind.
         let bound = window.next_bound(5, old);
-        let announced = Timestamp(old - 7);
-        window.open(7, old, announced.0, bound);
+        let catalog_changed_at = Timestamp(old - 7);
+        window.open(7, old, catalog_changed_at.0, bound);
         let first = window.take(7, 5).unwrap();
         assert!(first.at.0 > old && first.at.0 < bound);
-        assert_eq!(first.announced, announced, "by an earlier leader");
+        assert_eq!(
+            first.catalog_changed_at, catalog_changed_at,
+            "by an earlier leader"
+        );
     }
 
     #[test]
     fn later_timestamps_carry_the_announcement() {
         let window = Window::default();
-        assert_eq!(window.announce(1, 5), None);
+        assert_eq!(window.for_catalog_change(1, 5), None);
         window.open(1, 0, 0, u64::MAX);
         let before = window.take(1, 5).unwrap();
         assert!(
-            before.has_no_announcement_since(Timestamp::ZERO),
+            before.catalog_unchanged_since(Timestamp::ZERO),
             "{before:?}"
         );
-        let announced = window.announce(1, 5).unwrap();
-        assert_eq!(window.announce(2, 5), None);
+        let catalog_changed_at = window.for_catalog_change(1, 5).unwrap();
+        assert_eq!(window.for_catalog_change(2, 5), None);
         let after = window.take_block(1, 5, 7).unwrap();
-        assert!(before.at < announced && announced < after.at);
-        assert_eq!(after.announced, announced);
+        assert!(before.at < catalog_changed_at && catalog_changed_at < after.at);
+        assert_eq!(after.catalog_changed_at, catalog_changed_at);
         assert!(
-            after.has_no_announcement_since(announced)
-                && !after.has_no_announcement_since(before.at)
+            after.catalog_unchanged_since(catalog_changed_at)
+                && !after.catalog_unchanged_since(before.at)
         );
     }
 
@@ -200,26 +211,35 @@ mod tests {
     fn threads_hear_of_everything_announced_before() {
         let window = Window::default();
         window.open(1, 0, 0, u64::MAX);
-        let (taken, announced) = std::thread::scope(|scope| {
+        let (taken, catalog_changed_at) = std::thread::scope(|scope| {
             let take = || (0..20_000).filter_map(|_| window.take(1, 3)).collect();
-            let announce = || (0..2_000).filter_map(|_| window.announce(1, 3)).collect();
+            let for_catalog_change = || {
+                (0..2_000)
+                    .filter_map(|_| window.for_catalog_change(1, 3))
+                    .collect()
+            };
             let taking = [scope.spawn(take), scope.spawn(take)];
-            let announcing = [scope.spawn(announce), scope.spawn(announce)];
-            let taken: Vec<Vec<Moment>> = taking.map(|thread| thread.join().unwrap()).into();
-            let announced: Vec<Vec<Timestamp>> =
-                announcing.map(|thread| thread.join().unwrap()).into();
-            (taken.concat(), announced.concat())
+            let catalog_change_lock = [
+                scope.spawn(for_catalog_change),
+                scope.spawn(for_catalog_change),
+            ];
+            let taken: Vec<Vec<OracleReading>> = taking.map(|thread| thread.join().unwrap()).into();
+            let catalog_changed_at: Vec<Vec<Timestamp>> = catalog_change_lock
+                .map(|thread| thread.join().unwrap())
+                .into();
+            (taken.concat(), catalog_changed_at.concat())
         });
-        let mut announced = announced;
-        announced.sort();
-        for moment in taken {
-            let below = announced.partition_point(|announced| *announced < moment.at);
+        let mut catalog_changed_at = catalog_changed_at;
+        catalog_changed_at.sort();
+        for reading in taken {
+            let below = catalog_changed_at
+                .partition_point(|catalog_changed_at| *catalog_changed_at < reading.at);
             let last = below
                 .checked_sub(1)
-                .map_or(Timestamp::ZERO, |at| announced[at]);
+                .map_or(Timestamp::ZERO, |at| catalog_changed_at[at]);
             assert!(
-                last <= moment.announced,
-                "{last} was announced before {moment:?}"
+                last <= reading.catalog_changed_at,
+                "{last} was announced before {reading:?}"
             );
         }
     }
@@ -231,7 +251,7 @@ mod tests {
         let mut all: Vec<Timestamp> = std::thread::scope(|scope| {
             let take = || {
                 let taken = (0..5_000).filter_map(|_| window.take(1, 3));
-                let taken: Vec<_> = taken.map(|moment| moment.at).collect();
+                let taken: Vec<_> = taken.map(|reading| reading.at).collect();
                 assert!(taken.is_sorted_by(|a, b| a < b));
                 taken
             };

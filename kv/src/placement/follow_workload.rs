@@ -20,7 +20,7 @@ const REQUESTS_TO_STAY: u64 = 100;
 const REASON: &str = "that node sends most of its requests";
 
 /// Whether a range is led by its main request source.
-pub(super) fn is_led_at_source(range: &RangeReport) -> bool {
+pub(super) fn is_led_by_top_requester(range: &RangeReport) -> bool {
     range.top_source.is_some_and(|source| {
         source.node == range.leader.place.node
             && source.requests >= REQUESTS_TO_STAY

@@ -20,7 +20,7 @@ use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
-use crate::placement::follow_workload::is_led_at_source;
+use crate::placement::follow_workload::is_led_by_top_requester;
 use crate::placement::hypothetical::{keeps_members, moved, voter, with_voter};
 use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
 use crate::range::SYSTEM_RANGE;
@@ -61,19 +61,20 @@ impl NodeLoad {
         self.requests / (self.ranges.max(1) as u64) / 2
     }
 
-    /// Whether moving `moves` requests per second to a node with load `other` reduces the imbalance
+    /// Whether moving `moved_load` requests per second to a node with load `other` reduces the imbalance
     /// by enough that measurement noise cannot reverse the move.
-    fn reduces_imbalance(self, other: u64, moves: u64) -> bool {
+    fn reduces_imbalance(self, other: u64, moved_load: u64) -> bool {
         self.significant_excess(other).is_some_and(|more| {
-            moves > (more / 10).min(self.small_move_threshold()) && moves < more / 3 * 2
+            moved_load > (more / 10).min(self.small_move_threshold()) && moved_load < more / 3 * 2
         })
     }
 
     /// Like [`Self::reduces_imbalance`], with the higher thresholds that justify copying the range.
-    fn justifies_move(self, other: u64, moves: u64) -> bool {
+    fn justifies_move(self, other: u64, moved_load: u64) -> bool {
         self.significant_excess(other).is_some_and(|more| {
             let much = more > LOAD_MIN * 2 && more > self.requests / 2;
-            much && moves > (more / 5).min(self.small_move_threshold()) && moves < more / 5 * 3
+            much && moved_load > (more / 5).min(self.small_move_threshold())
+                && moved_load < more / 5 * 3
         })
     }
 }
@@ -84,7 +85,7 @@ type LoadMove<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 impl<'a> Plan<'a> {
     /// Plans leadership transfers to much less loaded nodes. `stable` is sorted by load.
     pub(super) fn spread_leaders<'r>(&mut self, stable: &[&'r RangeReport]) -> Vec<Planned<'r>> {
-        let mut left = stable.to_vec();
+        let mut remaining = stable.to_vec();
         let mut planned: Vec<Planned<'r>> = Vec::new();
         let mut moves = 0;
         for range in stable {
@@ -98,12 +99,12 @@ impl<'a> Plan<'a> {
             {
                 continue;
             }
-            let Some((to, back)) = self.transfer_target(range, &left) else {
+            let Some((to, back)) = self.transfer_target(range, &remaining) else {
                 continue;
             };
             let both = [Some((*range, to)), back];
             for (range, to) in both.into_iter().flatten() {
-                left.retain(|candidate| candidate.descriptor.range != range.descriptor.range);
+                remaining.retain(|candidate| candidate.descriptor.range != range.descriptor.range);
                 let what = ChangeKind::Lead(to);
                 self.count_step(&what, range);
                 planned.push((range, what, REASON_LEAD));
@@ -145,15 +146,16 @@ impl<'a> Plan<'a> {
         other: &PlannedNode<'_>,
         stable: &[&'r RangeReport],
     ) -> Option<Option<(&'r RangeReport, ReplicaId)>> {
-        let even = |moves| NodeLoad::of(leader).reduces_imbalance(other.requests, moves);
+        let improves =
+            |moved_load| NodeLoad::of(leader).reduces_imbalance(other.requests, moved_load);
         if other.leaders < leader.leaders {
-            return even(range.requests).then_some(None);
+            return improves(range.requests).then_some(None);
         }
         let back = self.swap_candidate(range, leader, other, stable);
         if back.is_some() || other.leaders > leader.leaders || !self.stays_even(leader, other) {
             return back.map(Some);
         }
-        even(range.requests).then_some(None)
+        improves(range.requests).then_some(None)
     }
 
     /// A range led by `other` that can swap leaders with `range`, if that improves load balance.
@@ -178,9 +180,10 @@ impl<'a> Plan<'a> {
                 .then_some((*candidate, transfer_target))
         })?;
         // Ranges with similar load would otherwise swap on measurement noise.
-        let moves = range.requests.saturating_sub(back.requests);
-        (moves >= back.requests && NodeLoad::of(leader).reduces_imbalance(other.requests, moves))
-            .then_some((back, transfer_target))
+        let moved_load = range.requests.saturating_sub(back.requests);
+        (moved_load >= back.requests
+            && NodeLoad::of(leader).reduces_imbalance(other.requests, moved_load))
+        .then_some((back, transfer_target))
     }
 
     /// Whether all leader counts stay within [`LEADER_IMBALANCE_MAX`] of each other when one leadership
@@ -211,7 +214,7 @@ impl<'a> Plan<'a> {
         let mut best = Vec::new();
         for range in stable
             .iter()
-            .filter(|range| can_move_replicas(range) && !is_led_at_source(range))
+            .filter(|range| can_move_replicas(range) && !is_led_by_top_requester(range))
         {
             let from = range.leader.place.node;
             let Some(leader) = self.node_states.get(&from) else {
@@ -258,11 +261,11 @@ impl<'a> Plan<'a> {
         node: NodeId,
         stable: &[&'r RangeReport],
     ) -> Vec<Planned<'r>> {
-        let Some(leaves) = self.displaced_by_leader(range, node, stable) else {
+        let Some(displaced) = self.displaced_by_leader(range, node, stable) else {
             return Vec::new();
         };
         let add_step = (range, ChangeKind::Add(node), REASON_ADD);
-        let (here, there) = (self.replica_count(node), self.replica_count(leaves));
+        let (here, there) = (self.replica_count(node), self.replica_count(displaced));
         if here < there {
             return vec![add_step];
         }
@@ -278,8 +281,11 @@ impl<'a> Plan<'a> {
         }
         self.count_step(&add_step.1, range);
         let mut others = stable.iter().filter(|other| !is_same(other, range));
-        if let Some(other) = others.find(|other| self.can_move(other, node, leaves)) {
-            return vec![add_step, (*other, ChangeKind::Add(leaves), REASON_REMOVE)];
+        if let Some(other) = others.find(|other| self.can_move(other, node, displaced)) {
+            return vec![
+                add_step,
+                (*other, ChangeKind::Add(displaced), REASON_REMOVE),
+            ];
         }
         if let Some(node_state) = self.node_states.get_mut(&node) {
             node_state.replicas -= 1;
@@ -308,9 +314,9 @@ impl<'a> Plan<'a> {
                 continue;
             }
             self.count_move(node, to);
-            let leaves = self.displaced_by_leader(range, node, stable);
-            let has_slot =
-                leaves.is_some_and(|leaves| self.replica_count(node) < self.replica_count(leaves));
+            let displaced = self.displaced_by_leader(range, node, stable);
+            let has_slot = displaced
+                .is_some_and(|displaced| self.replica_count(node) < self.replica_count(displaced));
             self.count_move(to, node);
             if has_slot {
                 return Some((*other, ChangeKind::Add(to), REASON_REMOVE));
@@ -342,9 +348,9 @@ impl<'a> Plan<'a> {
         node: NodeId,
         stable: &[&RangeReport],
     ) -> Option<NodeId> {
-        let leaves = self.displaced_node(range, node)?;
-        self.would_lead(range, node, leaves, stable)
-            .then_some(leaves)
+        let displaced = self.displaced_node(range, node)?;
+        self.would_lead(range, node, displaced, stable)
+            .then_some(displaced)
     }
 
     /// The node that would lose its replica if `node` gained one; `None` if the move would reduce
@@ -353,18 +359,19 @@ impl<'a> Plan<'a> {
         let (with, new) = with_voter(range, node);
         let voters = with.membership.voters();
         let old = self.surplus(&with, &voters, &BTreeSet::from([new]))?;
-        let (comes, goes) = (self.node_states.get(&node)?, self.node_state(range, old)?);
+        let (incoming, outgoing) = (self.node_states.get(&node)?, self.node_state(range, old)?);
         let after = moved(range, old, node);
-        (self.keeps_diversity(range, comes.status, goes.status) && keeps_members(self, after))
-            .then_some(goes.status.row.place.node)
+        (self.keeps_diversity(range, incoming.status, outgoing.status)
+            && keeps_members(self, after))
+        .then_some(outgoing.status.row.place.node)
     }
 
-    /// Whether a node would lead a range if it had a replica in place of the one on `leaves`.
+    /// Whether a node would lead a range if it had a replica in place of the one on `displaced`.
     fn would_lead(
         &self,
         range: &RangeReport,
         node: NodeId,
-        leaves: NodeId,
+        displaced: NodeId,
         stable: &[&RangeReport],
     ) -> bool {
         let node_states = |node: NodeId| self.node_states.get(&node);
@@ -380,7 +387,7 @@ impl<'a> Plan<'a> {
         if prefers(leader) && !prefers(incoming) {
             return false;
         }
-        if leaves != range.leader.place.node {
+        if displaced != range.leader.place.node {
             return self.counter_move(range, leader, incoming, stable).is_some();
         }
         // The leader's replica is removed, so another member leads in the interim.

@@ -50,12 +50,12 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
 /// The smallest candidate pair that is on the same nodes and needs no repair. A merge moves no rows.
 pub(super) fn next<'r>(pairs: &[Pair<'r>], rest: &[&RangeReport]) -> Option<Pair<'r>> {
     let rest: BTreeSet<u64> = rest.iter().map(|range| range.descriptor.range).collect();
-    let rests = |range: &RangeReport| {
+    let is_stable = |range: &RangeReport| {
         rest.contains(&range.descriptor.range) && range.membership.learners().is_empty()
     };
     let pairs = pairs.iter().copied();
     pairs
-        .filter(|(left, right)| rests(left) && rests(right) && nodes(left) == nodes(right))
+        .filter(|(left, right)| is_stable(left) && is_stable(right) && nodes(left) == nodes(right))
         .min_by_key(bytes)
 }
 

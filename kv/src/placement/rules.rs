@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{NodeStatus, RangeReport, Rule};
-use crate::placement::follow_workload::is_led_at_source;
+use crate::placement::follow_workload::is_led_by_top_requester;
 use crate::placement::plan::{Members, Plan, PlannedNode};
 use crate::range::SYSTEM_RANGE;
 
@@ -115,7 +115,7 @@ impl<'a> Plan<'a> {
 
     /// The voters that rebalancing may make the leader: none that is placed worse than the current one.
     pub(super) fn leader_candidates(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
-        if is_led_at_source(range) {
+        if is_led_by_top_requester(range) {
             return BTreeSet::from([range.leader.replica]);
         }
         let mut voters = range.membership.voters();

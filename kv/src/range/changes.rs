@@ -30,13 +30,13 @@ impl Replica {
         most: usize,
     ) -> Result<ChangePage, Refusal> {
         let waits = !self.state().planted.has(Fault::WatchSkipsCommitWait);
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         for span in spans.iter().filter(|_| waits) {
             let read = ReadSpan::Range(span.clone());
             self.prepare_read(&read, NO_TXN, at).await?;
         }
         let snapshot = self.state().engine.snapshot();
-        self.check_rows_epoch(replaced)?;
+        self.check_rows_epoch(epoch)?;
         // Checked after taking the snapshot, which a later safe point cannot affect.
         let kept = self.state().safe_point() <= since && since <= at;
         if since == Timestamp::ZERO || !kept {

@@ -75,7 +75,7 @@ impl Replica {
         at: Timestamp,
         read: impl FnOnce() -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         if at > self.state().closed_timestamp() || !self.state().holds(span) {
             return None;
         }
@@ -85,7 +85,7 @@ impl Replica {
             Err(error) => return Some(Err(error)),
         }
         let value = self.check_history(at).and_then(|()| read());
-        (replaced == self.rows_epoch() && at <= self.state().closed_timestamp()).then_some(value)
+        (epoch == self.rows_epoch() && at <= self.state().closed_timestamp()).then_some(value)
     }
 
     /// [`Self::get`] as a follower read.

@@ -45,7 +45,7 @@ const FREEZE: u8 = 7;
 const THAW: u8 = 8;
 const MERGE: u8 = 9;
 const ABORT_MERGE: u8 = 10;
-const ANNOUNCED: u8 = 11;
+const CATALOG_CHANGE: u8 = 11;
 const MARKED_PREWRITE: u8 = 12;
 const CLOSE: u8 = 13;
 const FRESH: u8 = 1;
@@ -76,7 +76,7 @@ pub enum Body {
     /// Raises the upper bound of the oracle's timestamp window.
     Window(u64),
     /// Raises the timestamp of the last catalog change announced by the oracle.
-    Announced(Timestamp),
+    CatalogChange(Timestamp),
     /// Raises the timestamp below which history may be removed.
     SafePoint(Timestamp),
     /// Writes intents.
@@ -90,7 +90,7 @@ pub enum Body {
     /// Stops serving requests, in preparation for a merge into the left neighbour.
     Freeze(Frozen),
     /// Resumes serving after an aborted merge.
-    Thaw,
+    Unfreeze,
     /// Merges the right neighbour into this range.
     Merge(Merge),
     /// Records that a merge is aborted.
@@ -226,10 +226,10 @@ impl Body {
             Self::Merge(_)
             | Self::Split(_)
             | Self::Window(_)
-            | Self::Announced(_)
+            | Self::CatalogChange(_)
             | Self::SafePoint(_)
             | Self::Freeze(_)
-            | Self::Thaw => None,
+            | Self::Unfreeze => None,
         }
     }
 }
@@ -256,7 +256,9 @@ impl Command {
         to.extend_from_slice(&self.request.to_be_bytes());
         match &self.body {
             Body::Commit(writes) => put_writes(&mut to, writes),
-            Body::Window(at) | Body::Announced(Timestamp(at)) | Body::SafePoint(Timestamp(at)) => {
+            Body::Window(at)
+            | Body::CatalogChange(Timestamp(at))
+            | Body::SafePoint(Timestamp(at)) => {
                 to.extend_from_slice(&at.to_be_bytes());
             }
             Body::Prewrite(prewrite) => {
@@ -278,7 +280,7 @@ impl Command {
                 to.extend_from_slice(&frozen.into.to_be_bytes());
                 put_bytes(&mut to, &frozen.start);
             }
-            Body::Thaw => {}
+            Body::Unfreeze => {}
             Body::Merge(merge_right) => merge_right.put(&mut to),
             Body::AbortMerge(abort) => {
                 put_bytes(&mut to, &abort.start);
@@ -294,7 +296,7 @@ impl Command {
         match &self.body {
             Body::Commit(_) => COMMIT,
             Body::Window(_) => WINDOW,
-            Body::Announced(_) => ANNOUNCED,
+            Body::CatalogChange(_) => CATALOG_CHANGE,
             Body::SafePoint(_) => SAFE_POINT,
             Body::Prewrite(prewrite) if prewrite.mark == Mark::None => PREWRITE,
             Body::Prewrite(_) => MARKED_PREWRITE,
@@ -302,7 +304,7 @@ impl Command {
             Body::Resolve(_) => RESOLVE,
             Body::Split(_) => SPLIT,
             Body::Freeze(_) => FREEZE,
-            Body::Thaw => THAW,
+            Body::Unfreeze => THAW,
             Body::Merge(_) => MERGE,
             Body::AbortMerge(_) => ABORT_MERGE,
         }
@@ -318,7 +320,7 @@ impl Command {
         let body = match kind {
             COMMIT => Body::Commit(decode_writes(&mut from)?),
             WINDOW if from.len() == 8 => Body::Window(from.get_u64()),
-            ANNOUNCED if from.len() == 8 => Body::Announced(Timestamp(from.get_u64())),
+            CATALOG_CHANGE if from.len() == 8 => Body::CatalogChange(Timestamp(from.get_u64())),
             SAFE_POINT if from.len() == 8 => Body::SafePoint(Timestamp(from.get_u64())),
             PREWRITE => Body::Prewrite(Prewrite::take(&mut from, Mark::None).ok_or(Unreadable)?),
             MARKED_PREWRITE => {
@@ -338,7 +340,7 @@ impl Command {
                 into: from.try_get_u64().map_err(|_| Unreadable)?,
                 start: take_bytes(&mut from).ok_or(Unreadable)?,
             }),
-            THAW => Body::Thaw,
+            THAW => Body::Unfreeze,
             MERGE => Body::Merge(Merge::take(&mut from).ok_or(Unreadable)?),
             ABORT_MERGE => Body::AbortMerge(AbortMerge {
                 start: take_bytes(&mut from).ok_or(Unreadable)?,

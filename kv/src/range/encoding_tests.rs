@@ -52,7 +52,7 @@ fn writing_commands() -> Vec<(&'static str, Body)> {
         ("update", Body::Commit(vec![second])),
         ("delete", Body::Commit(vec![write("b", None, 14, false)])),
         ("window", Body::Window(40)),
-        ("announced", Body::Announced(Timestamp(6))),
+        ("announced", Body::CatalogChange(Timestamp(6))),
         ("safe point", Body::SafePoint(Timestamp(5))),
         ("prewrite", prewrite("c", Mark::None)),
         ("large prewrite", prewrite("d", Mark::Open)),
@@ -103,7 +103,7 @@ fn other_commands() -> Vec<(&'static str, Body)> {
         ),
         ("split", Body::Split(Split { child: 58, key })),
         ("freeze", Body::Freeze(frozen)),
-        ("thaw", Body::Thaw),
+        ("thaw", Body::Unfreeze),
         ("merge", Body::Merge(merge)),
     ]
 }

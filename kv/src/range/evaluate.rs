@@ -14,7 +14,7 @@ use crate::concurrency::ReadSpan;
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::mvcc::{self, Replaced, Write, encode_version};
-use crate::oracle::{Moment, TimestampSource};
+use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::state::RangeState;
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
@@ -52,22 +52,22 @@ pub struct CommitRequest {
     /// The read set to validate.
     pub reads: Vec<ReadEntry>,
     /// Timestamp of the catalog that it depends on. If the oracle reports a possible change since, the commit
-    /// fails with [`super::Refusal::Announced`].
+    /// fails with [`super::Refusal::CatalogChange`].
     pub catalog_at: Option<Timestamp>,
 }
 
 /// Takes a commit timestamp.
 ///
 /// Invariant: a commit that writes the version of the catalog is announced.
-pub(crate) async fn commit_moment(
+pub(crate) async fn commit_reading(
     changes_catalog: bool,
     timestamps: &dyn TimestampSource,
-) -> Result<Moment, Error> {
+) -> Result<OracleReading, Error> {
     if changes_catalog {
         return timestamps
-            .announce()
+            .for_catalog_change()
             .await
-            .map(Moment::without_announcements);
+            .map(OracleReading::with_unknown_catalog);
     }
     timestamps.next().await
 }

@@ -191,7 +191,7 @@ fn finish_one(
 struct SnapshotHeader {
     descriptor: Descriptor,
     window: u64,
-    announced: u64,
+    catalog_changed_at: u64,
     safe_point: u64,
 }
 
@@ -199,7 +199,7 @@ impl SnapshotHeader {
     fn take(pieces: &mut dyn SpooledSnapshot, range: u64) -> Result<Self, StorageError> {
         let mut first = pieces.next()?.ok_or_else(snapshot::malformed)?;
         let mut number = || first.try_get_u64().map_err(|_| snapshot::malformed());
-        let (window, announced, safe_point) = (number()?, number()?, number()?);
+        let (window, catalog_changed_at, safe_point) = (number()?, number()?, number()?);
         let descriptor = Descriptor::decode(&first).map_err(|_| snapshot::malformed())?;
         if descriptor.range != range {
             return Err(snapshot::malformed());
@@ -207,7 +207,7 @@ impl SnapshotHeader {
         Ok(Self {
             descriptor,
             window,
-            announced,
+            catalog_changed_at,
             safe_point,
         })
     }
@@ -246,7 +246,11 @@ fn replace(
     }
     let number = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
     batch.put(Space::Meta, meta::window(range), number(head.window));
-    batch.put(Space::Meta, meta::announced(range), number(head.announced));
+    batch.put(
+        Space::Meta,
+        meta::catalog_changed_at(range),
+        number(head.catalog_changed_at),
+    );
     batch.put(
         Space::Meta,
         meta::safe_point(range),
@@ -267,7 +271,7 @@ pub(super) fn install(
 ) -> Result<(), StorageError> {
     let number = pieces.seal()?;
     let head = SnapshotHeader::take(pieces, state.range)?;
-    let _gate = state.write_mutex.lock();
+    let _guard = state.write_mutex.lock();
     let current = state.descriptor();
     if current.frozen.is_some() && current == head.descriptor {
         // A frozen range has no new writes, and its rows may already belong to another range.
@@ -309,12 +313,14 @@ fn reload_state(
     let SnapshotHeader {
         descriptor,
         window,
-        announced,
+        catalog_changed_at,
         safe_point,
     } = head;
     state.set_durable(applied.position);
     state.window.store(window, Ordering::Release);
-    state.announced.store(announced, Ordering::Release);
+    state
+        .catalog_changed_at
+        .store(catalog_changed_at, Ordering::Release);
     state.safe_point.store(safe_point, Ordering::Release);
     state.measured.store(false, Ordering::Relaxed);
     state.recent.lock().forget();

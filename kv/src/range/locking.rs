@@ -108,7 +108,7 @@ pub enum Unlock {
     /// The locks of some rows.
     Keys(Vec<Bytes>),
     /// Its place in the queue for a row.
-    Place(Bytes),
+    Waiter(Bytes),
 }
 
 impl Replica {
@@ -168,7 +168,7 @@ impl Replica {
 
     /// Locks rows in order for a remote transaction. The response covers a prefix of the keys: it ends before
     /// the first row whose wait times out.
-    pub async fn lock_for_gateway(&self, asked: &LockRequest) -> Result<Vec<Locked>, Refusal> {
+    pub async fn lock_for_gateway(&self, request: &LockRequest) -> Result<Vec<Locked>, Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
         }
@@ -177,7 +177,7 @@ impl Replica {
             keys,
             strength,
             wait,
-        } = asked;
+        } = request;
         let at_once = self.many_locks(*owner, keys, *strength, true);
         let mut locked = vec![Locked::Yes(None); at_once];
         for key in keys.iter().skip(at_once) {
@@ -220,15 +220,15 @@ impl Replica {
 
     /// Prefetches and locks rows for a remote transaction, stopping at the first that cannot be locked or
     /// read immediately. A missing row is not locked, since there is nothing to update.
-    pub async fn prefetch(&self, asked: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
+    pub async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
         }
-        let (mut found, mut bytes) = (Vec::with_capacity(asked.rows.len()), 0);
-        for PrefetchRow { key, through, lock } in &asked.rows {
+        let (mut found, mut bytes) = (Vec::with_capacity(request.rows.len()), 0);
+        for PrefetchRow { key, through, lock } in &request.rows {
             let mut row = key.clone();
             if let Some(prefix) = through {
-                let Ok(entry) = self.get(key, asked.at).await else {
+                let Ok(entry) = self.get(key, request.at).await else {
                     break;
                 };
                 found.push(PrefetchedRow {
@@ -239,7 +239,7 @@ impl Replica {
                 let Some(entry) = entry else { continue };
                 row = [&prefix[..], &entry].concat().into();
             }
-            let Some(read) = self.prefetch_row(asked, row, lock.strength()).await? else {
+            let Some(read) = self.prefetch_row(request, row, lock.strength()).await? else {
                 break;
             };
             bytes += read.key.len() + read.value.as_ref().map_or(0, Bytes::len);
@@ -254,21 +254,21 @@ impl Replica {
     /// Reads a row and locks it if it exists; `None` if it is not immediately available.
     async fn prefetch_row(
         &self,
-        asked: &PrefetchRequest,
+        request: &PrefetchRequest,
         key: Bytes,
         strength: Option<LockStrength>,
     ) -> Result<Option<PrefetchedRow>, Refusal> {
-        let (txn, mut is_new) = (asked.owner.txn, false);
+        let (txn, mut is_new) = (request.owner.txn, false);
         if let Some(strength) = strength {
             let Some(table) = self.locks_of(&key) else {
                 return Ok(None);
             };
-            match table.acquire_remote(asked.owner, &key, strength, false) {
+            match table.acquire_remote(request.owner, &key, strength, false) {
                 Ok(outcome) => is_new = matches!(outcome, LockOutcome::Granted),
                 Err(_) => return Ok(None),
             }
         }
-        let Ok(value) = self.get(&key, asked.at).await else {
+        let Ok(value) = self.get(&key, request.at).await else {
             return Ok(None);
         };
         let mut locked = None;
@@ -293,7 +293,7 @@ impl Replica {
         match what {
             Unlock::All => locks.release_remote(txn),
             Unlock::Keys(keys) => locks.release(txn, keys),
-            Unlock::Place(key) => {
+            Unlock::Waiter(key) => {
                 locks.leave(key, txn);
             }
         }

@@ -40,7 +40,7 @@ struct Effects {
     /// Keys written so far; kept only when there are several commands.
     staged: Option<BTreeMap<Bytes, Bytes>>,
     window: u64,
-    announced: u64,
+    catalog_changed_at: u64,
     safe_point: u64,
     /// Commands that update in-memory per-key state, in order, each with the commit timestamp of the versions
     /// it writes, if any.
@@ -128,8 +128,8 @@ impl RangeMachine {
             {
                 return Ok(Outcome::OtherBounds);
             }
-            // Invariant: nothing is written to a range after it was frozen, until it is thawed.
-            if descriptor.frozen.is_some() && command.body != Body::Thaw {
+            // Invariant: nothing is written to a range after it was frozen, until it is unfrozen.
+            if descriptor.frozen.is_some() && command.body != Body::Unfreeze {
                 return Ok(Outcome::OtherBounds);
             }
         }
@@ -178,7 +178,7 @@ impl RangeMachine {
             Body::Freeze(frozen) => self.stage_bounds(effects, |bounds| {
                 bounds.frozen = Some(frozen.clone());
             }),
-            Body::Thaw => self.stage_bounds(effects, |bounds| bounds.frozen = None),
+            Body::Unfreeze => self.stage_bounds(effects, |bounds| bounds.frozen = None),
             Body::Merge(merge_right) => return self.stage_merge(merge_right, effects),
             Body::AbortMerge(abort) => {
                 let merge_outcome =
@@ -186,7 +186,9 @@ impl RangeMachine {
                 effects.batch.put(Space::Meta, merge_outcome, MERGE_ABORTED);
             }
             Body::Window(bound) => effects.window = effects.window.max(*bound),
-            Body::Announced(at) => effects.announced = effects.announced.max(at.0),
+            Body::CatalogChange(at) => {
+                effects.catalog_changed_at = effects.catalog_changed_at.max(at.0)
+            }
             Body::SafePoint(at) => effects.safe_point = effects.safe_point.max(at.0),
         }
         Ok(Outcome::Applied)
@@ -243,7 +245,7 @@ impl RangeMachine {
         }
         batch.put(
             Space::Meta,
-            meta::founders(child.range),
+            meta::initial_members(child.range),
             effects.membership.clone(),
         );
         let safe_point = Bytes::copy_from_slice(&effects.safe_point.to_be_bytes());
@@ -331,17 +333,19 @@ impl RangeMachine {
     ) -> Result<(), StorageError> {
         let state = &self.state;
         state.window.store(effects.window, Ordering::Release);
-        state.announced.store(effects.announced, Ordering::Release);
+        state
+            .catalog_changed_at
+            .store(effects.catalog_changed_at, Ordering::Release);
         state
             .safe_point
             .store(effects.safe_point, Ordering::Release);
         self.publish_writes(&effects);
         if let Some(descriptor) = effects.descriptor {
-            let reshaped = match effects.merged_ranges.last() {
+            let resized = match effects.merged_ranges.last() {
                 Some(last) => state.widen(descriptor, last.span.end.clone()),
                 None => state.narrow(descriptor),
             };
-            reshaped.map_err(storage_error)?;
+            resized.map_err(storage_error)?;
             for merged_range in effects.merged_ranges {
                 state.report_event(ReplicaEvent::Merged(merged_range.range));
             }
@@ -411,10 +415,10 @@ fn lies_in(body: &Body, span: &Span) -> bool {
     match body {
         Body::Commit(writes) => writes.iter().all(|write| span.contains(&write.key)),
         Body::Window(_)
-        | Body::Announced(_)
+        | Body::CatalogChange(_)
         | Body::SafePoint(_)
         | Body::Freeze(_)
-        | Body::Thaw
+        | Body::Unfreeze
         // `stage_merge` checks the bounds itself.
         | Body::Merge(_) => true,
         Body::AbortMerge(abort) => span.contains(&abort.start),
@@ -444,13 +448,13 @@ impl StateMachine for RangeMachine {
                 state.range
             )));
         }
-        let gate = state.write_mutex.lock();
+        let guard = state.write_mutex.lock();
         let mut applied = state.applied();
         let mut effects = Effects {
             batch: WriteBatch::default(),
             staged: (entries.len() > 1).then(BTreeMap::new),
             window: state.window.load(Ordering::Acquire),
-            announced: state.announced.load(Ordering::Acquire),
+            catalog_changed_at: state.catalog_changed_at.load(Ordering::Acquire),
             safe_point: state.safe_point.load(Ordering::Acquire),
             to_publish: Vec::new(),
             requests: Vec::new(),
@@ -460,7 +464,7 @@ impl StateMachine for RangeMachine {
             membership: applied.membership.clone(),
         };
         let (window, safe_point) = (effects.window, effects.safe_point);
-        let announced = effects.announced;
+        let catalog_changed_at = effects.catalog_changed_at;
         let mut replies = Vec::with_capacity(entries.len());
         for entry in entries {
             debug_assert!(
@@ -490,11 +494,11 @@ impl StateMachine for RangeMachine {
                 number(effects.window),
             );
         }
-        if effects.announced != announced {
-            let key = meta::announced(state.range);
+        if effects.catalog_changed_at != catalog_changed_at {
+            let key = meta::catalog_changed_at(state.range);
             effects
                 .batch
-                .put(Space::Meta, key, number(effects.announced));
+                .put(Space::Meta, key, number(effects.catalog_changed_at));
         }
         if effects.safe_point != safe_point {
             let key = meta::safe_point(state.range);
@@ -510,7 +514,7 @@ impl StateMachine for RangeMachine {
             .engine
             .write(std::mem::take(&mut effects.batch))
             .map_err(storage_error)?;
-        drop(gate);
+        drop(guard);
         self.publish(effects, applied, last.position.term)?;
         Ok(replies)
     }

@@ -172,7 +172,7 @@ fn a_frozen_range_takes_nothing_until_it_is_thawed() {
         assert!(held.state.is_frozen() && !held.state.contains(b"n"));
         assert_eq!(held.get("n"), None);
     }
-    let outcomes = held.apply(vec![(2, Body::Thaw), (3, put("n", "thawed", 30))]);
+    let outcomes = held.apply(vec![(2, Body::Unfreeze), (3, put("n", "thawed", 30))]);
     assert_eq!(outcomes, [Applied, Applied]);
     assert!(held.state.contains(b"n"));
     assert_eq!(held.get("n").unwrap(), "thawed");
@@ -219,7 +219,7 @@ fn a_range_is_not_absorbed_that_is_not_frozen_here() {
     let engine = Arc::new(MemoryEngine::new());
     let (mut left, mut right) = mergeable_pair(&engine);
     let body = merge_right(&right, MEMBERS_AT);
-    right.apply(vec![(2, Body::Thaw)]);
+    right.apply(vec![(2, Body::Unfreeze)]);
     let command = Command {
         term: 1,
         generation: 1,
@@ -278,7 +278,7 @@ fn a_snapshot_never_takes_the_keys_of_another_range() {
     let (mut left, right) = mergeable_pair(&ahead);
     let (mut left_behind, mut right_behind) = mergeable_pair(&behind);
     left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
-    right_behind.apply(vec![(2, Body::Thaw)]);
+    right_behind.apply(vec![(2, Body::Unfreeze)]);
     let error = send(&left, &mut left_behind).unwrap_err();
     assert!(error.message.contains("range 3"), "{error}");
     assert_eq!(left_behind.state.descriptor().span.end, "m");

@@ -37,8 +37,8 @@ mod many;
 mod push;
 mod recent;
 mod replica;
-mod reshape;
 mod snapshot;
+mod split_merge;
 mod state;
 mod stored;
 mod two_phase;
@@ -49,7 +49,7 @@ pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_B
 pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
-pub(crate) use evaluate::commit_moment;
+pub(crate) use evaluate::commit_reading;
 pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
 pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
 pub(crate) use install::{
@@ -65,8 +65,8 @@ pub use machine::RangeMachine;
 pub use push::{Probe, Push, Status};
 pub(crate) use replica::into_error;
 pub use replica::{Refusal, Replica};
-pub use reshape::{FrozenRange, MergeOutcome};
 pub(crate) use snapshot::bounds as snapshot_bounds;
+pub use split_merge::{FrozenRange, MergeOutcome};
 pub use state::{InitialState, RangeState, ReplicaEvent};
 pub use stored::StoredBytes;
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};

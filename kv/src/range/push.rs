@@ -57,7 +57,7 @@ impl Status {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Push {
     /// Queries the status; rolls the transaction back only if its heartbeat has expired.
-    Ask,
+    Query,
     /// Rolls it back unless it has committed or is [`Status::Open`].
     EndUnlessOpen,
     /// Rolls it back unless it has committed.
@@ -124,7 +124,7 @@ impl Replica {
     ) -> Result<Status, Refusal> {
         let now = self.runtime.monotonic();
         let may_roll_back =
-            self.state().heartbeats.is_expired(primary, start, now) || push != Push::Ask;
+            self.state().heartbeats.is_expired(primary, start, now) || push != Push::Query;
         let evaluate = || self.evaluate_push(primary, start, push, may_roll_back);
         let keys = Arc::from([primary.clone()]);
         let status = self.under_latches(&keys, evaluate).await?;

@@ -82,7 +82,7 @@ pub enum Refusal {
     NotLeader(Option<Peer>),
     /// The catalog may have changed, so the commit must validate its catalog reads at their range. Nothing
     /// happened.
-    Announced,
+    CatalogChange,
 }
 
 impl From<Error> for Refusal {
@@ -203,7 +203,7 @@ impl Replica {
     /// The value of `key` as of `at`, if that needs no waiting: this replica leads, and no latch or intent
     /// blocks the read.
     pub fn try_get(&self, key: &[u8], at: Timestamp) -> Option<Result<Option<Bytes>, Error>> {
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         self.leadership()?;
         if !self.state.contains(key) {
             return None;
@@ -214,7 +214,7 @@ impl Replica {
             if self.state.latches.blocks_read(&span, at).is_some() {
                 return None;
             }
-            match self.foreign(&span, NO_TXN, at) {
+            match self.foreign_intent(&span, NO_TXN, at) {
                 Ok(None) => {}
                 Ok(Some(_)) => return None,
                 Err(error) => return Some(Err(error)),
@@ -223,7 +223,7 @@ impl Replica {
         let value = self
             .check_history(at)
             .and_then(|()| mvcc::get(&*self.state.engine, key, at));
-        (replaced == self.rows_epoch()).then_some(value)
+        (epoch == self.rows_epoch()).then_some(value)
     }
 
     /// A counter that reads load before checking leadership and compare after reading.
@@ -246,17 +246,17 @@ impl Replica {
     /// The value of `key` as of `at`.
     pub async fn get(&self, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Refusal> {
         let span = ReadSpan::Point(Bytes::copy_from_slice(key));
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         self.prepare_read(&span, NO_TXN, at).await?;
         self.state.load.note(key);
         self.check_history(at)?;
         let value = mvcc::get(&*self.state.engine, key, at)?;
-        self.check_rows_epoch(replaced)?;
+        self.check_rows_epoch(epoch)?;
         Ok(value)
     }
 
     /// An intent in `span` of another transaction than `own` that may have committed below `at`.
-    fn foreign(
+    fn foreign_intent(
         &self,
         span: &ReadSpan,
         own: Timestamp,
@@ -289,7 +289,7 @@ impl Replica {
         if self.state.planted.has(Fault::SkipIntents) {
             return Ok(());
         }
-        match self.foreign(span, own, at)? {
+        match self.foreign_intent(span, own, at)? {
             Some(foreign) => Err(Refusal::Intent(foreign)),
             None => Ok(()),
         }
@@ -326,12 +326,12 @@ impl Replica {
         at: Timestamp,
     ) -> Result<VersionScan, Refusal> {
         let read = ReadSpan::Range(span.clone());
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         self.prepare_read(&read, NO_TXN, at).await?;
         self.state.load.note(&span.start);
         self.check_history(at)?;
         let snapshot = self.state.engine.snapshot();
-        self.check_rows_epoch(replaced)?;
+        self.check_rows_epoch(epoch)?;
         Ok(VersionScan::new(
             snapshot,
             &span.start,
@@ -356,7 +356,7 @@ impl Replica {
         let Some(signal) = self.state.latches.blocks_read(span, at) else {
             return Ok(());
         };
-        let over = async move {
+        let applied = async move {
             let mut next = Some(signal);
             while let Some(signal) = next {
                 // A dropped sender means that the request has completed.
@@ -364,7 +364,7 @@ impl Replica {
                 next = self.state.latches.blocks_read(span, at);
             }
         };
-        let waited = self.while_leading(over).boxed().await;
+        let waited = self.while_leading(applied).boxed().await;
         waited.ok_or_else(|| Refusal::NotLeader(self.group.leader_hint()))
     }
 
@@ -395,7 +395,7 @@ impl Replica {
         upto: Timestamp,
         timestamps: &dyn TimestampSource,
     ) -> Result<(), Refusal> {
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         for read in reads {
             self.prepare_read(&read.span, own, upto).await?;
             // Tombstones written since the read may have been collected: the safe point can pass a
@@ -406,7 +406,7 @@ impl Replica {
             return Ok(());
         }
         evaluate::validate(&self.state, reads, timestamps)?;
-        self.check_rows_epoch(replaced)
+        self.check_rows_epoch(epoch)
     }
 
     /// When `key` was last written, once every commit at or below `upto` is applied.
@@ -415,11 +415,11 @@ impl Replica {
         key: &Bytes,
         upto: Timestamp,
     ) -> Result<Option<Timestamp>, Refusal> {
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         self.prepare_read(&ReadSpan::Point(key.clone()), NO_TXN, upto)
             .await?;
         let newest = mvcc::newest(&*self.state.engine, key)?;
-        self.check_rows_epoch(replaced)?;
+        self.check_rows_epoch(epoch)?;
         Ok(newest.map(|newest| newest.commit))
     }
 
@@ -434,7 +434,7 @@ impl Replica {
         &self,
         keys: &[Bytes],
     ) -> Option<Result<Vec<Option<Timestamp>>, Error>> {
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         self.leadership()?;
         let (first, last) = (keys.first()?, keys.last()?);
         if !self.state.contains(first) || !self.state.contains(last) {
@@ -452,7 +452,7 @@ impl Replica {
             if latched.is_some() {
                 return None;
             }
-            match self.foreign(&span, NO_TXN, Timestamp::MAX) {
+            match self.foreign_intent(&span, NO_TXN, Timestamp::MAX) {
                 Ok(None) => {}
                 Ok(Some(_)) => return None,
                 Err(error) => return Some(Err(error)),
@@ -465,10 +465,10 @@ impl Replica {
             Ok(newest.map(|newest| newest.commit))
         });
         let written = written.collect();
-        (replaced == self.rows_epoch()).then_some(written)
+        (epoch == self.rows_epoch()).then_some(written)
     }
 
-    /// Commits a transaction whose writes and reads lie in this range, exactly once. `again` marks a retry of
+    /// Commits a transaction whose writes and reads lie in this range, exactly once. `is_retry` marks
     /// a request that may have committed.
     ///
     /// Durability: on `Ok` a quorum has the commit on disk. Until it is applied, its latches block readers of
@@ -478,19 +478,19 @@ impl Replica {
     pub async fn commit(
         &self,
         request: &CommitRequest,
-        again: bool,
+        is_retry: bool,
         timestamps: &dyn TimestampSource,
     ) -> Result<Timestamp, Refusal> {
         // Admit only once, before proposing: a proposal must run to completion, and a retried request may
         // already have committed.
-        if !again {
+        if !is_retry {
             self.admit(&request.writes, request.bytes())?;
         }
         let keys: Arc<[Bytes]> = request.writes.keys().cloned().collect();
         if let Some(first) = keys.first() {
             self.state.load.note(first);
         }
-        let mut unknown = again;
+        let mut unknown = is_retry;
         for _ in 0..ATTEMPTS_MAX {
             let attempt = if unknown {
                 let again = self.attempt(request, &keys, timestamps, true);
@@ -571,8 +571,8 @@ impl Replica {
             Checked::Committed(at) => return Ok(Attempt::Committed(at)),
         };
         let changes_catalog = request.writes.contains_key(keys::CATALOG_VERSION);
-        let moment = evaluate::commit_moment(changes_catalog, timestamps).await?;
-        let commit = moment.at;
+        let reading = evaluate::commit_reading(changes_catalog, timestamps).await?;
+        let commit = reading.at;
         guard.set_commit(commit);
         debug_assert!(
             request.reads.iter().all(|read| read.at < commit)
@@ -583,7 +583,7 @@ impl Replica {
         if validates && !request.reads.is_empty() {
             for read in &request.reads {
                 // A transaction that starts after `commit` also commits after it.
-                if let Some(foreign) = self.foreign(&read.span, request.start, commit)? {
+                if let Some(foreign) = self.foreign_intent(&read.span, request.start, commit)? {
                     return Err(Refusal::Intent(foreign));
                 }
             }
@@ -591,9 +591,9 @@ impl Replica {
         }
         if request
             .catalog_at
-            .is_some_and(|at| !moment.has_no_announcement_since(at))
+            .is_some_and(|at| !reading.catalog_unchanged_since(at))
         {
-            return Err(Refusal::Announced);
+            return Err(Refusal::CatalogChange);
         }
         guard.release_reads();
         let body = Body::Commit(evaluate::rows(request, replaced, commit));
@@ -619,9 +619,9 @@ impl Replica {
         };
         #[cfg(test)]
         self.delay_proposal().await;
-        // Invariant: a frozen range proposes only `Thaw`. Freezing latches the whole range, so every later
+        // Invariant: a frozen range proposes only `Unfreeze`. Freezing latches the whole range, so every later
         // latch holder sees the frozen state.
-        if self.state.is_frozen() && command.body != Body::Thaw {
+        if self.state.is_frozen() && command.body != Body::Unfreeze {
             return Ok(ProposalOutcome::Refused);
         }
         // Invariant: every proposed command can be applied.
@@ -653,7 +653,7 @@ impl Replica {
         }
         for key in keys {
             let point = ReadSpan::Point(key.clone());
-            if let Some(foreign) = self.foreign(&point, own, Timestamp::MAX)? {
+            if let Some(foreign) = self.foreign_intent(&point, own, Timestamp::MAX)? {
                 return Err(Refusal::Intent(foreign));
             }
         }
@@ -761,7 +761,7 @@ pub(crate) fn into_error(refusal: Refusal) -> Error {
         Refusal::Intent(foreign) => Error::Unavailable {
             message: format!("blocked by an intent of {}", foreign.start),
         },
-        Refusal::Announced => Error::Conflict {
+        Refusal::CatalogChange => Error::Conflict {
             reason: ConflictReason::ReadWrite,
         },
         Refusal::Moved => Error::Unavailable {

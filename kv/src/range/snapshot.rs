@@ -31,7 +31,7 @@ pub(super) struct ReplicaView {
     snapshot: Box<dyn EngineSnapshot>,
     descriptor: Descriptor,
     window: u64,
-    announced: u64,
+    catalog_changed_at: u64,
     safe_point: u64,
     applied: AppliedState,
 }
@@ -46,7 +46,7 @@ pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
             .unwrap_or(0))
     };
     let window = number(meta::window(state.range))?;
-    let announced = number(meta::announced(state.range))?;
+    let catalog_changed_at = number(meta::catalog_changed_at(state.range))?;
     let safe_point = number(meta::safe_point(state.range))?;
     let descriptor = match snapshot.get(Space::Meta, &meta::descriptor(state.range))? {
         Some(stored) => Descriptor::decode(&stored)?,
@@ -60,7 +60,7 @@ pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
         snapshot,
         descriptor,
         window,
-        announced,
+        catalog_changed_at,
         safe_point,
         applied,
     })
@@ -109,7 +109,7 @@ impl SnapshotSource for ReplicaView {
         let descriptor = self.descriptor.encode();
         let mut head = BytesMut::with_capacity(descriptor.len() + DESCRIPTOR_OFFSET);
         head.put_u64(self.window);
-        head.put_u64(self.announced);
+        head.put_u64(self.catalog_changed_at);
         head.put_u64(self.safe_point);
         head.extend_from_slice(&descriptor);
         sink(head.freeze())?;

@@ -52,13 +52,13 @@ pub struct RangeState {
     /// The bounds that an uninitialized replica expects in its first snapshot.
     awaited: Mutex<Option<Descriptor>>,
     /// Held during a membership change, a freeze or a merge.
-    pub(crate) reshaping: tokio::sync::Mutex<()>,
+    pub(crate) change_lock: tokio::sync::Mutex<()>,
     pub(crate) descriptor: RwLock<Descriptor>,
     /// The highest replicated bound of timestamps (range 1 only).
     pub(crate) window: AtomicU64,
-    /// Timestamp of the last announced catalog change (range 1); 0 in stores of releases that did not record
+    /// Timestamp of the last catalog change (range 1); 0 in stores of releases that did not record
     /// it.
-    pub(crate) announced: AtomicU64,
+    pub(crate) catalog_changed_at: AtomicU64,
     pub(crate) safe_point: AtomicU64,
     /// Held while something is written to the engine: applies and garbage collection exclude
     /// each other.
@@ -142,7 +142,7 @@ impl RangeState {
                 .unwrap_or(0))
         };
         let window = number(meta::window(range))?;
-        let announced = number(meta::announced(range))?;
+        let catalog_changed_at = number(meta::catalog_changed_at(range))?;
         let safe_point = number(meta::safe_point(range))?;
         let applied = read_applied(&*engine, range)?;
         let intents = Intents::new(Arc::clone(&engine));
@@ -168,10 +168,10 @@ impl RangeState {
             delayed_proposals: AtomicU64::default(),
             events,
             awaited: Mutex::new(awaited),
-            reshaping: tokio::sync::Mutex::default(),
+            change_lock: tokio::sync::Mutex::default(),
             descriptor: RwLock::new(descriptor),
             window: AtomicU64::new(window),
-            announced: AtomicU64::new(announced),
+            catalog_changed_at: AtomicU64::new(catalog_changed_at),
             safe_point: AtomicU64::new(safe_point),
             write_mutex: Mutex::default(),
             applied: Mutex::new(applied),
@@ -330,7 +330,7 @@ impl RangeState {
         generation: u64,
     ) -> Option<bool> {
         // Under the lock: no snapshot is being installed.
-        let _gate = self.write_mutex.try_lock()?;
+        let _guard = self.write_mutex.try_lock()?;
         let applied = self.applied.lock().position;
         if applied.is_none_or(|applied| applied.index < index) {
             return None;

@@ -243,13 +243,13 @@ fn windows_and_safe_points_only_rise_and_survive() {
         entry(1, 2, &command(Body::Window(40))),
         entry(1, 3, &command(Body::SafePoint(Timestamp(7)))),
         entry(1, 4, &command(Body::SafePoint(Timestamp(6)))),
-        entry(1, 5, &command(Body::Announced(Timestamp(30)))),
-        entry(1, 6, &command(Body::Announced(Timestamp(20)))),
+        entry(1, 5, &command(Body::CatalogChange(Timestamp(30)))),
+        entry(1, 6, &command(Body::CatalogChange(Timestamp(20)))),
     ];
     machine.apply(&entries).unwrap();
     let (state, _) = open(&engine);
     assert_eq!(state.window.load(Ordering::SeqCst), 50);
-    assert_eq!(state.announced.load(Ordering::SeqCst), 30);
+    assert_eq!(state.catalog_changed_at.load(Ordering::SeqCst), 30);
     assert_eq!(state.safe_point(), Timestamp(7));
 }
 
@@ -471,10 +471,10 @@ fn a_split_gives_away_keys_and_refuses_what_was_evaluated_before_it() {
         (&child.span.start[..], &child.span.end[..]),
         (&b"m"[..], &b"z"[..])
     );
-    let founders = engine
-        .get(Space::Meta, &crate::keys::meta::founders(7))
+    let initial_members = engine
+        .get(Space::Meta, &crate::keys::meta::initial_members(7))
         .unwrap();
-    assert_eq!(founders, Some(members));
+    assert_eq!(initial_members, Some(members));
 }
 
 #[test]
@@ -542,7 +542,7 @@ proptest! {
             }),
             4 => Body::Split(Split { child: numbers.0, key: primary }),
             6 => Body::Freeze(Frozen { into: numbers.0, start: primary }),
-            7 => Body::Thaw,
+            7 => Body::Unfreeze,
             8 => Body::Merge(Merge {
                 right: Descriptor {
                     frozen: Some(Frozen { into: numbers.1, start: primary.clone() }),
@@ -559,7 +559,7 @@ proptest! {
                 right: numbers.0,
                 generation: numbers.1,
             }),
-            10 => Body::Announced(Timestamp(numbers.0)),
+            10 => Body::CatalogChange(Timestamp(numbers.0)),
             _ => Body::Commit(writes),
         };
         let command = Command { term: numbers.0, generation: numbers.1, request: numbers.2, body };

@@ -25,7 +25,7 @@ use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{Span, after, meta};
 use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
-use crate::oracle::{Moment, TimestampSource};
+use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::evaluate::{WriteEntry, Writes};
 use crate::range::intents::ForeignIntent;
@@ -132,7 +132,7 @@ impl Replica {
         &self,
         keys: &Arc<[Bytes]>,
         timestamps: Option<&dyn TimestampSource>,
-        evaluate: impl Fn(Moment) -> Result<Evaluated<T>, Refusal>,
+        evaluate: impl Fn(OracleReading) -> Result<Evaluated<T>, Refusal>,
     ) -> Result<T, Refusal> {
         let mut unknown = false;
         for _ in 0..ATTEMPTS_MAX {
@@ -168,7 +168,7 @@ impl Replica {
         &self,
         keys: &Arc<[Bytes]>,
         timestamps: Option<&dyn TimestampSource>,
-        evaluate: &impl Fn(Moment) -> Result<Evaluated<T>, Refusal>,
+        evaluate: &impl Fn(OracleReading) -> Result<Evaluated<T>, Refusal>,
     ) -> Result<(ProposalOutcome, Option<T>), Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
@@ -178,17 +178,17 @@ impl Replica {
             reads: Vec::new(),
         };
         let guard = self.latched(latches).await;
-        let moment = match timestamps {
+        let reading = match timestamps {
             Some(timestamps) => timestamps.next().await?,
-            None => Moment::without_announcements(Timestamp::ZERO),
+            None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
         };
-        let replaced = self.rows_epoch();
+        let epoch = self.rows_epoch();
         // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok((ProposalOutcome::Refused, None));
         };
-        let evaluated = evaluate(moment);
-        if replaced != self.rows_epoch() {
+        let evaluated = evaluate(reading);
+        if epoch != self.rows_epoch() {
             return Ok((ProposalOutcome::Refused, None));
         }
         match evaluated? {
@@ -205,7 +205,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::Conflict`] when a key has a version newer than the write's base, or the transaction has been
-    /// rolled back. [`Refusal::Announced`] when an async commit depends on a catalog that may have changed.
+    /// rolled back. [`Refusal::CatalogChange`] when an async commit depends on a catalog that may have changed.
     pub async fn prewrite(
         &self,
         request: &PrewriteRequest,
@@ -218,14 +218,14 @@ impl Replica {
         }
         let async_writes = matches!(request.by, DecidedBy::AllIntents { .. });
         let timestamps = async_writes.then_some(timestamps);
-        let evaluate = |moment| self.evaluate_prewrite(request, moment);
+        let evaluate = |reading| self.evaluate_prewrite(request, reading);
         self.under_latches_at(&keys, timestamps, evaluate).await
     }
 
     fn evaluate_prewrite(
         &self,
         request: &PrewriteRequest,
-        moment: Moment,
+        reading: OracleReading,
     ) -> Result<Evaluated<Prewritten>, Refusal> {
         let (state, start) = (self.state(), request.start);
         let writes = &request.writes;
@@ -260,17 +260,17 @@ impl Replica {
             return Ok(Evaluated::Done(Prewritten::Written(from)));
         }
         if let DecidedBy::AllIntents { catalog_at, .. } = &request.by
-            && catalog_at.is_some_and(|at| !moment.has_no_announcement_since(at))
+            && catalog_at.is_some_and(|at| !reading.catalog_unchanged_since(at))
         {
-            return Err(Refusal::Announced);
+            return Err(Refusal::CatalogChange);
         }
         let prewrite = Prewrite {
             start,
             primary: request.primary.clone(),
             intents,
-            mark: request.mark(moment.at),
+            mark: request.mark(reading.at),
         };
-        let there = Prewritten::Written(from.max(moment.at));
+        let there = Prewritten::Written(from.max(reading.at));
         // Readers above the start timestamp must see the intents.
         Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, there))
     }

@@ -54,12 +54,12 @@ impl Evaluate for DecideMerge {
 
 /// Unfreezes the range after an aborted merge.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Thaw {
+pub struct Unfreeze {
     /// The generation at which it was frozen.
     pub(crate) generation: u64,
 }
 
-impl Evaluate for Thaw {
+impl Evaluate for Unfreeze {
     type Reply = ();
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {

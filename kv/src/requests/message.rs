@@ -14,7 +14,7 @@ use crate::range::{
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
     HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn, RaiseMinCommit,
-    ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, ScanPage, SplitRange, Thaw, Validate,
+    ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, ScanPage, SplitRange, Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -61,7 +61,7 @@ pub enum Request {
     SplitRange(SplitRange),
     Freeze(Freeze),
     DecideMerge(DecideMerge),
-    Thaw(Thaw),
+    Unfreeze(Unfreeze),
     Lock(LockRequest),
     Prefetch(PrefetchRequest),
     ReleaseLocks(ReleaseLocks),
@@ -142,7 +142,7 @@ replies! {
     SplitRange(SplitRange) -> Done,
     Freeze(Freeze) -> Frozen,
     DecideMerge(DecideMerge) -> MergeOutcome,
-    Thaw(Thaw) -> Done,
+    Unfreeze(Unfreeze) -> Done,
     Lock(LockRequest) -> Locked,
     Prefetch(PrefetchRequest) -> Prefetched,
     ReleaseLocks(ReleaseLocks) -> Done,

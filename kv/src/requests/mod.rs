@@ -9,7 +9,7 @@ mod lock;
 mod message;
 mod read;
 
-pub use bounds::{DecideMerge, Freeze, SplitRange, Thaw};
+pub use bounds::{DecideMerge, Freeze, SplitRange, Unfreeze};
 pub use commit::{
     CommitInRange, Decide, FinishPrewrites, HeartbeatTxn, ProbeKey, PushTxn, RaiseMinCommit,
     RemoveRecord, ResolveIntents,

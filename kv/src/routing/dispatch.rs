@@ -42,7 +42,7 @@ pub(super) fn is_permanent(refusal: &Refusal) -> bool {
 /// Updates the presumed leader of a range from the response of `recipient`.
 fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<Answer, PeerError>) {
     match answer {
-        Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::Announced)) => {
+        Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::CatalogChange)) => {
             remote.answered(recipient);
         }
         Err(PeerError::Refused(Refusal::NotLeader(leader))) => {
@@ -249,7 +249,7 @@ impl Router {
 
     /// Sends a best-effort request to the leader of a range, in the background.
     pub(crate) fn send_in_background(&self, route: &Route, request: Request) {
-        let Some(router) = self.myself.upgrade() else {
+        let Some(router) = self.weak_self.upgrade() else {
             return;
         };
         let route = route.clone();

@@ -93,7 +93,7 @@ impl Router {
         } = foreign;
         let only_reads = policy.upto < Timestamp::MAX;
         let push = match (policy.force, only_reads) {
-            (false, _) => Push::Ask,
+            (false, _) => Push::Query,
             (true, true) => Push::EndUnlessOpen,
             (true, false) => Push::End,
         };

@@ -18,7 +18,7 @@ use crate::shell::Runtime;
 /// Sends requests to range leaders and to other nodes.
 pub struct Router {
     /// For tasks that outlive the call that starts them.
-    pub(crate) myself: Weak<Self>,
+    pub(crate) weak_self: Weak<Self>,
     /// Handles the requests that this node sends to itself.
     pub(crate) local_handler: OnceLock<Weak<dyn CallHandler>>,
     pub(crate) config: DbConfig,

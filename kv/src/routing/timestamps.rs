@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, Notify, oneshot};
 use crate::cluster::{Answer, Call, CoordinatorHint, PeerError, Peers, Recipient, ViewCache};
 use crate::error::Error;
 use crate::fault::{Fault, Planted};
-use crate::oracle::{Moment, TimestampSource, Window};
+use crate::oracle::{OracleReading, TimestampSource, Window};
 use crate::range::{Body, Refusal, Replica, into_error};
 use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
@@ -88,11 +88,11 @@ impl OracleService {
         replica.group().leader_hint().map(|peer| peer.place.node)
     }
 
-    fn take(&self) -> Option<Moment> {
+    fn take(&self) -> Option<OracleReading> {
         self.take_block(1)
     }
 
-    fn take_block(&self, count: u32) -> Option<Moment> {
+    fn take_block(&self, count: u32) -> Option<OracleReading> {
         self.try_take(|window, term, wall_ms| window.take_block(term, wall_ms, count))
     }
 
@@ -112,7 +112,7 @@ impl OracleService {
 
     /// Allocates `count` consecutive timestamps, above all issued before the call, and returns the
     /// first.
-    pub(crate) async fn next_block(&self, count: u32) -> Result<Moment, Error> {
+    pub(crate) async fn next_block(&self, count: u32) -> Result<OracleReading, Error> {
         self.take_or_refill(|| self.take_block(count)).await
     }
 
@@ -120,22 +120,29 @@ impl OracleService {
     ///
     /// Invariant: it is replicated in the term that issues it before any commit uses it, so that
     /// every later leader announces it too.
-    pub(crate) async fn next_announced(&self) -> Result<Timestamp, Error> {
-        if self.planted.has(Fault::SkipAnnouncing) {
+    pub(crate) async fn next_for_catalog_change(&self) -> Result<Timestamp, Error> {
+        if self.planted.has(Fault::UnreportedCatalogChange) {
             return Ok(self.next_block(1).await?.at);
         }
-        let announce = |window: &Window, term, wall_ms| {
-            let at = window.announce(term, wall_ms)?;
+        let for_catalog_change = |window: &Window, term, wall_ms| {
+            let at = window.for_catalog_change(term, wall_ms)?;
             Some((term, at))
         };
         for _ in 0..CHANGES_MAX {
-            let (term, at) = self.take_or_refill(|| self.try_take(announce)).await?;
-            if self.planted.has(Fault::UnreplicatedAnnouncement)
-                && self.replica()?.state().announced.load(Ordering::Acquire) != 0
+            let (term, at) = self
+                .take_or_refill(|| self.try_take(for_catalog_change))
+                .await?;
+            if self.planted.has(Fault::UnreplicatedCatalogChange)
+                && self
+                    .replica()?
+                    .state()
+                    .catalog_changed_at
+                    .load(Ordering::Acquire)
+                    != 0
             {
                 return Ok(at);
             }
-            let replicated = self.replica()?.propose(Body::Announced(at)).await;
+            let replicated = self.replica()?.propose(Body::CatalogChange(at)).await;
             if replicated.map_err(into_error)?.term == term {
                 return Ok(at);
             }
@@ -165,10 +172,10 @@ impl OracleService {
             return Ok(());
         }
         let before = replica.state().window.load(Ordering::Acquire);
-        let announced = match replica.state().announced.load(Ordering::Acquire) {
+        let catalog_changed_at = match replica.state().catalog_changed_at.load(Ordering::Acquire) {
             // Unknown: it may be any timestamp below the previous bound.
             0 => before,
-            announced => announced,
+            catalog_changed_at => catalog_changed_at,
         };
         let bound = self.window.next_bound(wall_ms, before);
         let led = replica
@@ -176,7 +183,7 @@ impl OracleService {
             .await
             .map_err(into_error)?;
         if led.term == term {
-            self.window.open(term, before, announced, bound);
+            self.window.open(term, before, catalog_changed_at, bound);
         }
         Ok(())
     }
@@ -194,25 +201,25 @@ impl OracleService {
 }
 
 impl TimestampSource for OracleService {
-    fn try_moment(&self) -> Option<Moment> {
+    fn try_reading(&self) -> Option<OracleReading> {
         self.take()
     }
 
-    fn moment(&self) -> BoxFuture<'_, Result<Moment, Error>> {
+    fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>> {
         self.next_block(1).boxed()
     }
 
     fn try_block(&self, count: u32) -> Option<Timestamp> {
-        self.take_block(count).map(|moment| moment.at)
+        self.take_block(count).map(|reading| reading.at)
     }
 
     fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
         let block = self.next_block(count);
-        block.map(|moment| Ok(moment?.at)).boxed()
+        block.map(|reading| Ok(reading?.at)).boxed()
     }
 
-    fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        self.next_announced().boxed()
+    fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
+        self.next_for_catalog_change().boxed()
     }
 }
 
@@ -242,7 +249,7 @@ struct OracleClient {
 /// Callers that wait for a timestamp from a remote oracle.
 #[derive(Default)]
 struct Queue {
-    waiting: Vec<oneshot::Sender<Result<Moment, Error>>>,
+    waiting: Vec<oneshot::Sender<Result<OracleReading, Error>>>,
     /// A task is serving the queue.
     is_served: bool,
 }
@@ -273,7 +280,7 @@ impl ClusterTimestamps {
 }
 
 impl TimestampSource for ClusterTimestamps {
-    fn try_moment(&self) -> Option<Moment> {
+    fn try_reading(&self) -> Option<OracleReading> {
         self.inner.local.take()
     }
 
@@ -286,13 +293,13 @@ impl TimestampSource for ClusterTimestamps {
         asked.map(|answer| Ok(answer?.at)).boxed()
     }
 
-    fn announce(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
+    fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
         // Too rare to need batching.
-        let asked = self.inner.ask(OracleRequest::Announced);
+        let asked = self.inner.ask(OracleRequest::CatalogChange);
         asked.map(|answer| Ok(answer?.at)).boxed()
     }
 
-    fn moment(&self) -> BoxFuture<'_, Result<Moment, Error>> {
+    fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>> {
         async move {
             if let Some(now) = self.inner.local.take() {
                 return Ok(now);
@@ -322,7 +329,7 @@ enum OracleRequest {
     /// This many consecutive timestamps.
     Block(u32),
     /// One commit timestamp that is announced to all nodes.
-    Announced,
+    CatalogChange,
 }
 
 fn no_coordinator(reason: &str) -> Error {
@@ -350,10 +357,15 @@ impl OracleClient {
             let answer = self.ask(OracleRequest::Block(count)).await;
             for (n, waiter) in (0..).zip(waiting) {
                 // Each caller gets a distinct timestamp, because it is also the transaction id.
-                let own = answer.clone().map(|Moment { at, announced }| Moment {
-                    at: Timestamp(at.0 + n),
-                    announced,
-                });
+                let own = answer.clone().map(
+                    |OracleReading {
+                         at,
+                         catalog_changed_at,
+                     }| OracleReading {
+                        at: Timestamp(at.0 + n),
+                        catalog_changed_at,
+                    },
+                );
                 // The caller may have been cancelled.
                 let _ = waiter.send(own);
             }
@@ -361,7 +373,7 @@ impl OracleClient {
     }
 
     /// Requests timestamps from the leader of range 1, with retries, and returns the first.
-    async fn ask(&self, wanted: OracleRequest) -> Result<Moment, Error> {
+    async fn ask(&self, wanted: OracleRequest) -> Result<OracleReading, Error> {
         let until = self.runtime.monotonic() + self.time_limit;
         loop {
             let here = Recipient::Node(self.me);
@@ -387,15 +399,15 @@ impl OracleClient {
         }
     }
 
-    async fn request_local(&self, wanted: OracleRequest) -> Result<Moment, String> {
+    async fn request_local(&self, wanted: OracleRequest) -> Result<OracleReading, String> {
         let taken = async {
             match wanted {
                 OracleRequest::Block(count) => self.local.next_block(count).await,
-                OracleRequest::Announced => self
+                OracleRequest::CatalogChange => self
                     .local
-                    .next_announced()
+                    .next_for_catalog_change()
                     .await
-                    .map(Moment::without_announcements),
+                    .map(OracleReading::with_unknown_catalog),
             }
         };
         let reason = match self.runtime.timeout(RPC_TIMEOUT, taken).await {
@@ -414,10 +426,10 @@ impl OracleClient {
         &self,
         recipient: Recipient,
         wanted: OracleRequest,
-    ) -> Result<Moment, String> {
+    ) -> Result<OracleReading, String> {
         let call = match wanted {
             OracleRequest::Block(count) => Call::Now { count },
-            OracleRequest::Announced => Call::Announce,
+            OracleRequest::CatalogChange => Call::CatalogTimestamp,
         };
         let asked = self.peers.call(recipient.clone(), call);
         let reason = match self.runtime.timeout(RPC_TIMEOUT, asked).await {

@@ -179,35 +179,35 @@ impl JournalSpace {
     /// Reserves `bytes` of preallocated space. Blocks while the disk is too full to provide them,
     /// which is safe because nothing has been written yet.
     pub(crate) fn reserve(&self, bytes: u64) {
-        let mut ahead = self.state.lock();
-        while ahead.left < bytes.saturating_add(JOURNAL_SLACK) {
+        let mut preallocated = self.state.lock();
+        while preallocated.left < bytes.saturating_add(JOURNAL_SLACK) {
             let wanted = bytes.saturating_add(JOURNAL_AHEAD);
-            if self.extend(&mut ahead, wanted) {
+            if self.extend(&mut preallocated, wanted) {
                 self.lacks_space.store(false, Ordering::Release);
             } else {
                 self.lacks_space.store(true, Ordering::Release);
                 std::thread::sleep(SPACE_RETRY_DELAY);
             }
         }
-        ahead.left = ahead.left.saturating_sub(bytes);
+        preallocated.left = preallocated.left.saturating_sub(bytes);
     }
 
     /// Tops up the preallocation; returns whether the journal is starved.
     pub(crate) fn check_space(&self) -> bool {
         // The lock may be held by a writer that waits for space.
-        let Some(mut ahead) = self.state.try_lock() else {
+        let Some(mut preallocated) = self.state.try_lock() else {
             return self.lacks_space.load(Ordering::Acquire);
         };
-        if ahead.left < JOURNAL_AHEAD / 2 || self.newest() != Some(ahead.journal) {
-            self.extend(&mut ahead, JOURNAL_AHEAD);
+        if preallocated.left < JOURNAL_AHEAD / 2 || self.newest() != Some(preallocated.journal) {
+            self.extend(&mut preallocated, JOURNAL_AHEAD);
         }
-        let lacks_space = ahead.left < JOURNAL_AHEAD_MIN;
+        let lacks_space = preallocated.left < JOURNAL_AHEAD_MIN;
         self.lacks_space.store(lacks_space, Ordering::Release);
         lacks_space
     }
 
     /// Whether writes may block for lack of space.
-    pub(crate) fn is_scarce(&self) -> bool {
+    pub(crate) fn is_short_of_space(&self) -> bool {
         self.lacks_space.load(Ordering::Acquire)
     }
 
@@ -216,18 +216,18 @@ impl JournalSpace {
     }
 
     /// Preallocates until `wanted` bytes are available; false if the disk is full.
-    fn extend(&self, ahead: &mut Preallocated, wanted: u64) -> bool {
-        if ahead.is_unsupported_here {
-            ahead.left = u64::MAX;
+    fn extend(&self, preallocated: &mut Preallocated, wanted: u64) -> bool {
+        if preallocated.is_unsupported_here {
+            preallocated.left = u64::MAX;
             return true;
         }
         let newest = self.newest();
-        if newest != Some(ahead.journal) {
-            ahead.left = 0;
-            ahead.journal = newest.unwrap_or_default();
+        if newest != Some(preallocated.journal) {
+            preallocated.left = 0;
+            preallocated.journal = newest.unwrap_or_default();
         }
-        let path = self.directory.join(format!("{}.jnl", ahead.journal));
-        let missing = wanted.saturating_sub(ahead.left);
+        let path = self.directory.join(format!("{}.jnl", preallocated.journal));
+        let missing = wanted.saturating_sub(preallocated.left);
         let allocated = OpenOptions::new().write(true).open(&path).and_then(|file| {
             // A new journal is sparse and has its full length from the start, so its block count
             // covers the written and the preallocated part. A journal that was reopened, or has
@@ -241,20 +241,20 @@ impl JournalSpace {
             Ok(())
         });
         match allocated {
-            Ok(()) => ahead.left = ahead.left.max(wanted),
+            Ok(()) => preallocated.left = preallocated.left.max(wanted),
             Err(error) if is_full(&error) => return false,
             Err(error) if is_unsupported(&error) => {
                 tracing::warn!(
                     "the file system cannot reserve room, so a full disk may end this node: {error}"
                 );
-                ahead.is_unsupported_here = true;
-                ahead.left = u64::MAX;
+                preallocated.is_unsupported_here = true;
+                preallocated.left = u64::MAX;
             }
             Err(error) => {
                 // The error may be transient, such as a lack of file descriptors: this write
                 // proceeds unprotected, and a later one retries the allocation.
                 tracing::warn!("could not reserve room for {}: {error}", path.display());
-                ahead.left = ahead.left.max(wanted);
+                preallocated.left = preallocated.left.max(wanted);
             }
         }
         true

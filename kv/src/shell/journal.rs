@@ -92,7 +92,7 @@ pub(crate) fn cut_unsynced(directory: &Path) -> io::Result<bool> {
     loop {
         let start = batches.at;
         match batches.next() {
-            Ok(Some(batch)) if batch.is_sound => {}
+            Ok(Some(batch)) if batch.is_intact => {}
             Ok(Some(batch)) if batch.seqno >= synced => {
                 file.set_len(start)?;
                 file.sync_all()?;
@@ -108,7 +108,7 @@ pub(crate) fn cut_unsynced(directory: &Path) -> io::Result<bool> {
 
 struct Batch {
     seqno: u64,
-    is_sound: bool,
+    is_intact: bool,
 }
 
 /// The batches of a journal.
@@ -136,14 +136,14 @@ impl<R: BufRead> Batches<R> {
         let mut sum = Xxh3::new();
         for _ in 0..count {
             if !self.item(&mut sum)? {
-                let is_sound = false;
-                return Ok(Some(Batch { seqno, is_sound }));
+                let is_intact = false;
+                return Ok(Some(Batch { seqno, is_intact }));
             }
         }
         let [kind] = self.take()?;
-        let is_sound = u64::from_le_bytes(self.take()?) == sum.digest() && kind == END;
+        let is_intact = u64::from_le_bytes(self.take()?) == sum.digest() && kind == END;
         let _magic: [u8; 4] = self.take()?;
-        Ok(Some(Batch { seqno, is_sound }))
+        Ok(Some(Batch { seqno, is_intact }))
     }
 
     /// Adds an item to the checksum; false when there is none.

@@ -82,7 +82,7 @@ pub(super) enum Stress {
 
 impl Shape {
     /// The number of members of the initial ranges.
-    fn founders(self) -> usize {
+    fn initial_members(self) -> usize {
         self.nodes - usize::from(self.stress == Stress::Moves)
     }
 }
@@ -134,7 +134,7 @@ fn peer(node: usize) -> Peer {
 fn view_cache(shape: Shape) -> Arc<ViewCache> {
     let view_cache = ViewCache::default();
     let peers = (0..shape.nodes).map(peer);
-    let founders = (0..shape.founders()).map(peer);
+    let initial_members = (0..shape.initial_members()).map(peer);
     let status = |peer: Peer| NodeStatus {
         row: NodeRow {
             place: peer.place,
@@ -150,7 +150,7 @@ fn view_cache(shape: Shape) -> Arc<ViewCache> {
         coordinator: NodeId(1),
         revision: (0, 1),
         nodes: peers.map(status).collect(),
-        system: founders.collect(),
+        system: initial_members.collect(),
         system_position: None,
     });
     Arc::new(view_cache)
@@ -159,8 +159,8 @@ fn view_cache(shape: Shape) -> Arc<ViewCache> {
 fn config(shape: Shape) -> DbConfig {
     DbConfig {
         placement: PlacementConfig {
-            replicas: shape.founders(),
-            system_replicas: shape.founders(),
+            replicas: shape.initial_members(),
+            system_replicas: shape.initial_members(),
             dead_after: Duration::from_millis(1_500),
             ..PlacementConfig::default()
         },
@@ -498,7 +498,7 @@ impl Cluster {
     }
 
     /// Starts a node that is down.
-    pub(super) async fn start(&self, node: usize, is_founder: bool) {
+    pub(super) async fn start(&self, node: usize, is_initial_member: bool) {
         let (disk, engine, incarnation, empty) = {
             let mut slots = self.inner.slots.lock();
             let Some(slot) = slots.get_mut(node) else {
@@ -511,7 +511,7 @@ impl Cluster {
             let engine = Arc::clone(&slot.engine);
             (slot.disk.clone(), engine, slot.incarnation, slot.empty)
         };
-        let bootstrap = self.bootstrap(node, is_founder, empty);
+        let bootstrap = self.bootstrap(node, is_initial_member, empty);
         if let Err(error) = self
             .try_start(node, disk, engine, incarnation, bootstrap)
             .await
@@ -524,11 +524,11 @@ impl Cluster {
     }
 
     /// A node's role in the cluster bootstrap.
-    fn bootstrap(&self, node: usize, is_founder: bool, empty: bool) -> Bootstrap {
-        let founders = self.inner.shape.founders();
-        if is_founder {
-            Bootstrap::Founder((0..founders).map(peer).collect())
-        } else if node < founders && !empty {
+    fn bootstrap(&self, node: usize, is_initial_member: bool, empty: bool) -> Bootstrap {
+        let initial_members = self.inner.shape.initial_members();
+        if is_initial_member {
+            Bootstrap::NewCluster((0..initial_members).map(peer).collect())
+        } else if node < initial_members && !empty {
             Bootstrap::Member
         } else {
             Bootstrap::Nothing

@@ -322,19 +322,27 @@ fn timestamps_that_are_taken_too_early_are_found() {
 
 #[test]
 fn changes_that_are_not_announced_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipAnnouncing), 60);
+    is_found(
+        THREE_SPLIT,
+        Bug::Protocol(Fault::UnreportedCatalogChange),
+        60,
+    );
 }
 
 #[test]
 fn announcements_that_a_new_coordinator_forgets_are_found() {
-    is_found(THREE_BOUNCES, Bug::Protocol(Fault::ForgetAnnounced), 200);
+    is_found(
+        THREE_BOUNCES,
+        Bug::Protocol(Fault::ForgetCatalogChange),
+        200,
+    );
 }
 
 #[test]
 fn announcements_that_are_not_replicated_are_found() {
     is_found(
         THREE_BOUNCES,
-        Bug::Protocol(Fault::UnreplicatedAnnouncement),
+        Bug::Protocol(Fault::UnreplicatedCatalogChange),
         200,
     );
 }

@@ -35,7 +35,7 @@ use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
     Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
 };
-use crate::storage::shadowed::Shadowed;
+use crate::storage::shadowed::ShadowedVersions;
 use crate::storage::{block_cache, estimate};
 
 /// How much memory and how many threads the database may use.
@@ -75,7 +75,7 @@ pub struct FjallEngine {
     database: Database,
     spaces: Spaces,
     /// For [`Space::Kv`], where rows are overwritten in place.
-    shadowed: Arc<Shadowed>,
+    shadowed: Arc<ShadowedVersions>,
     synced: SyncedMark,
     path: PathBuf,
     journal: JournalSpace,
@@ -426,7 +426,7 @@ impl Engine for FjallEngine {
         let spaces = [kv, history, meta];
         // A flush begins with a sync of the journal, and is over when nothing is sealed any more.
         self.syncs.load(Ordering::Acquire) > 0
-            || self.journal.is_scarce()
+            || self.journal.is_short_of_space()
             || self.flushes.is_lacking()
             || spaces.iter().any(|space| space.sealed_memtable_count() > 0)
             || self.has_l0_backlog(L0_TABLES_STALL)
@@ -582,7 +582,7 @@ impl Engine for FjallEngine {
 struct Snapshot {
     snapshot: fjall::Snapshot,
     spaces: Spaces,
-    shadowed: Arc<Shadowed>,
+    shadowed: Arc<ShadowedVersions>,
 }
 
 impl EngineSnapshot for Snapshot {

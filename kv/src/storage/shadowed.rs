@@ -1,4 +1,4 @@
-//! [`Shadowed`]: how many overwritten entries of a memtable the scans have skipped.
+//! [`ShadowedVersions`]: how many overwritten entries of a memtable the scans have skipped.
 //!
 //! fjall keeps each write of a key in the memtable, and a scan steps over all of them: 100 rows that were
 //! updated 100,000 times take as long as 100,000 rows. A flush drops those that no snapshot reads. fjall does
@@ -27,13 +27,13 @@ const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// The count for one keyspace.
 #[derive(Default)]
-pub(super) struct Shadowed {
+pub(super) struct ShadowedVersions {
     phase: AtomicU64,
     /// A memtable, and an estimate of the entries that all scans have skipped in it.
     skipped: Mutex<(MemtableId, u64)>,
 }
 
-impl Shadowed {
+impl ShadowedVersions {
     /// Whether scans have lost more time in the active memtable than its flush takes.
     pub(super) fn is_worth_a_flush(&self, space: &Keyspace) -> bool {
         let (memtable, skipped) = *self.skipped.lock();
@@ -81,7 +81,7 @@ impl Shadowed {
 /// A cursor that, when dropped, counts the overwritten entries in the span that it has scanned.
 struct CountingCursor {
     rows: Box<dyn Cursor>,
-    shadowed: Arc<Shadowed>,
+    shadowed: Arc<ShadowedVersions>,
     memtable: Arc<Memtable>,
     start: Vec<u8>,
     end: Vec<u8>,

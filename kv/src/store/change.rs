@@ -37,7 +37,7 @@ impl Store {
         }
         // The range may have been quiescent, and a proposal needs a lease.
         replica.await_leadership().await?;
-        let Ok(_guard) = replica.state().reshaping.try_lock() else {
+        let Ok(_guard) = replica.state().change_lock.try_lock() else {
             return Err(refuse("the range is being changed"));
         };
         // Invariant: the membership of a range that is frozen for a merge does not change.
@@ -110,9 +110,7 @@ impl Store {
         if status.purged.is_none() {
             // The replica would get the log from its first entry instead of a snapshot, and so miss
             // the range's initial data.
-            return Err(refuse(
-                "the log of the range reaches back to its beginning yet",
-            ));
+            return Err(refuse("the log of the range is not truncated yet"));
         }
         let place = self
             .router
@@ -123,7 +121,12 @@ impl Store {
             return Err(refuse(format!("{node} does not have the role data")));
         }
         // The lowest ids belong to the bootstrap replicas, whose nodes are all known.
-        let first = 1 + self.router.view_cache.highest_node().0.max(FOUNDERS_MAX);
+        let first = 1 + self
+            .router
+            .view_cache
+            .highest_node()
+            .0
+            .max(INITIAL_MEMBERS_MAX);
         let number = self
             .gateway
             .next_number(keys::next_replica_key(), first)
@@ -154,4 +157,4 @@ impl Store {
 }
 
 /// The maximum number of members at cluster bootstrap.
-const FOUNDERS_MAX: u64 = 100;
+const INITIAL_MEMBERS_MAX: u64 = 100;

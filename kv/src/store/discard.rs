@@ -20,17 +20,17 @@ impl Store {
             .unwrap_or(Err(Error::Cancelled))
     }
 
-    /// Answers [`Call::SettledBefore`].
-    pub(crate) async fn settled_before(&self, at: Timestamp) -> Vec<Span> {
+    /// Answers [`Call::IntentFreeSpans`].
+    pub(crate) async fn intent_free_spans(&self, at: Timestamp) -> Vec<Span> {
         let mut replicas = self.router.replicas();
         replicas.retain(|replica| replica.leads());
         let spans = replicas
             .iter()
-            .map(|replica| self.span_if_settled(replica, at));
+            .map(|replica| self.span_if_intent_free(replica, at));
         join_all(spans).await.into_iter().flatten().collect()
     }
 
-    async fn span_if_settled(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
+    async fn span_if_intent_free(&self, replica: &Replica, at: Timestamp) -> Option<Span> {
         let before = replica.state().descriptor();
         // Once this returns, all acknowledged intents are applied.
         replica

@@ -63,7 +63,7 @@ impl Store {
         let given = locks.owners();
         let inherited = self
             .router
-            .try_call_node(place.node, Call::Inherit { range, locks });
+            .try_call_node(place.node, Call::TransferLocks { range, locks });
         if inherited.await.is_none() {
             tracing::debug!(node = %place.node, "does not take row locks over");
         }

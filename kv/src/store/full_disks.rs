@@ -40,7 +40,7 @@ impl Store {
             .collect()
     }
 
-    /// Answers [`Call::Full`] and [`Call::Exhausted`].
+    /// Answers [`Call::DiskFull`] and [`Call::ReserveExhausted`].
     pub(crate) fn note_full(&self, node: NodeId, is_exhausted: bool) {
         let last = (self.runtime.monotonic(), is_exhausted);
         self.full_nodes.0.lock().insert(node, last);
@@ -67,8 +67,8 @@ impl Store {
         }
         self.note_full(me, disk_stats.is_exhausted);
         let call = match disk_stats.is_exhausted {
-            true => Call::Exhausted(me),
-            false => Call::Full(me),
+            true => Call::ReserveExhausted(me),
+            false => Call::DiskFull(me),
         };
         for other in self
             .router
@@ -113,10 +113,10 @@ impl Store {
                 false => Vec::new(),
             };
             // The local disk is checked directly, which is more accurate than its notice.
-            let obstacle = disks
+            let full_node = disks
                 .blocking_voter(&configs)
                 .filter(|node| *node != self.router.id());
-            let number = obstacle.unwrap_or_default().0;
+            let number = full_node.unwrap_or_default().0;
             replica.state().full_voter.store(number, Ordering::Relaxed);
             replica
                 .group()

@@ -169,7 +169,7 @@ fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>
         return Ok((0, found.next));
     }
     // Invariant: only garbage found under the lock is removed.
-    let _gate = state.write_mutex.lock();
+    let _guard = state.write_mutex.lock();
     let found = find_garbage(state, from.as_deref())?;
     let removed = found.batch.len();
     if removed > 0 {

@@ -18,7 +18,7 @@ use crate::range::{
     AbortMerge, Descriptor, Frozen, FrozenRange, MergeOutcome, Refusal, Replica, SYSTEM_RANGE,
     into_error,
 };
-use crate::requests::{DecideMerge, Freeze, Thaw};
+use crate::requests::{DecideMerge, Freeze, Unfreeze};
 use crate::routing::Route;
 use crate::store::Store;
 
@@ -33,7 +33,7 @@ const LEADER_QUERY_DELAY: Duration = Duration::from_secs(1);
 /// The same delay for the other replicas, since the range may have no leader.
 const FOLLOWER_QUERY_DELAY: Duration = Duration::from_secs(4);
 /// A replica that is leaderless for this long asks whether its range was merged away.
-const LOST_AFTER: Duration = Duration::from_secs(10);
+const LEADERLESS_QUERY_DELAY: Duration = Duration::from_secs(10);
 
 fn refuse(message: impl Into<String>) -> Refusal {
     Refusal::Error(Error::Unavailable {
@@ -75,7 +75,7 @@ impl Store {
         let Some(other) = other.filter(|other| other.state().descriptor().span.start == span.end)
         else {
             return Err(refuse(format!(
-                "range {right} is not behind it, or not here"
+                "range {right} is not its right neighbour, or has no replica on this node"
             )));
         };
         if left.state().range == SYSTEM_RANGE || span.end >= keys::user_span().end {
@@ -121,7 +121,7 @@ impl Store {
             return Err(refuse("the replicas of the ranges are on different nodes"));
         }
         let settle = |node| {
-            let call = Call::Settle(right.clone());
+            let call = Call::AwaitFrozen(right.clone());
             let settled = self.router.call_node(node, call);
             self.runtime.timeout(FREEZE_TIMEOUT, settled)
         };
@@ -139,7 +139,7 @@ impl Store {
 
     /// Waits until a range is frozen here with these bounds and its left neighbour is initialized,
     /// and makes that durable.
-    pub(crate) async fn settle_frozen(&self, wanted: &Descriptor) -> Result<(), Refusal> {
+    pub(crate) async fn await_frozen(&self, wanted: &Descriptor) -> Result<(), Refusal> {
         let Some(replica) = self.router.ranges.of(wanted.range) else {
             return Err(refuse(format!("range {} is not here", wanted.range)));
         };
@@ -177,8 +177,11 @@ impl Store {
         if merge_outcome == MergeOutcome::MergeAborted {
             // Invariant: a range is unfrozen only after its merge was aborted.
             let (generation, deadline) = (attempt.generation, &self.router.deadline());
-            let thawed = self.router.send(route, Thaw { generation }, deadline).await;
-            thawed.map_err(into_error)?;
+            let unfrozen = self
+                .router
+                .send(route, Unfreeze { generation }, deadline)
+                .await;
+            unfrozen.map_err(into_error)?;
         }
         Ok(merge_outcome)
     }
@@ -277,7 +280,7 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
             }
             let group = replica.group();
             if group.leader_hint().is_none() && !group.leads() && !group.is_quiescent() {
-                if lost.note(&descriptor, now) >= LOST_AFTER {
+                if lost.note(&descriptor, now) >= LEADERLESS_QUERY_DELAY {
                     result = result.and(strong.check_leaderless(&replica).await);
                 }
             } else {

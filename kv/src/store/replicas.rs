@@ -151,12 +151,12 @@ pub(super) async fn open(
     let engine = &opener.engine;
     let stored = engine.get(Space::Meta, &meta::joined(range))?;
     let joined = stored.map(|stored| joined(&stored)).transpose()?;
-    let founders = engine.get(Space::Meta, &meta::founders(range))?;
+    let initial_members = engine.get(Space::Meta, &meta::initial_members(range))?;
     // All replicas of a split-off range store the same initial members, so any of them can
     // initialize the group.
-    let founders = founders.as_ref().map(members_of).transpose()?;
+    let initial_members = initial_members.as_ref().map(members_of).transpose()?;
     let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == opener.me.place).copied();
-    let replica = match (&joined, &founders) {
+    let replica = match (&joined, &initial_members) {
         (Some((replica, _)), _) => *replica,
         // Invariant: a replica's id is assigned by its range.
         (None, Some(members)) => match own(members) {
@@ -204,7 +204,7 @@ pub(super) async fn open(
     let members = if joined.is_some() {
         None
     } else {
-        founders.or_else(|| opener.bootstrap_members.clone())
+        initial_members.or_else(|| opener.bootstrap_members.clone())
     };
     if let Some(members) = members {
         match group.initialize(members).await {

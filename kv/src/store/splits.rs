@@ -63,10 +63,10 @@ impl Store {
                 return Ok(());
             }
             // If a concurrent split wins, the id stays unused, which is harmless.
-            let founded = self.router.config.initial_ranges().len() as u64;
+            let initial_ranges = self.router.config.initial_ranges().len() as u64;
             let child = self
                 .gateway
-                .next_number(keys::next_range_key(), founded + 1);
+                .next_number(keys::next_range_key(), initial_ranges + 1);
             let (key, child) = (key.clone(), child.await?);
             self.router
                 .send(&route, SplitRange { key, child }, deadline)

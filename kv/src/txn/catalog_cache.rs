@@ -7,7 +7,7 @@
 //!             |                   ... to here; at s too, if nothing was announced after r
 //! ```
 //!
-//! Every timestamp comes with that of the last announced catalog change (see [`crate::oracle`]), so a
+//! Every timestamp comes with that of the last catalog change (see [`crate::oracle`]), so a
 //! transaction can check the entry without a request to the catalog's range.
 //!
 //! Invariant: the cached value equals a read at any timestamp from `from` to `upto`.
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use crate::oracle::Moment;
+use crate::oracle::OracleReading;
 use crate::timestamp::Timestamp;
 use crate::txn::Txn;
 
@@ -42,31 +42,31 @@ impl<T> Default for CatalogCacheEntry<T> {
 impl<T> CatalogCacheEntry<T> {
     /// The cached value, if valid for the transaction. Counts as a catalog read.
     pub fn get(&self, txn: &Txn) -> Option<Arc<T>> {
-        self.at(txn.catalog_moment()?)
+        self.at(txn.catalog_reading()?)
     }
 
-    fn at(&self, moment: Moment) -> Option<Arc<T>> {
+    fn at(&self, reading: OracleReading) -> Option<Arc<T>> {
         let newest = self.newest.read();
         let Entry { what, from, upto } = newest.as_ref()?;
         let holds =
-            *from <= moment.at && (moment.at <= *upto || moment.has_no_announcement_since(*upto));
+            *from <= reading.at && (reading.at <= *upto || reading.catalog_unchanged_since(*upto));
         holds.then(|| Arc::clone(what))
     }
 
     /// Caches a value read at the transaction's read timestamp, unless a newer one is cached.
     pub fn note(&self, txn: &Txn, what: Arc<T>) {
-        if let Some(moment) = txn.catalog_moment() {
-            self.note_at(moment, what);
+        if let Some(reading) = txn.catalog_reading() {
+            self.note_at(reading, what);
         }
     }
 
-    fn note_at(&self, moment: Moment, what: Arc<T>) {
+    fn note_at(&self, reading: OracleReading, what: Arc<T>) {
         let mut newest = self.newest.write();
-        if newest.as_ref().is_none_or(|known| known.upto < moment.at) {
+        if newest.as_ref().is_none_or(|known| known.upto < reading.at) {
             *newest = Some(Entry {
                 what,
-                from: moment.announced.min(moment.at),
-                upto: moment.at,
+                from: reading.catalog_changed_at.min(reading.at),
+                upto: reading.at,
             });
         }
     }
@@ -76,19 +76,32 @@ impl<T> CatalogCacheEntry<T> {
 mod tests {
     use super::*;
 
-    fn moment(at: u64, announced: u64) -> Moment {
-        let (at, announced) = (Timestamp(at), Timestamp(announced));
-        Moment { at, announced }
+    fn reading(at: u64, catalog_changed_at: u64) -> OracleReading {
+        let (at, catalog_changed_at) = (Timestamp(at), Timestamp(catalog_changed_at));
+        OracleReading {
+            at,
+            catalog_changed_at,
+        }
     }
 
     #[test]
     fn it_holds_from_the_last_change_to_the_next() {
-        let remembered = CatalogCacheEntry::default();
-        let at = |at, announced| remembered.at(moment(at, announced)).map(|what| *what);
+        let cache_entry = CatalogCacheEntry::default();
+        let at = |at, catalog_changed_at| {
+            cache_entry
+                .at(reading(at, catalog_changed_at))
+                .map(|what| *what)
+        };
         assert_eq!(at(20, 10), None);
-        remembered.note_at(moment(20, 10), Arc::new('a'));
-        for (when, announced) in [(20, 10), (15, 10), (10, 10), (15, 20), (30, 10), (30, 20)] {
-            assert_eq!(at(when, announced), Some('a'), "{when} {announced}");
+        cache_entry.note_at(reading(20, 10), Arc::new('a'));
+        for (when, catalog_changed_at) in
+            [(20, 10), (15, 10), (10, 10), (15, 20), (30, 10), (30, 20)]
+        {
+            assert_eq!(
+                at(when, catalog_changed_at),
+                Some('a'),
+                "{when} {catalog_changed_at}"
+            );
         }
         // Before the valid interval, and after a change.
         assert_eq!(at(9, 5), None);
@@ -96,9 +109,9 @@ mod tests {
         // The last announced change is unknown.
         assert_eq!(at(30, u64::MAX), None);
         assert_eq!(at(20, u64::MAX), Some('a'));
-        remembered.note_at(moment(18, 10), Arc::new('b'));
+        cache_entry.note_at(reading(18, 10), Arc::new('b'));
         assert_eq!(at(20, 10), Some('a'));
-        remembered.note_at(moment(30, u64::MAX), Arc::new('c'));
+        cache_entry.note_at(reading(30, u64::MAX), Arc::new('c'));
         assert_eq!(at(30, 30), Some('c'));
         assert_eq!(at(29, 10), None);
         assert_eq!(at(31, 30), Some('c'));

@@ -218,7 +218,7 @@ impl Txn {
                     gateway.router.wait_for_intent(&foreign, policy).await?;
                     deadline.reset();
                 }
-                Refusal::Announced => {
+                Refusal::CatalogChange => {
                     request.catalog_at = None;
                     let reads = dependencies.take();
                     request

@@ -24,11 +24,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Registers a node's open transactions, their lock waits and its session locks.
 pub struct Gateway {
     /// For tasks that outlive the call that starts them.
-    pub(crate) myself: Weak<Self>,
+    pub(crate) weak_self: Weak<Self>,
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     /// The newest catalog change that the oracle has announced to a local transaction.
-    pub(crate) announced: AtomicU64,
+    pub(crate) catalog_changed_at: AtomicU64,
     pub(crate) active: ActiveTxns,
     /// Open transactions that only hold locks.
     pub(crate) lock_only_txns: ActiveTxns,
@@ -51,11 +51,11 @@ impl Gateway {
         engine: Arc<dyn Engine>,
         scratch: Arc<dyn Scratch>,
     ) -> Arc<Self> {
-        Arc::new_cyclic(|myself| Self {
-            myself: Weak::clone(myself),
+        Arc::new_cyclic(|weak_self| Self {
+            weak_self: Weak::clone(weak_self),
             runtime: router.runtime.clone(),
             router: Arc::clone(router),
-            announced: AtomicU64::new(0),
+            catalog_changed_at: AtomicU64::new(0),
             active: ActiveTxns::default(),
             lock_only_txns: ActiveTxns::default(),
             waits: Waits::default(),
@@ -83,7 +83,7 @@ impl Gateway {
 
     /// Begins an internal transaction; `None` during shutdown.
     pub(crate) async fn internal_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
-        match self.myself.upgrade() {
+        match self.weak_self.upgrade() {
             Some(node) => Ok(Some(Txn::begin(&node, options).await?)),
             None => Ok(None),
         }

@@ -13,7 +13,7 @@ use crate::concurrency::{LockOutcome, LockStrength, LockWait, Owner, RUN_MIN};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::Key;
-use crate::oracle::Moment;
+use crate::oracle::OracleReading;
 use crate::range::{LockRequest, Locked, ReadEntry, Refusal, Replica, Unlock, into_error};
 use crate::requests::ReleaseLocks;
 use crate::routing::Deadline;
@@ -65,7 +65,7 @@ struct RemoteQueueEntry<'a> {
 impl Drop for RemoteQueueEntry<'_> {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
-            self.inner.unlock_remote(self.route, Unlock::Place(key));
+            self.inner.unlock_remote(self.route, Unlock::Waiter(key));
         }
     }
 }
@@ -443,8 +443,8 @@ impl Txn {
 
     /// Moves the read timestamp to now, if nothing that earlier statements have read has changed.
     pub(super) async fn refresh(&self) -> Result<(), Error> {
-        let moment = self.inner.gateway.router.timestamps.next().await?;
-        let now = moment.at;
+        let reading = self.inner.gateway.router.timestamps.next().await?;
+        let now = reading.at;
         let mut entries = Vec::new();
         let options = &self.inner.options;
         if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {
@@ -460,7 +460,7 @@ impl Txn {
                 entries = state.reads.take_for_refresh();
                 state.dependencies.clone()
             };
-            let valid = self.validate_upto(&entries, dependencies, moment);
+            let valid = self.validate_upto(&entries, dependencies, reading);
             if let Err(error) = valid.await {
                 self.inner
                     .state
@@ -482,16 +482,16 @@ impl Txn {
         {
             dependencies.move_to(now);
         }
-        state.move_to(moment);
+        state.move_to(reading);
         Ok(())
     }
 
-    /// Validates the reads and catalog dependencies up to `moment`.
+    /// Validates the reads and catalog dependencies up to `reading`.
     async fn validate_upto(
         &self,
         reads: &[ReadEntry],
         dependencies: Option<CatalogDependencies>,
-        moment: Moment,
+        reading: OracleReading,
     ) -> Result<(), Error> {
         let (gateway, start) = (&self.inner.gateway, self.inner.start);
         if gateway.router.planted.has(Fault::UnvalidatedRefresh) {
@@ -499,14 +499,14 @@ impl Txn {
         }
         gateway
             .router
-            .validate(reads, start, moment.at, false)
+            .validate(reads, start, reading.at, false)
             .await?;
         match dependencies {
-            Some(dependencies) if !moment.has_no_announcement_since(dependencies.at) => {
+            Some(dependencies) if !reading.catalog_unchanged_since(dependencies.at) => {
                 let reads = dependencies.reads();
                 gateway
                     .router
-                    .validate(&reads, start, moment.at, false)
+                    .validate(&reads, start, reading.at, false)
                     .await
             }
             _ => Ok(()),

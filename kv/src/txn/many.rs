@@ -22,37 +22,37 @@ const REQUESTS_MAX: usize = 8;
 impl Txn {
     /// Reads several keys; the values come in the order asked.
     pub async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, Error> {
-        let (read, own, mut values) = self.known_values(keys)?;
-        let mut left = Vec::new();
+        let (read_at, own_writes, mut values) = self.known_values(keys)?;
+        let mut pending = Vec::new();
         for (number, (key, value)) in keys.iter().zip(&mut values).enumerate() {
             if value.is_none() {
-                match self.try_get_local(key, read) {
+                match self.try_get_local(key, read_at) {
                     Some(stored) => *value = Some(stored?),
-                    None => left.push(number),
+                    None => pending.push(number),
                 }
             }
         }
-        if !left.is_empty() {
-            let ask = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
+        if !pending.is_empty() {
+            let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
                 async move {
                     let gateway = self.gateway();
-                    self.prepare_follower_read(&route, read, &deadline).await;
+                    self.prepare_follower_read(&route, read_at, &deadline).await;
                     let values = gateway
                         .router
-                        .get_many(&route, keys.clone(), read, &deadline)
+                        .get_many(&route, keys.clone(), read_at, &deadline)
                         .await?;
                     self.note_values(&keys, &values);
                     Ok(values)
                 }
                 .boxed()
             };
-            for (number, value) in self.request_many(keys, left, read, ask).await? {
+            for (number, value) in self.request_many(keys, pending, read_at, request).await? {
                 if let Some(slot) = values.get_mut(number) {
                     *slot = Some(value);
                 }
             }
         }
-        self.note_gets(keys, &own, read);
+        self.note_gets(keys, &own_writes, read_at);
         Ok(values.into_iter().map(Option::flatten).collect())
     }
 
@@ -69,19 +69,19 @@ impl Txn {
         if let Some(written) = replica.and_then(|replica| replica.try_last_written_of(keys)) {
             return written;
         }
-        let (mut found, mut left) = (Vec::with_capacity(keys.len()), Vec::new());
+        let (mut found, mut pending) = (Vec::with_capacity(keys.len()), Vec::new());
         for (number, key) in keys.iter().enumerate() {
             let replica = self.gateway().router.ranges.at(key);
             let written = replica.and_then(|replica| replica.try_last_written(key));
             if written.is_none() {
-                left.push(number);
+                pending.push(number);
             }
             found.push(written.transpose()?.flatten());
         }
-        if left.is_empty() {
+        if pending.is_empty() {
             return Ok(found);
         }
-        let ask = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
+        let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
             async move {
                 let gateway = self.gateway();
                 gateway
@@ -91,7 +91,10 @@ impl Txn {
             }
             .boxed()
         };
-        for (number, written) in self.request_many(keys, left, Timestamp::MAX, ask).await? {
+        for (number, written) in self
+            .request_many(keys, pending, Timestamp::MAX, request)
+            .await?
+        {
             if let Some(slot) = found.get_mut(number) {
                 *slot = written;
             }
@@ -99,22 +102,22 @@ impl Txn {
         Ok(found)
     }
 
-    /// Requests the `keys` at the indexes in `left` from their ranges, for commits up to `upto`, until all
+    /// Requests the `keys` at the indexes in `pending` from their ranges, for commits up to `upto`, until all
     /// have a result.
     async fn request_many<'a, T: Send>(
         &'a self,
         keys: &'a [Key],
-        mut left: Vec<usize>,
+        mut pending: Vec<usize>,
         upto: Timestamp,
-        ask: impl Fn(Route, Vec<Key>, Arc<Deadline>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
+        request: impl Fn(Route, Vec<Key>, Arc<Deadline>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
         + Copy
         + Send
         + Sync
         + 'a,
     ) -> Result<Vec<(usize, T)>, Error> {
-        left.sort_by_key(|number| keys.get(*number));
+        pending.sort_by_key(|number| keys.get(*number));
         let mut batches: Vec<(Option<Route>, Vec<usize>)> = Vec::new();
-        for number in left {
+        for number in pending {
             let Some(key) = keys.get(number) else {
                 continue;
             };
@@ -131,7 +134,7 @@ impl Txn {
         }
         let asked = batches
             .into_iter()
-            .map(|(_, batch)| self.request_batch(keys, batch, upto, ask).boxed());
+            .map(|(_, batch)| self.request_batch(keys, batch, upto, request).boxed());
         let answers: Vec<Vec<(usize, T)>> = stream::iter(asked)
             .buffer_unordered(REQUESTS_MAX)
             .try_collect()
@@ -146,15 +149,21 @@ impl Txn {
         keys: &'a [Key],
         batch: Vec<usize>,
         upto: Timestamp,
-        ask: impl Fn(Route, Vec<Key>, Arc<Deadline>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
+        request: impl Fn(Route, Vec<Key>, Arc<Deadline>) -> BoxFuture<'a, Result<Vec<T>, Refusal>>
         + Copy
         + Send
         + Sync
         + 'a,
     ) -> Result<Vec<(usize, T)>, Error> {
         let mut answered = Vec::with_capacity(batch.len());
-        while let Some(left) = batch.get(answered.len()..).filter(|left| !left.is_empty()) {
-            let wanted: Vec<&Key> = left.iter().filter_map(|number| keys.get(*number)).collect();
+        while let Some(pending) = batch
+            .get(answered.len()..)
+            .filter(|pending| !pending.is_empty())
+        {
+            let wanted: Vec<&Key> = pending
+                .iter()
+                .filter_map(|number| keys.get(*number))
+                .collect();
             let router = &self.gateway().router;
             let deadline = Arc::new(router.deadline());
             let asked = || async {
@@ -165,13 +174,13 @@ impl Txn {
                 let span = route.span();
                 let here = wanted.iter().take_while(|key| span.contains(key));
                 let here: Vec<Key> = here.map(|key| (*key).clone()).collect();
-                ask(route, here, Arc::clone(&deadline)).await
+                request(route, here, Arc::clone(&deadline)).await
             };
             let answers = router.retry_past_intents(upto, &deadline, asked).await?;
-            if answers.is_empty() || answers.len() > left.len() {
+            if answers.is_empty() || answers.len() > pending.len() {
                 return Err(crate::range::into_error(unexpected_response()));
             }
-            answered.extend(left.iter().copied().zip(answers));
+            answered.extend(pending.iter().copied().zip(answers));
         }
         Ok(answered)
     }

@@ -35,7 +35,7 @@ use crate::keys::{self, Span, after};
 use crate::mvcc::Outcome as Ending;
 use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
-    Writes, commit_moment, into_error,
+    Writes, commit_reading, into_error,
 };
 use crate::requests::{FinishPrewrites, HeartbeatTxn};
 use crate::routing::{Deadline, PushPolicy, Route, unambiguous};
@@ -194,10 +194,10 @@ impl Commit {
         let changes_catalog = written.changes_catalog()?;
         // A known catalog change needs validation, which rules out an async commit. A change that this node
         // has not seen yet makes the async commit fail with a conflict.
-        let announced = Timestamp(self.gateway.announced.load(Ordering::Relaxed));
+        let catalog_changed_at = Timestamp(self.gateway.catalog_changed_at.load(Ordering::Relaxed));
         let is_catalog_unchanged = dependencies
             .as_ref()
-            .is_none_or(|dependencies| announced <= dependencies.at);
+            .is_none_or(|dependencies| catalog_changed_at <= dependencies.at);
         let async_writes = match reads.is_empty() && !changes_catalog && is_catalog_unchanged {
             true => written.async_writes(),
             false => None,
@@ -287,8 +287,8 @@ impl Commit {
             }
         }
         // Invariant: the commit timestamp is taken only after all intents are written.
-        let moment = commit_moment(written.changes_catalog()?, &*router.timestamps).await?;
-        let commit = moment.at;
+        let reading = commit_reading(written.changes_catalog()?, &*router.timestamps).await?;
+        let commit = reading.at;
         let commit = early.unwrap_or(commit);
         debug_assert!(
             self.start < commit && reads.iter().all(|read| read.at < commit),
@@ -297,7 +297,7 @@ impl Commit {
         let valid = router.validate(reads, self.start, commit, true).await;
         valid.map_err(unambiguous)?;
         if let Some(dependencies) = dependencies
-            && !moment.has_no_announcement_since(dependencies.at)
+            && !reading.catalog_unchanged_since(dependencies.at)
         {
             let reads = dependencies.reads();
             let valid = router.validate(&reads, self.start, commit, true).await;

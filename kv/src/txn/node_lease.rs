@@ -140,7 +140,7 @@ impl Gateway {
             }
             response => response,
         };
-        matches!(response, Ok(Answer::Silence(silence)) if silence >= as_millis(OBSERVER_LEASE))
+        matches!(response, Ok(Answer::HeartbeatAge(silence)) if silence >= as_millis(OBSERVER_LEASE))
     }
 }
 

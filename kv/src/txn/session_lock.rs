@@ -247,7 +247,7 @@ impl Gateway {
         left.insert(entry);
         drop(left);
         if begins {
-            let (gateway, runtime) = (Weak::clone(&self.myself), self.runtime.clone());
+            let (gateway, runtime) = (Weak::clone(&self.weak_self), self.runtime.clone());
             self.runtime.spawn(async move {
                 runtime.sleep(REMOVED_AFTER).await;
                 if let Some(gateway) = gateway.upgrade() {

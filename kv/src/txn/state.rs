@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::keys::{Key, Value};
-use crate::oracle::Moment;
+use crate::oracle::OracleReading;
 use crate::range::Unlock;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
@@ -35,8 +35,8 @@ pub(super) struct SavepointState {
 
 pub(super) struct State {
     pub(super) read: Timestamp,
-    /// The last announced catalog change as of the read timestamp.
-    pub(super) announced: Timestamp,
+    /// The last catalog change as of the read timestamp.
+    pub(super) catalog_changed_at: Timestamp,
     /// Its catalog dependencies.
     pub(super) dependencies: Option<CatalogDependencies>,
     pub(super) writes: WriteBuffer,
@@ -87,10 +87,10 @@ impl AbsentKeys {
 }
 
 impl State {
-    /// Advances the read timestamp to `moment`, if that is later.
-    pub(super) fn move_to(&mut self, moment: Moment) {
-        if moment.at > self.read {
-            (self.read, self.announced) = (moment.at, moment.announced);
+    /// Advances the read timestamp to `reading`, if that is later.
+    pub(super) fn move_to(&mut self, reading: OracleReading) {
+        if reading.at > self.read {
+            (self.read, self.catalog_changed_at) = (reading.at, reading.catalog_changed_at);
         }
     }
 

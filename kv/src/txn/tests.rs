@@ -227,32 +227,32 @@ async fn catalog_dependencies_are_validated_at_every_level() {
 }
 
 /// The cached catalog value that is valid for a new transaction, if any.
-async fn recalled(db: &Db, remembered: &CatalogCacheEntry<String>) -> Option<String> {
+async fn cached_value(db: &Db, cache_entry: &CatalogCacheEntry<String>) -> Option<String> {
     let txn = begin(db).await;
-    remembered.get(&txn).map(|what| (*what).clone())
+    cache_entry.get(&txn).map(|what| (*what).clone())
 }
 
 #[tokio::test]
 async fn a_catalog_read_is_cached_until_a_change() {
     let db = Db::in_memory();
-    let remembered = CatalogCacheEntry::default();
+    let cache_entry = CatalogCacheEntry::default();
     change_catalog(&db, "1").await;
     let (reader, old) = (begin(&db).await, begin(&db).await);
-    assert!(remembered.get(&reader).is_none());
-    remembered.note(&reader, Arc::new("1".to_owned()));
+    assert!(cache_entry.get(&reader).is_none());
+    cache_entry.note(&reader, Arc::new("1".to_owned()));
     put(&db, "row", "x").await;
-    assert_eq!(recalled(&db, &remembered).await.as_deref(), Some("1"));
+    assert_eq!(cached_value(&db, &cache_entry).await.as_deref(), Some("1"));
 
     // The changing transaction bypasses the cache; others use it until the commit.
     let changer = begin(&db).await;
     changer
         .put(keys::CATALOG_VERSION.into(), "2".into())
         .unwrap();
-    assert!(remembered.get(&changer).is_none());
-    assert_eq!(recalled(&db, &remembered).await.as_deref(), Some("1"));
+    assert!(cache_entry.get(&changer).is_none());
+    assert_eq!(cached_value(&db, &cache_entry).await.as_deref(), Some("1"));
     changer.commit().await.unwrap();
-    assert_eq!(recalled(&db, &remembered).await, None);
-    assert!(remembered.get(&old).is_some());
+    assert_eq!(cached_value(&db, &cache_entry).await, None);
+    assert!(cache_entry.get(&old).is_some());
 
     // Older transactions that depend on the catalog can commit only if they write nothing.
     old.put(key("row"), "y".into()).unwrap();
@@ -261,13 +261,13 @@ async fn a_catalog_read_is_cached_until_a_change() {
 
     // A failed change also invalidates the cache, but causes no conflict.
     let (loser, rest) = (begin(&db).await, begin(&db).await);
-    remembered.note(&rest, Arc::new("2".to_owned()));
+    cache_entry.note(&rest, Arc::new("2".to_owned()));
     loser.put(keys::CATALOG_VERSION.into(), "3".into()).unwrap();
     loser.put(key("row"), "z".into()).unwrap();
     loser.get(&key("other")).await.unwrap();
     put(&db, "other", "x").await;
     assert!(is_conflict(loser.commit().await));
-    assert_eq!(recalled(&db, &remembered).await, None);
+    assert_eq!(cached_value(&db, &cache_entry).await, None);
     rest.put(key("row"), "y".into()).unwrap();
     assert!(rest.commit().await.is_ok());
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::concurrency::Owner;
 use crate::error::Error;
 use crate::keys::{self, Key, Span, Value};
-use crate::oracle::Moment;
+use crate::oracle::OracleReading;
 use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
@@ -59,7 +59,7 @@ impl Txn {
                 return Ok(Self::begun(
                     gateway,
                     options,
-                    Moment::without_announcements(at),
+                    OracleReading::with_unknown_catalog(at),
                     long_ago,
                 ));
             }
@@ -67,23 +67,23 @@ impl Txn {
         let mut taken = None;
         let open = gateway.registry_for(&options);
         open.enter(|| {
-            taken = gateway.router.timestamps.try_moment();
-            taken.map(|moment| moment.at)
+            taken = gateway.router.timestamps.try_reading();
+            taken.map(|reading| reading.at)
         });
-        let moment = match taken {
-            Some(moment) => moment,
+        let reading = match taken {
+            Some(reading) => reading,
             None => {
-                let moment = gateway.router.timestamps.moment().await?;
-                open.enter(|| Some(moment.at));
-                moment
+                let reading = gateway.router.timestamps.reading().await?;
+                open.enter(|| Some(reading.at));
+                reading
             }
         };
-        let txn = Self::begun(gateway, options, moment, false);
+        let txn = Self::begun(gateway, options, reading, false);
         if let Some(at) = txn.inner.options.snapshot {
             // After the last await: only the transaction removes this registration.
             gateway.active.enter(|| Some(at));
             let mut state = txn.inner.state.lock();
-            (state.read, state.announced) = (at, Timestamp::MAX);
+            (state.read, state.catalog_changed_at) = (at, Timestamp::MAX);
         }
         Ok(txn)
     }
@@ -118,7 +118,12 @@ impl Txn {
             as_of: Some(at),
             ..TxnOptions::default()
         };
-        let txn = Self::begun(gateway, options, Moment::without_announcements(at), false);
+        let txn = Self::begun(
+            gateway,
+            options,
+            OracleReading::with_unknown_catalog(at),
+            false,
+        );
         let notes = &txn.inner.validates_now;
         notes.store(notes_reads, Ordering::Relaxed);
         txn
@@ -128,18 +133,22 @@ impl Txn {
     fn begun(
         gateway: &Arc<Gateway>,
         options: TxnOptions,
-        moment: Moment,
+        reading: OracleReading,
         reads_past: bool,
     ) -> Self {
-        let (start, announced) = (moment.at, moment.announced);
-        if announced < Timestamp::MAX && announced.0 > gateway.announced.load(Ordering::Relaxed) {
-            gateway.announced.fetch_max(announced.0, Ordering::Relaxed);
+        let (start, catalog_changed_at) = (reading.at, reading.catalog_changed_at);
+        if catalog_changed_at < Timestamp::MAX
+            && catalog_changed_at.0 > gateway.catalog_changed_at.load(Ordering::Relaxed)
+        {
+            gateway
+                .catalog_changed_at
+                .fetch_max(catalog_changed_at.0, Ordering::Relaxed);
         }
         let read_only = options.read_only || options.as_of.is_some();
         let validates = !read_only && options.isolation == IsolationLevel::Serializable;
         let state = State {
             read: start,
-            announced: moment.announced,
+            catalog_changed_at: reading.catalog_changed_at,
             dependencies: None,
             writes: WriteBuffer::default(),
             private: PrivateBuffers::default(),
@@ -278,7 +287,7 @@ impl Txn {
 
     /// The timestamp for catalog cache lookups ([`super::CatalogCacheEntry`]); counts as a catalog read. `None` if
     /// the transaction itself has changed the catalog.
-    pub(super) fn catalog_moment(&self) -> Option<Moment> {
+    pub(super) fn catalog_reading(&self) -> Option<OracleReading> {
         let mut state = self.inner.state.lock();
         if state.finished || !matches!(state.writes.get(keys::CATALOG_VERSION), Ok(None)) {
             return None;
@@ -286,9 +295,9 @@ impl Txn {
         if self.inner.notes_reads() {
             state.depend_on_catalog();
         }
-        Some(Moment {
+        Some(OracleReading {
             at: state.read,
-            announced: state.announced,
+            catalog_changed_at: state.catalog_changed_at,
         })
     }
 

@@ -52,7 +52,7 @@ fn records() -> [(&'static str, Record); 9] {
 #[test]
 fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
-    let seal = ChecksumSeed {
+    let checksum_seed = ChecksumSeed {
         nonce: 10,
         sequence: 11,
     };
@@ -60,17 +60,17 @@ fn encodings_are_as_pinned() {
         let mut bytes = Vec::new();
         let start = frame::begin(&mut bytes);
         record::put(&mut bytes, GroupId(12), &record);
-        frame::finish(&mut bytes, start, seal, 13, 1);
+        frame::finish(&mut bytes, start, checksum_seed, 13, 1);
         samples.add(name, bytes);
     }
     let mut bytes = Vec::new();
-    frame::put_end_marker(&mut bytes, seal, 14);
+    frame::put_end_marker(&mut bytes, checksum_seed, 14);
     samples.add("end mark", bytes);
     for block in [frame::BLOCK_MIN, 512] {
         let mut bytes = Vec::new();
         let head = Head {
             store: 15,
-            seal,
+            checksum_seed,
             lsn: 16,
             length: 17,
             block,

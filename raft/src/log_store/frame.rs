@@ -73,20 +73,26 @@ pub(super) fn begin(buffer: &mut Vec<u8>) -> usize {
 }
 
 /// Fills in the header reserved at `start` for the body that follows it. The caller adds the padding.
-pub(super) fn finish(buffer: &mut [u8], start: usize, seal: ChecksumSeed, lsn: u64, count: u64) {
-    finish_kind(buffer, start, seal, lsn, count, BATCH);
+pub(super) fn finish(
+    buffer: &mut [u8],
+    start: usize,
+    checksum_seed: ChecksumSeed,
+    lsn: u64,
+    count: u64,
+) {
+    finish_kind(buffer, start, checksum_seed, lsn, count, BATCH);
 }
 
 /// Appends an end-of-log marker.
-pub(super) fn put_end_marker(buffer: &mut Vec<u8>, seal: ChecksumSeed, lsn: u64) {
+pub(super) fn put_end_marker(buffer: &mut Vec<u8>, checksum_seed: ChecksumSeed, lsn: u64) {
     let start = begin(buffer);
-    finish_kind(buffer, start, seal, lsn, 0, MARK);
+    finish_kind(buffer, start, checksum_seed, lsn, 0, MARK);
 }
 
 fn finish_kind(
     buffer: &mut [u8],
     start: usize,
-    seal: ChecksumSeed,
+    checksum_seed: ChecksumSeed,
     lsn: u64,
     count: u64,
     kind: u8,
@@ -102,7 +108,7 @@ fn finish_kind(
     let mut covered = length.to_vec();
     covered.extend_from_slice(&tail);
     let body = buffer.get(start + FRAME_HEADER_BYTES..).unwrap_or_default();
-    let checksum = seal.checksum(&covered, body);
+    let checksum = checksum_seed.checksum(&covered, body);
     let mut header = Vec::with_capacity(FRAME_HEADER_BYTES);
     header.put_u32(MAGIC);
     header.put_slice(&length);
@@ -114,7 +120,7 @@ fn finish_kind(
 }
 
 /// Reads the frame at the start of `bytes`, if there is a valid one.
-pub(super) fn read(bytes: &Bytes, seal: ChecksumSeed) -> Option<Frame> {
+pub(super) fn read(bytes: &Bytes, checksum_seed: ChecksumSeed) -> Option<Frame> {
     let mut reader = Reader::new(
         bytes
             .get(..FRAME_HEADER_BYTES)
@@ -133,7 +139,7 @@ pub(super) fn read(bytes: &Bytes, seal: ChecksumSeed) -> Option<Frame> {
     let body = bytes.get(FRAME_HEADER_BYTES..end)?;
     let mut covered = bytes.get(4..8)?.to_vec();
     covered.extend_from_slice(bytes.get(12..FRAME_HEADER_BYTES)?);
-    if seal.checksum(&covered, body) != checksum || !matches!(kind, BATCH | MARK) {
+    if checksum_seed.checksum(&covered, body) != checksum || !matches!(kind, BATCH | MARK) {
         return None;
     }
     Some(Frame {
@@ -154,7 +160,7 @@ pub(super) fn looks_like_frame(bytes: &[u8]) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) store: u64,
-    pub(super) seal: ChecksumSeed,
+    pub(super) checksum_seed: ChecksumSeed,
     /// The LSN of the segment's first record.
     pub(super) lsn: u64,
     /// The length of the segment file.
@@ -185,8 +191,8 @@ impl Head {
             buffer.put_u32(u32::try_from(self.block).unwrap_or(0));
         }
         buffer.put_u64(self.store);
-        buffer.put_u64(self.seal.nonce);
-        buffer.put_u64(self.seal.sequence);
+        buffer.put_u64(self.checksum_seed.nonce);
+        buffer.put_u64(self.checksum_seed.sequence);
         buffer.put_u64(self.lsn);
         buffer.put_u64(self.length);
         let checksum = crc32c::crc32c(buffer.get(start..).unwrap_or_default());
@@ -207,7 +213,7 @@ impl Head {
         }
         let (version, block) = (reader.u32()?, reader.u32()?);
         let store = reader.u64()?;
-        let seal = ChecksumSeed {
+        let checksum_seed = ChecksumSeed {
             nonce: reader.u64()?,
             sequence: reader.u64()?,
         };
@@ -225,7 +231,7 @@ impl Head {
         }
         Ok(Ok(Self {
             store,
-            seal,
+            checksum_seed,
             lsn,
             length,
             block,

@@ -248,10 +248,15 @@ impl Recovery<'_> {
         let mut sequences = BTreeMap::new();
         for (number, slot) in &self.slots {
             let Ok(head) = slot.head else { continue };
-            if head.seal.nonce != manifest.nonce || head.seal.sequence < manifest.oldest {
+            if head.checksum_seed.nonce != manifest.nonce
+                || head.checksum_seed.sequence < manifest.oldest
+            {
                 continue;
             }
-            if sequences.insert(head.seal.sequence, *number).is_some() {
+            if sequences
+                .insert(head.checksum_seed.sequence, *number)
+                .is_some()
+            {
                 let name = segment_file_name(*number);
                 return Err(self.damaged(&name, 0, "two segments have the same sequence"));
             }
@@ -266,13 +271,13 @@ impl Recovery<'_> {
             if sequences.contains_key(&sequence) {
                 continue;
             }
-            let seal = ChecksumSeed {
+            let checksum_seed = ChecksumSeed {
                 nonce: manifest.nonce,
                 sequence,
             };
             // Valid frames behind an invalid header count as corruption.
             for (number, slot) in &self.slots {
-                if slot.head.is_err() && self.any_frame(*number, slot, seal)? {
+                if slot.head.is_err() && self.any_frame(*number, slot, checksum_seed)? {
                     let name = segment_file_name(*number);
                     return Err(self.damaged(&name, 0, "the head of the segment is damaged"));
                 }
@@ -321,10 +326,16 @@ impl Recovery<'_> {
         &self,
         number: u64,
         slot: &SegmentFile,
-        seal: ChecksumSeed,
+        checksum_seed: ChecksumSeed,
     ) -> Result<bool, LogOpenError> {
         let bytes = self.read_file(number, slot, Vec::new())?;
-        Ok(later_frame(&bytes, SEGMENT_HEAD_BYTES.min(bytes.len()), seal, 0).is_some())
+        Ok(later_frame(
+            &bytes,
+            SEGMENT_HEAD_BYTES.min(bytes.len()),
+            checksum_seed,
+            0,
+        )
+        .is_some())
     }
 
     /// Replays a segment; returns where its valid part ends.
@@ -351,7 +362,8 @@ impl Recovery<'_> {
         }
         let bytes = self.read_file(number, slot, std::mem::take(buffer))?;
         let mut at = SEGMENT_HEAD_BYTES;
-        while let Some(frame) = frame::read(&bytes.slice(at.min(bytes.len())..), head.seal) {
+        while let Some(frame) = frame::read(&bytes.slice(at.min(bytes.len())..), head.checksum_seed)
+        {
             if frame.lsn != lsn {
                 let reason = format!("record {} where {lsn} should be", frame.lsn);
                 return Err(self.damaged(&name, at, reason));
@@ -360,13 +372,17 @@ impl Recovery<'_> {
                 break;
             }
             replay
-                .frame(&frame, head.seal.sequence, at + frame::FRAME_HEADER_BYTES)
+                .frame(
+                    &frame,
+                    head.checksum_seed.sequence,
+                    at + frame::FRAME_HEADER_BYTES,
+                )
                 .map_err(|reason| self.damaged(&name, at, reason))?;
             lsn += frame.count;
             at += frame.length.next_multiple_of(head.block);
         }
         replay.lsn = Some(lsn);
-        if last && let Some(found) = later_frame(&bytes, at + BLOCK_MIN, head.seal, lsn) {
+        if last && let Some(found) = later_frame(&bytes, at + BLOCK_MIN, head.checksum_seed, lsn) {
             let reason = format!("record {lsn} is damaged, records after it are at offset {found}");
             return Err(self.damaged(&name, at, reason));
         }
@@ -376,11 +392,11 @@ impl Recovery<'_> {
 }
 
 /// The offset of the first valid frame or end marker at or after `from` whose LSN is at least `lsn`.
-fn later_frame(bytes: &Bytes, from: usize, seal: ChecksumSeed, lsn: u64) -> Option<usize> {
+fn later_frame(bytes: &Bytes, from: usize, checksum_seed: ChecksumSeed, lsn: u64) -> Option<usize> {
     let mut at = from.next_multiple_of(BLOCK_MIN);
     while at < bytes.len() {
         if frame::looks_like_frame(bytes.get(at..).unwrap_or_default())
-            && let Some(frame) = frame::read(&bytes.slice(at..), seal)
+            && let Some(frame) = frame::read(&bytes.slice(at..), checksum_seed)
             && frame.lsn >= lsn
         {
             return Some(at);

@@ -343,8 +343,14 @@ impl Store {
                 }
                 self.begin_segment(self.buffer.len())?;
             }
-            let seal = self.checksum_seed();
-            frame::finish(&mut self.buffer, 0, seal, self.lsn, self.building.count);
+            let checksum_seed = self.checksum_seed();
+            frame::finish(
+                &mut self.buffer,
+                0,
+                checksum_seed,
+                self.lsn,
+                self.building.count,
+            );
             self.fill_block();
             self.building.sealed = true;
         }
@@ -506,7 +512,7 @@ impl Store {
     fn begin_segment(&mut self, bytes: usize) -> Result<(), StorageError> {
         let pending = std::mem::take(&mut self.buffer);
         let sequence = self.current + 1;
-        let seal = ChecksumSeed {
+        let checksum_seed = ChecksumSeed {
             nonce: self.manifest.nonce,
             sequence,
         };
@@ -518,7 +524,7 @@ impl Store {
             record::put(&mut self.buffer, group.id, &Record::Group(meta));
             count += 1;
         }
-        frame::finish(&mut self.buffer, start, seal, self.lsn, count);
+        frame::finish(&mut self.buffer, start, checksum_seed, self.lsn, count);
         self.fill_block();
         let needed = SEGMENT_HEAD_BYTES
             + self.buffer.len()
@@ -571,7 +577,7 @@ impl Store {
     fn write_head(&mut self, length: u64) -> Result<(), StorageError> {
         let head = Head {
             store: self.options.store.0,
-            seal: self.checksum_seed(),
+            checksum_seed: self.checksum_seed(),
             lsn: self.lsn,
             length,
             block: self.options.block_bytes,

@@ -74,8 +74,8 @@ async fn renew(
         Some(stored) => stored,
         None => {
             let proposed = Authority::generate(cluster)?.encode()?;
-            let founded = node.coordinator.create_authority(proposed).await;
-            founded.map_err(|e| e.to_string())?
+            let created = node.coordinator.create_authority(proposed).await;
+            created.map_err(|e| e.to_string())?
         }
     };
     let authority = Authority::decode(&stored)?;

@@ -194,13 +194,13 @@ impl Contact {
     }
 
     /// Runs a split or unsplit statement on the node at `--host` and prints its notices.
-    pub(super) async fn reshape(&self, statement: String) -> Result<(), Failure> {
-        let operation = Operation::Reshape(statement);
+    pub(super) async fn split_or_unsplit(&self, statement: String) -> Result<(), Failure> {
+        let operation = Operation::SplitOrUnsplit(statement);
         match self
             .with_majority(self.operate(operation, STATEMENT_TIME_MAX))
             .await?
         {
-            Ok(OperationResult::Reshaped(notices)) => {
+            Ok(OperationResult::SplitOutcome(notices)) => {
                 notices
                     .iter()
                     .for_each(|notice| print_flushed(&format!("{notice}\n")));

@@ -34,7 +34,9 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
         RangeAction::Ls { table } => contact.list_ranges(table.as_deref()).await,
         RangeAction::Status { range } => contact.show_range(*range).await,
         RangeAction::Split { of, at } => {
-            contact.reshape(statement(of, "SPLIT AT", at)).await?;
+            contact
+                .split_or_unsplit(statement(of, "SPLIT AT", at))
+                .await?;
             print_flushed(&format!(
                 "ranges begin there from now on: {}\n",
                 at.join("; ")
@@ -42,10 +44,14 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
             Ok(())
         }
         RangeAction::Unsplit { of, all: true, .. } => {
-            contact.reshape(statement(of, "UNSPLIT ALL", &[])).await
+            contact
+                .split_or_unsplit(statement(of, "UNSPLIT ALL", &[]))
+                .await
         }
         RangeAction::Unsplit { of, at, .. } => {
-            contact.reshape(statement(of, "UNSPLIT AT", at)).await
+            contact
+                .split_or_unsplit(statement(of, "UNSPLIT AT", at))
+                .await
         }
         RangeAction::Merge { range } => contact.merge(*range).await,
         RangeAction::Move { range, from, to } => {
@@ -94,7 +100,7 @@ fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
 impl Contact {
     /// Resolves spans to readable bounds and table names. On failure, returns raw keys and the reason.
     pub(super) async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
-        let operation = Operation::Name(spans.clone());
+        let operation = Operation::NameSpans(spans.clone());
         let naming_error = match self.operate(operation, NAMES_TIME_MAX).await {
             Ok(OperationResult::Named(named)) if named.len() == spans.len() => {
                 return (named, None);

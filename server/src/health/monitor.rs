@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::logged::LogDebouncer;
 use super::silence::SuspectNodes;
 use crate::diagnosis::Diagnosis;
-use crate::rpc::{Network, Obstacle};
+use crate::rpc::{Network, PermanentFailure};
 
 /// How often the diagnosis is renewed.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ impl Monitor {
             engine: Arc::clone(engine),
             forget_after,
             began: Instant::now(),
-            silences: SuspectNodes::default(),
+            silent_nodes: SuspectNodes::default(),
             logged: LogDebouncer::default(),
             coordinator: None,
         };
@@ -109,7 +109,7 @@ struct MonitorTask {
     engine: EngineSlot,
     forget_after: Duration,
     began: Instant,
-    silences: SuspectNodes,
+    silent_nodes: SuspectNodes,
     logged: LogDebouncer,
     /// The coordinator of the last round that had one.
     coordinator: Option<NodeId>,
@@ -122,7 +122,7 @@ impl MonitorTask {
                 self.monitor.removed.send_replace(true);
                 return;
             }
-            let silent = self.silences.silent(self.began.elapsed());
+            let silent = self.silent_nodes.silent(self.began.elapsed());
             let before = self.monitor.last_diagnosis.lock().clone();
             let found = self.diagnose(&silent, &before).await;
             self.log_changes(&found);
@@ -140,7 +140,7 @@ impl MonitorTask {
         if rows.any(|row| row.place.node == me && row.state == NodeState::Gone) {
             return false;
         }
-        let suspects = self.silences.suspects(me, &view, self.began.elapsed());
+        let suspects = self.silent_nodes.suspects(me, &view, self.began.elapsed());
         let ping = |suspect: &NodeId| {
             self.network
                 .ping(Recipient::Node(*suspect), ANSWER_TIME_MAX)
@@ -148,13 +148,16 @@ impl MonitorTask {
         let answers = join_all(suspects.iter().map(ping)).await;
         for (suspect, has_answered) in suspects.iter().zip(answers) {
             if has_answered {
-                self.silences.note_answer(*suspect, self.began.elapsed());
-            } else if self.network.obstacle(Recipient::Node(*suspect)) == Some(Obstacle::Removed) {
+                self.silent_nodes
+                    .note_answer(*suspect, self.began.elapsed());
+            } else if self.network.permanent_failure(Recipient::Node(*suspect))
+                == Some(PermanentFailure::Removed)
+            {
                 return false;
             }
         }
         // A newer view may have arrived during the pings.
-        self.silences
+        self.silent_nodes
             .note_view(&node.router.view(), self.began.elapsed());
         true
     }
@@ -169,7 +172,7 @@ impl MonitorTask {
             node: node.id(),
             view: node.router.view(),
             silent: silent.iter().map(since).collect(),
-            has_coordinator: self.silences.has_coordinator(self.began.elapsed()),
+            has_coordinator: self.silent_nodes.has_coordinator(self.began.elapsed()),
             ..Diagnosis::default()
         };
         self.monitor.note_disks(&mut found);

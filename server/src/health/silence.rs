@@ -72,8 +72,10 @@ impl SuspectNodes {
     /// The silent nodes, each with how long it has been so.
     pub(super) fn silent(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
         let suspects = self.suspects.iter();
-        let silences = suspects.map(|(node, since)| (*node, now.saturating_sub(*since)));
-        silences.filter(|(_, time)| *time >= SILENT_AFTER).collect()
+        let silent_nodes = suspects.map(|(node, since)| (*node, now.saturating_sub(*since)));
+        silent_nodes
+            .filter(|(_, time)| *time >= SILENT_AFTER)
+            .collect()
     }
 
     /// Whether fresh views are arriving. A view restored after a restart has term 0.
@@ -97,38 +99,38 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_costs_no_messages() {
-        let mut silences = SuspectNodes::default();
+        let mut silent_nodes = SuspectNodes::default();
         for second in 0..10 {
             let view = view((1, second), &[true; 3]);
-            assert_eq!(silences.suspects(ME, &view, at(second)), []);
+            assert_eq!(silent_nodes.suspects(ME, &view, at(second)), []);
         }
     }
 
     #[test]
     fn a_new_coordinator_does_not_end_a_silence() {
-        let mut silences = SuspectNodes::default();
-        let asked = silences.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
+        let mut silent_nodes = SuspectNodes::default();
+        let asked = silent_nodes.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
         assert_eq!(asked, [NodeId(2)]);
-        assert_eq!(silences.silent(at(10)), [(NodeId(2), at(4))].into());
-        silences.suspects(ME, &view((2, 1), &[true; 3]), at(11));
-        silences.note_answer(NodeId(3), at(11));
-        silences.suspects(ME, &view((2, 2), &[true; 3]), at(12));
-        assert_eq!(silences.silent(at(12)), [(NodeId(2), at(6))].into());
-        silences.note_answer(NodeId(2), at(12));
-        assert!(silences.silent(at(12)).is_empty());
+        assert_eq!(silent_nodes.silent(at(10)), [(NodeId(2), at(4))].into());
+        silent_nodes.suspects(ME, &view((2, 1), &[true; 3]), at(11));
+        silent_nodes.note_answer(NodeId(3), at(11));
+        silent_nodes.suspects(ME, &view((2, 2), &[true; 3]), at(12));
+        assert_eq!(silent_nodes.silent(at(12)), [(NodeId(2), at(6))].into());
+        silent_nodes.note_answer(NodeId(2), at(12));
+        assert!(silent_nodes.silent(at(12)).is_empty());
     }
 
     #[test]
     fn without_views_a_node_is_silent_since_its_last_answer() {
-        let (mut silences, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
+        let (mut silent_nodes, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
         for second in 10..30 {
-            let asked = silences.suspects(ME, &view, at(second));
+            let asked = silent_nodes.suspects(ME, &view, at(second));
             if asked.contains(&NodeId(3)) && second <= 20 {
-                silences.note_answer(NodeId(3), at(second));
+                silent_nodes.note_answer(NodeId(3), at(second));
             }
         }
-        assert!(!silences.has_coordinator(at(29)));
+        assert!(!silent_nodes.has_coordinator(at(29)));
         let silent = [(NodeId(2), at(19)), (NodeId(3), at(9))];
-        assert_eq!(silences.silent(at(29)), silent.into());
+        assert_eq!(silent_nodes.silent(at(29)), silent.into());
     }
 }

@@ -142,7 +142,7 @@ async fn not_joined(
         Err(error) => return NotJoined::Transient(format!("{address}: {error}")),
     };
     if network
-        .obstacle(Recipient::Address(address.clone()))
+        .permanent_failure(Recipient::Address(address.clone()))
         .is_some()
     {
         return NotJoined::RefusedHere(reason);

@@ -17,9 +17,9 @@ const FILES_PER_PROCESSOR: usize = 4;
 /// Connections that have not started a session yet.
 const CONNECTING_MAX: usize = 1_000;
 /// Under a low limit, the store gets the limit divided by this.
-const STORE_PART: usize = 4;
+const STORE_DIVISOR: usize = 4;
 /// The same divisor for connections that have not started a session.
-const CONNECTING_PART: usize = 16;
+const CONNECTING_DIVISOR: usize = 16;
 
 /// The file descriptor budget of one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,8 +39,8 @@ impl FileShares {
     /// node at all.
     fn of(limit: usize, processors: usize) -> Self {
         let others = OTHER_FILES.saturating_add(processors.saturating_mul(FILES_PER_PROCESSOR));
-        let store = (limit / STORE_PART).clamp(STORE_FILES_MIN, STORE_FILES_MAX);
-        let connecting = (limit / CONNECTING_PART).clamp(1, CONNECTING_MAX);
+        let store = (limit / STORE_DIVISOR).clamp(STORE_FILES_MIN, STORE_FILES_MAX);
+        let connecting = (limit / CONNECTING_DIVISOR).clamp(1, CONNECTING_MAX);
         let taken = others.saturating_add(store).saturating_add(connecting);
         Self {
             store,

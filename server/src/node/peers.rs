@@ -23,7 +23,7 @@ use super::joining::{ByToken, InsecureJoin};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::health::{EngineSlot, Monitor};
 use crate::node::{NodeConfig, PeerMode};
-use crate::rpc::{self, Handler, Identity, Network, Obstacle, Operation, OperationResult};
+use crate::rpc::{self, Handler, Identity, Network, Operation, OperationResult, PermanentFailure};
 
 /// How long a node at `--join` may take to show which cluster it belongs to.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
@@ -126,8 +126,8 @@ impl Peers {
         }
         let is_foreign = |address: &&String| {
             self.network
-                .obstacle(Recipient::Address((*address).clone()))
-                == Some(Obstacle::Foreign)
+                .permanent_failure(Recipient::Address((*address).clone()))
+                == Some(PermanentFailure::Foreign)
         };
         if let Some(address) = self.join.iter().find(is_foreign) {
             return Err(Failure::Foreign {
@@ -333,13 +333,13 @@ impl Handler for RpcDispatcher {
         let monitor = Arc::clone(&self.monitor);
         async move {
             match operation {
-                Operation::Name(spans) => {
+                Operation::NameSpans(spans) => {
                     engine?.name_spans(&spans).await.map(OperationResult::Named)
                 }
-                Operation::Reshape(statement) => engine?
+                Operation::SplitOrUnsplit(statement) => engine?
                     .split_or_unsplit(&statement)
                     .await
-                    .map(OperationResult::Reshaped),
+                    .map(OperationResult::SplitOutcome),
                 Operation::Diagnose => {
                     Ok(OperationResult::Diagnosed(Box::new(monitor.diagnosis())))
                 }

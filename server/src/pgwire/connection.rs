@@ -316,7 +316,7 @@ impl<S: Stream> Connection<S> {
         );
         self.ending |= is_interrupted && self.io.must_end();
         if !self.ending {
-            self.side_messages();
+            self.write_notices_and_parameters();
             out::error(&mut self.io.out, &error);
         }
         self.session.fail();
@@ -346,14 +346,14 @@ impl<S: Stream> Connection<S> {
         if status == TransactionStatus::Idle {
             self.drop_portals();
         }
-        self.side_messages();
+        self.write_notices_and_parameters();
         self.session.report_idle();
         out::ready(&mut self.io.out, status);
         self.io.flush().await;
     }
 
     /// Notices and changed parameters that the session has gathered.
-    pub(crate) fn side_messages(&mut self) {
+    pub(crate) fn write_notices_and_parameters(&mut self) {
         for message in self.session.take_messages() {
             out::side_message(&mut self.io.out, &message);
         }

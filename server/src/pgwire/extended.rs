@@ -187,7 +187,7 @@ impl<S: Stream> Connection<S> {
     ) -> Result<u64, SqlError> {
         let (sent, all) = self.send_rows(&mut running, rows_max).await?;
         if !all {
-            self.side_messages();
+            self.write_notices_and_parameters();
             self.put_portal(name, Portal::Suspended(running));
             self.io.out.extend_from_slice(out::PORTAL_SUSPENDED);
             return Ok(sent as u64);
@@ -213,7 +213,7 @@ impl<S: Stream> Connection<S> {
             } = self;
             io.run_cancellable(cancel, session.finish()).await?;
         }
-        self.side_messages();
+        self.write_notices_and_parameters();
         out::complete(&mut self.io.out, tag);
         self.io.flush_if_large().await;
         Ok(())

@@ -53,11 +53,11 @@ impl<S: Stream> Connection<S> {
                 return Err(connection_lost());
             }
             let began = Instant::now();
-            let closing = self.statement(statement, last).await;
-            self.note_end(began, closing.as_ref().ok().map(Completion::rows));
-            let closing = closing?;
-            self.side_messages();
-            match closing {
+            let completion = self.statement(statement, last).await;
+            self.note_end(began, completion.as_ref().ok().map(Completion::rows));
+            let completion = completion?;
+            self.write_notices_and_parameters();
+            match completion {
                 Completion::Tag(tag) => out::complete(&mut self.io.out, &tag),
                 Completion::Empty => self.io.out.extend_from_slice(out::EMPTY_QUERY),
             }
@@ -78,7 +78,7 @@ impl<S: Stream> Connection<S> {
             io.run_cancellable(cancel, session.run(statement, last))
                 .await?
         };
-        let closing = self.answer(outcome).await?;
+        let completion = self.answer(outcome).await?;
         if last {
             let Self {
                 io,
@@ -88,7 +88,7 @@ impl<S: Stream> Connection<S> {
             } = self;
             io.run_cancellable(cancel, session.finish()).await?;
         }
-        Ok(closing)
+        Ok(completion)
     }
 
     async fn answer(&mut self, outcome: Outcome) -> Result<Completion, SqlError> {
@@ -100,15 +100,15 @@ impl<S: Stream> Connection<S> {
             } => {
                 out::row_description(&mut self.io.out, &columns, &[]);
                 let encoder = RowEncoder::new(&columns, &[], self.session.output_context());
-                let mut running = ResultStream {
+                let mut result_stream = ResultStream {
                     source,
                     encoder,
                     tag,
                     pending: None,
                     fingerprint: None,
                 };
-                let (sent, _) = self.send_rows(&mut running, usize::MAX).await?;
-                Completion::Tag(rows_tag(&running.tag, sent))
+                let (sent, _) = self.send_rows(&mut result_stream, usize::MAX).await?;
+                Completion::Tag(rows_tag(&result_stream.tag, sent))
             }
             Outcome::Done(tag) => Completion::Tag(tag),
             Outcome::Empty => Completion::Empty,
@@ -120,16 +120,19 @@ impl<S: Stream> Connection<S> {
     /// Sends at most `rows_max` rows; gives their number, and whether there are none left.
     pub(crate) async fn send_rows(
         &mut self,
-        running: &mut ResultStream,
+        result_stream: &mut ResultStream,
         rows_max: usize,
     ) -> Result<(usize, bool), SqlError> {
         let mut sent = 0;
         loop {
-            let (batch, from) = match running.pending.take() {
+            let (batch, from) = match result_stream.pending.take() {
                 Some(pending) => pending,
                 None => {
                     let Self { io, cancel, .. } = self;
-                    match io.run_cancellable(cancel, running.source.next()).await? {
+                    match io
+                        .run_cancellable(cancel, result_stream.source.next())
+                        .await?
+                    {
                         Some(batch) => (batch, 0),
                         None => return Ok((sent, true)),
                     }
@@ -139,9 +142,12 @@ impl<S: Stream> Connection<S> {
             let mut at = from;
             while at < rows && sent < rows_max {
                 let until = rows.min(at.saturating_add(rows_max - sent));
-                let n = running
-                    .encoder
-                    .write(&batch, at..until, &mut self.io.out, FLUSH_BYTES)?;
+                let n = result_stream.encoder.write(
+                    &batch,
+                    at..until,
+                    &mut self.io.out,
+                    FLUSH_BYTES,
+                )?;
                 at += n;
                 sent += n;
                 if self.io.out.len() >= FLUSH_BYTES {
@@ -152,7 +158,7 @@ impl<S: Stream> Connection<S> {
                 }
             }
             if at < rows {
-                running.pending = Some((batch, at));
+                result_stream.pending = Some((batch, at));
             }
             if sent >= rows_max {
                 return Ok((sent, false));

@@ -41,7 +41,7 @@ impl Class {
     /// The class of a key-value request.
     pub(super) fn of_call(call: &Call) -> Self {
         match call {
-            Call::Heartbeat(_) | Call::Relayed(_) => Self::Control,
+            Call::Heartbeat(_) | Call::RelayedHeartbeat(_) => Self::Control,
             _ => Self::Data,
         }
     }

@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::class::Class;
-use super::obstacle::Obstacle;
+use super::permanent_failure::PermanentFailure;
 use super::socket::PeerAuthentication;
 use crate::certs::Credentials;
 
@@ -135,10 +135,12 @@ impl Hello {
         // Checked first: the other fields depend on the version.
         let protocol = number(metadata, PROTOCOL_KEY)?;
         if protocol != u64::from(PROTOCOL) {
-            return Err(Obstacle::Mismatch.mark(Status::failed_precondition(format!(
-                "this node speaks protocol {PROTOCOL}, the caller {protocol}: \
+            return Err(
+                PermanentFailure::Mismatch.mark(Status::failed_precondition(format!(
+                    "this node speaks protocol {PROTOCOL}, the caller {protocol}: \
                  upgrade one of them to the version of the other"
-            ))));
+                ))),
+            );
         }
         let class = text(metadata, CLASS_KEY)?;
         Ok(Self {
@@ -158,10 +160,12 @@ impl Hello {
     pub(super) fn check(&self, here: &Identity) -> Result<(), Status> {
         let (cluster, node) = (here.cluster(), here.node());
         if self.cluster != 0 && cluster != 0 && self.cluster != cluster {
-            return Err(Obstacle::Foreign.mark(Status::failed_precondition(format!(
-                "this node belongs to cluster {cluster}, the caller to cluster {}",
-                self.cluster
-            ))));
+            return Err(
+                PermanentFailure::Foreign.mark(Status::failed_precondition(format!(
+                    "this node belongs to cluster {cluster}, the caller to cluster {}",
+                    self.cluster
+                ))),
+            );
         }
         if self.to.0 == 0 || self.to == node {
             return Ok(());
@@ -203,7 +207,7 @@ pub(super) fn check_proof(
             )));
         }
         PeerAuthentication::Plain => {
-            return Err(Obstacle::Mismatch.mark(Status::failed_precondition(
+            return Err(PermanentFailure::Mismatch.mark(Status::failed_precondition(
                 "this node talks to others by TLS only, and the caller was started with \
                  --insecure: start it without; a new node needs a join token, which \
                  `pontoon node token` prints on the machine of a node that runs",
@@ -230,7 +234,7 @@ pub(super) fn check_proof(
 /// The status returned to a decommissioned node.
 pub(super) fn decommissioned_status(node: NodeId) -> Status {
     let status = Status::permission_denied(format!("{node} has left the cluster for good"));
-    Obstacle::Removed.mark(status)
+    PermanentFailure::Removed.mark(status)
 }
 
 /// A caller's access level.

@@ -29,7 +29,7 @@ use super::class::{Class, Counters};
 use super::codec::{self, FrameReader};
 use super::exchange::{DeliveryError, Exchange, Rejected, Ticket};
 use super::handshake::{Hello, Identity};
-use super::obstacle::{NotConnected, Obstacle};
+use super::permanent_failure::{NotConnected, PermanentFailure};
 use super::socket;
 
 /// The initial reconnect backoff; it doubles with each failure.
@@ -102,7 +102,7 @@ struct State {
     /// Relaying through other nodes is suspended until then, after a failed attempt.
     relaying_suspended_until: Instant,
     /// Why the last attempt to open a stream failed, if the cause is permanent.
-    obstacle: Option<Obstacle>,
+    permanent_failure: Option<PermanentFailure>,
 }
 
 enum Stage {
@@ -137,7 +137,7 @@ impl Link {
                 stage: Stage::Idle,
                 used: Instant::now(),
                 relaying_suspended_until: Instant::now(),
-                obstacle: None,
+                permanent_failure: None,
             }),
         }
     }
@@ -157,8 +157,8 @@ impl Link {
     }
 
     /// Why the last attempt to open a stream failed, if the cause is permanent.
-    pub(super) fn obstacle(&self) -> Option<Obstacle> {
-        self.state.lock().obstacle
+    pub(super) fn permanent_failure(&self) -> Option<PermanentFailure> {
+        self.state.lock().permanent_failure
     }
 
     /// Whether requests may be relayed through another node.
@@ -247,7 +247,10 @@ impl Link {
 
     async fn run_stream(&self, exchange: &Arc<Exchange>) -> End {
         let opened = self.open_or_suspect(exchange).await;
-        self.state.lock().obstacle = opened.as_ref().err().and_then(|failed| failed.obstacle);
+        self.state.lock().permanent_failure = opened
+            .as_ref()
+            .err()
+            .and_then(|failed| failed.permanent_failure);
         let mut answers = match opened {
             Ok(answers) => answers,
             Err(failed) => return End::Broken(failed.reason),
@@ -323,7 +326,7 @@ impl Link {
             let opened = response.and_then(FrameReader::of_response);
             opened.map_err(|status| NotConnected {
                 reason: explain(&status),
-                obstacle: Obstacle::of(&status),
+                permanent_failure: PermanentFailure::of(&status),
             })
         };
         match tokio::time::timeout(ACCEPT_TIME_MAX, opening).await {

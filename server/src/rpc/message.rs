@@ -51,9 +51,9 @@ pub(super) enum RpcRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Operation {
     /// Resolves key spans to readable bounds and table names.
-    Name(Vec<Span>),
+    NameSpans(Vec<Span>),
     /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
-    Reshape(String),
+    SplitOrUnsplit(String),
     /// The node's local diagnosis, which needs no SQL layer.
     Diagnose,
 }
@@ -61,10 +61,10 @@ pub(crate) enum Operation {
 /// The response to an [`Operation`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum OperationResult {
-    /// To [`Operation::Name`], in the same order.
+    /// To [`Operation::NameSpans`], in the same order.
     Named(Vec<NamedSpan>),
-    /// To [`Operation::Reshape`]: the statement's notices.
-    Reshaped(Vec<String>),
+    /// To [`Operation::SplitOrUnsplit`]: the statement's notices.
+    SplitOutcome(Vec<String>),
     /// To [`Operation::Diagnose`].
     Diagnosed(Box<Diagnosis>),
 }

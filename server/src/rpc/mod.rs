@@ -31,8 +31,8 @@ mod handshake;
 mod link;
 mod message;
 mod network;
-mod obstacle;
 mod outbox;
+mod permanent_failure;
 mod protobuf;
 #[cfg(test)]
 mod secure_tests;
@@ -46,5 +46,5 @@ pub(crate) use class::ClassStats;
 pub(crate) use handshake::Identity;
 pub(crate) use message::{Operation, OperationResult};
 pub(crate) use network::Network;
-pub(crate) use obstacle::{Obstacle, wrong_address};
+pub(crate) use permanent_failure::{PermanentFailure, wrong_address};
 pub(crate) use server::{Handler, serve};

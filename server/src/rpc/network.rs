@@ -20,7 +20,7 @@ use super::exchange::DeliveryError;
 use super::handshake::Identity;
 use super::link::{Link, LinkContext, Target};
 use super::message::{Answer, Operation, OperationResult, RpcRequest};
-use super::obstacle::Obstacle;
+use super::permanent_failure::PermanentFailure;
 
 /// The idle timeout of a connection.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(600);
@@ -96,8 +96,10 @@ impl Network {
     }
 
     /// Why the last attempt to open a data-class stream to a node failed, if the cause is permanent.
-    pub(crate) fn obstacle(&self, recipient: Recipient) -> Option<Obstacle> {
-        self.inner.link(recipient.into(), Class::Data).obstacle()
+    pub(crate) fn permanent_failure(&self, recipient: Recipient) -> Option<PermanentFailure> {
+        self.inner
+            .link(recipient.into(), Class::Data)
+            .permanent_failure()
     }
 
     /// Request and response counts since startup, per class.

@@ -200,7 +200,7 @@ impl NodeService {
             let messages = batch?.into_iter().map(|(_, message)| message);
             Ok(Frame(messages.collect()))
         });
-        let conversation = AcceptedStream {
+        let accepted_stream = AcceptedStream {
             rpc_listener: Arc::clone(&self.0),
             hello,
             access_level,
@@ -210,7 +210,7 @@ impl NodeService {
             ended: watch::Sender::new(false),
         };
         let requests = FrameReader::new(body, self.frame_bytes_max(caller));
-        tokio::spawn(conversation.run(requests));
+        tokio::spawn(accepted_stream.run(requests));
         codec::response(answers)
     }
 }

@@ -28,7 +28,7 @@ use tonic::transport::server::{Connected, Server};
 use tonic::transport::{Channel, Endpoint};
 
 use super::handshake::Identity;
-use super::obstacle::NotConnected;
+use super::permanent_failure::NotConnected;
 use crate::certs::{Credentials, NodeName, explain};
 
 /// The TCP connect timeout.

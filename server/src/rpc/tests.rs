@@ -10,7 +10,7 @@ use pontoon_kv::cluster::{
     Answer as CallAnswer, Call, JoinRequest, NodeRow, NodeStatus, PeerError, Peers, Recipient,
     Report, Topic, Usage, View, ViewCache, WatchEvent, WatchResponse, WatchedKind,
 };
-use pontoon_kv::oracle::Moment;
+use pontoon_kv::oracle::OracleReading;
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_kv::{Error, Timestamp};
 use pontoon_raft::transport::{
@@ -72,8 +72,8 @@ impl Handler for Echo {
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>> {
         async move {
             match operation {
-                Operation::Name(_) => Ok(OperationResult::Named(Vec::new())),
-                Operation::Reshape(statement) => Err(statement),
+                Operation::NameSpans(_) => Ok(OperationResult::Named(Vec::new())),
+                Operation::SplitOrUnsplit(statement) => Err(statement),
                 Operation::Diagnose => Ok(OperationResult::Diagnosed(Box::default())),
             }
         }
@@ -111,9 +111,9 @@ impl Handler for Echo {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<CallAnswer, CallRefusal>> {
         async move {
             match call {
-                Call::Now { .. } => Ok(CallAnswer::Now(Moment::without_announcements(Timestamp(
-                    42,
-                )))),
+                Call::Now { .. } => Ok(CallAnswer::Now(OracleReading::with_unknown_catalog(
+                    Timestamp(42),
+                ))),
                 Call::Heartbeat(_) => Ok(CallAnswer::Done),
                 Call::Close { range: 0, .. } => futures::future::pending().await,
                 Call::Close { .. } => panic!("asked to"),
@@ -336,7 +336,7 @@ async fn questions_of_both_kinds_are_answered() {
 
     assert!(matches!(
         now(&network).await,
-        Ok(CallAnswer::Now(Moment {
+        Ok(CallAnswer::Now(OracleReading {
             at: Timestamp(42),
             ..
         }))

@@ -421,12 +421,14 @@ impl Binder<'_> {
         for e in exprs {
             let t = e.ty();
             if t.oid != ty {
-                return PgType::mixed(ty, exprs.iter().map(|e| e.ty())).typmod;
+                return PgType::with_mixed_typmods(ty, exprs.iter().map(|e| e.ty())).typmod;
             }
             match out {
                 None => out = Some(t.typmod),
                 Some(m) if m == t.typmod => {}
-                Some(_) => return PgType::mixed(ty, exprs.iter().map(|e| e.ty())).typmod,
+                Some(_) => {
+                    return PgType::with_mixed_typmods(ty, exprs.iter().map(|e| e.ty())).typmod;
+                }
             }
         }
         out.unwrap_or(-1)
@@ -445,7 +447,7 @@ impl Binder<'_> {
         let common = PgType::with_typmod(common, typmod);
         let mut out = Vec::with_capacity(exprs.len());
         for e in exprs {
-            out.push(self.coerce(e, common.of_operands(), Context::Implicit, position)?);
+            out.push(self.coerce(e, common.operand_type(), Context::Implicit, position)?);
         }
         Ok((out, common))
     }

@@ -522,9 +522,9 @@ impl Binder<'_> {
             let common = self.common_type(&[l.ty.oid, r.ty.oid], what, 0)?;
             let typmod = match l.ty == r.ty {
                 true => l.ty.typmod,
-                false => PgType::mixed(common, [l.ty, r.ty].into_iter()).typmod,
+                false => PgType::with_mixed_typmods(common, [l.ty, r.ty].into_iter()).typmod,
             };
-            let target = PgType::with_typmod(common, typmod).of_operands();
+            let target = PgType::with_typmod(common, typmod).operand_type();
             for (side, ty) in [(&mut left, l.ty), (&mut right, r.ty)] {
                 if ty.oid != common
                     || (typmod == KEEPS_BLANKS_TYPMOD) != (ty.typmod == KEEPS_BLANKS_TYPMOD)

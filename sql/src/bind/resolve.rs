@@ -18,7 +18,7 @@ pub(crate) struct CandidateMatch {
     /// The declared types, with a variadic parameter expanded to the number of arguments.
     pub(crate) declared: Vec<Oid>,
     /// The last arguments match an expanded VARIADIC parameter.
-    pub(crate) spread: bool,
+    pub(crate) expands_variadic: bool,
 }
 
 /// The result of resolving a call.
@@ -306,7 +306,7 @@ impl Binder<'_> {
                         out.push(CandidateMatch {
                             function,
                             declared,
-                            spread: false,
+                            expands_variadic: false,
                         });
                     }
                 } else if nargs > fixed || (nargs == fixed && function.defaults > 0) {
@@ -315,7 +315,7 @@ impl Binder<'_> {
                     out.push(CandidateMatch {
                         function,
                         declared,
-                        spread: true,
+                        expands_variadic: true,
                     });
                 }
                 continue;
@@ -326,17 +326,17 @@ impl Binder<'_> {
                 out.push(CandidateMatch {
                     function,
                     declared,
-                    spread: false,
+                    expands_variadic: false,
                 });
             }
         }
         // A non-variadic function hides an expanded variadic one with the same argument types.
         let plain: Vec<Vec<Oid>> = out
             .iter()
-            .filter(|f| !f.spread)
+            .filter(|f| !f.expands_variadic)
             .map(|f| f.declared.clone())
             .collect();
-        out.retain(|f| !f.spread || !plain.contains(&f.declared));
+        out.retain(|f| !f.expands_variadic || !plain.contains(&f.declared));
         out
     }
 
@@ -498,7 +498,7 @@ impl Binder<'_> {
             } else {
                 vec![op.right]
             },
-            spread: false,
+            expands_variadic: false,
         };
         let (args, places) = match left {
             Some(left) => (vec![left, right], vec![left_at, right_at]),

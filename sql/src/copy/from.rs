@@ -43,7 +43,7 @@ struct CopyIn {
     filter: Option<Expr>,
     options: CopyOptions,
     context: ExecContext,
-    bounds: Interrupts,
+    interrupts: Interrupts,
     decoder: Decoder,
     binary: BinaryDecoder,
     header_seen: bool,
@@ -241,7 +241,7 @@ impl CopyIn {
     async fn insert(&mut self, rows: Vec<Vec<Datum>>) -> Result<u64, SqlError> {
         loop {
             let attempt = exec::insert_rows(&self.table, rows.clone(), &self.context);
-            match self.bounds.run(Box::pin(attempt)).await {
+            match self.interrupts.run(Box::pin(attempt)).await {
                 // The read timestamp advanced and nothing was written: retry with the same rows.
                 Err(error) if exec::is_rerun(&error) => {}
                 other => return other,
@@ -289,7 +289,7 @@ impl CopyIn {
     }
 
     async fn consume_chunk(&mut self, piece: Option<&[u8]>) -> Result<(), SqlError> {
-        self.bounds.check()?;
+        self.interrupts.check()?;
         if self.options.format == CopyFormat::Binary {
             let mut tuples = Vec::new();
             match piece {
@@ -339,15 +339,17 @@ impl CopySink for CopyIn {
     }
 
     fn data<'a>(&'a mut self, piece: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>> {
-        let bounds = self.bounds.clone();
-        Box::pin(async move { bounds.scope(self.consume_chunk(Some(piece))).await })
+        let interrupts = self.interrupts.clone();
+        Box::pin(async move { interrupts.scope(self.consume_chunk(Some(piece))).await })
     }
 
     fn done(mut self: Box<Self>) -> BoxFuture<'static, Result<String, SqlError>> {
         Box::pin(async move {
-            let bounds = self.bounds.clone();
-            bounds.scope(self.consume_chunk(None)).await?;
-            bounds.run(exec::integrity::finish(&self.context)).await?;
+            let interrupts = self.interrupts.clone();
+            interrupts.scope(self.consume_chunk(None)).await?;
+            interrupts
+                .run(exec::integrity::finish(&self.context))
+                .await?;
             Ok(format!("COPY {}", self.count))
         })
     }
@@ -496,7 +498,7 @@ pub(crate) fn copy_in(
         binary: BinaryDecoder::default(),
         options,
         context,
-        bounds: runner.bounds.clone(),
+        interrupts: runner.interrupts.clone(),
         header_seen: false,
         lines: Vec::new(),
         rows: Vec::new(),

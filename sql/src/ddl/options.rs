@@ -24,7 +24,7 @@ enum Kind {
     /// An odd number: an even count tolerates no more failures than the odd one below it.
     Replicas,
     /// `region=eu,zone=a`.
-    Place,
+    Locality,
     /// `7 days`.
     Interval,
 }
@@ -38,8 +38,8 @@ const TOAST: &str = "toast.";
 /// The parameters of tables.
 const OF_TABLES: &[(&str, Kind)] = &[
     (REPLICAS, Kind::Replicas),
-    (PLACEMENT, Kind::Place),
-    (LEADERS, Kind::Place),
+    (PLACEMENT, Kind::Locality),
+    (LEADERS, Kind::Locality),
     (RETENTION, Kind::Interval),
     ("fillfactor", Kind::Integer(10, 100)),
     ("parallel_workers", Kind::Integer(0, 1_024)),
@@ -149,7 +149,7 @@ impl Kind {
                     .with_detail("The history of a table is kept for 10 minutes at least.")),
                 Some(_) => Ok(()),
             },
-            Self::Place => match value.parse::<Constraint>() {
+            Self::Locality => match value.parse::<Constraint>() {
                 Ok(_) => Ok(()),
                 Err(error) => Err(wrong("").with_detail(format!("{error}."))),
             },

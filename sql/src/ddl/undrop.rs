@@ -152,7 +152,7 @@ impl Ddl {
         let (old, new) = (keys::table_span(from), keys::table_span(to));
         let mut scan = reader.txn.scan(old.clone(), ScanOptions::default());
         while let Some(batch) = scan.next_batch().await? {
-            self.runner.bounds.check()?;
+            self.runner.interrupts.check()?;
             for (key, value) in batch.iter() {
                 let rest = key.strip_prefix(&old.start[..]);
                 let rest = rest.ok_or_else(|| SqlError::internal("a key of another table"))?;

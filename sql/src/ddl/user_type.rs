@@ -99,7 +99,7 @@ impl Ddl {
         }
         let mut values = EnumValues::default();
         for (position, label) in labels.iter().enumerate() {
-            self.runner.bounds.check()?;
+            self.runner.interrupts.check()?;
             if values.position(label).is_ok() {
                 let message =
                     "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";

@@ -74,22 +74,22 @@ mod tests {
     #[tokio::test]
     async fn a_cancel_ends_what_runs_but_not_what_follows() {
         let cancel = CancelHandle::default();
-        let bounds = Interrupts {
+        let interrupts = Interrupts {
             cancel: cancel.clone(),
             deadline: None,
         };
         cancel.cancel();
-        let ended = bounds
+        let ended = interrupts
             .run(std::future::pending::<Result<(), SqlError>>())
             .await;
         assert_eq!(ended.unwrap_err().state, SqlState::QUERY_CANCELED);
         cancel.clear();
-        assert!(bounds.run(async { Ok(1) }).await.is_ok());
-        let bounds = Interrupts {
+        assert!(interrupts.run(async { Ok(1) }).await.is_ok());
+        let interrupts = Interrupts {
             cancel,
             deadline: Some(Instant::now()),
         };
-        let ended = bounds
+        let ended = interrupts
             .run(std::future::pending::<Result<(), SqlError>>())
             .await;
         assert_eq!(

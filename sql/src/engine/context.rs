@@ -235,7 +235,7 @@ pub(crate) struct StatementContext {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) catalog: Arc<CatalogSnapshot>,
     pub(crate) values: Arc<SettingValues>,
-    pub(crate) bounds: Interrupts,
+    pub(crate) interrupts: Interrupts,
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
@@ -377,7 +377,7 @@ impl EvalContext for StatementContext {
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
         let (engine, desc) = (&self.shared.engine, self.sequence(sequence)?);
         let position = wait(
-            self.bounds
+            self.interrupts
                 .run(self.shared.sequences_of(&desc).position(&engine.db, &desc)),
         )?;
         Ok((position.last, position.called))
@@ -405,39 +405,42 @@ impl EvalContext for StatementContext {
 
     fn blocking_pids(&self, backend: i32) -> Result<Vec<i32>, SqlError> {
         let node = self.shared.engine.db.node();
-        let locks = wait(self.bounds.run(async { Ok(node.gateway.locks().await) }))?;
+        let locks = wait(
+            self.interrupts
+                .run(async { Ok(node.gateway.locks().await) }),
+        )?;
         Ok(blocking_sessions(&locks, backend))
     }
 
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
         let all = self.shared.backends(BackendsRequest::default());
-        wait(self.bounds.run(all.map(Ok)))
+        wait(self.interrupts.run(all.map(Ok)))
     }
 
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
         let all = self.shared.statistics(StatisticsRequest::default());
-        wait(self.bounds.run(all.map(Ok)))
+        wait(self.interrupts.run(all.map(Ok)))
     }
 
     fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {
         let reset = self.shared.statistics(StatisticsRequest {
             reset: Some(filter),
         });
-        wait(self.bounds.run(reset.map(|_| Ok(()))))
+        wait(self.interrupts.run(reset.map(|_| Ok(()))))
     }
 
     fn stored_bytes(&self, object: StoredObject) -> Result<StoredBytes, SqlError> {
         wait(
-            self.bounds
+            self.interrupts
                 .run(self.shared.engine.stored_bytes(object).boxed()),
         )
     }
 
     fn signal(&self, backend: i32, signal: Signal, wait_max: Duration) -> Result<bool, SqlError> {
         let signalled = self.shared.signal(backend, signal, wait_max);
-        let is_done = wait(self.bounds.run(signalled.map(Ok)))?;
+        let is_done = wait(self.interrupts.run(signalled.map(Ok)))?;
         // The session may have signalled itself.
-        self.bounds.check().map(|()| is_done)
+        self.interrupts.check().map(|()| is_done)
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
@@ -445,7 +448,7 @@ impl EvalContext for StatementContext {
     }
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
-        wait(self.bounds.run(advisory::call(&self.shared, call)))
+        wait(self.interrupts.run(advisory::call(&self.shared, call)))
     }
 
     fn random_u64(&self) -> u64 {
@@ -453,13 +456,13 @@ impl EvalContext for StatementContext {
     }
 
     fn check_cancelled(&self) -> Result<(), SqlError> {
-        self.bounds.check()
+        self.interrupts.check()
     }
 
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {
         let span = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
         self.shared.activity.lock().state = BackendState::Sleeping;
-        let slept = wait(self.bounds.run(async {
+        let slept = wait(self.interrupts.run(async {
             tokio::time::sleep(span).await;
             Ok(())
         }));

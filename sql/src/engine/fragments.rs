@@ -35,7 +35,7 @@ impl Engine {
     /// # Errors
     /// Only if the request cannot be decoded or the response cannot be encoded.
     pub async fn answer(self: &Arc<Self>, request: Bytes) -> Result<Bytes, SqlError> {
-        let context = |part: &PlanFragment| self.context_of(part);
+        let context = |fragment: &PlanFragment| self.context_of(fragment);
         self.cursors.answer(&request, context, &**self).await
     }
 
@@ -43,7 +43,7 @@ impl Engine {
     /// on either runs on the gateway.
     fn context_of(
         self: &Arc<Self>,
-        part: &PlanFragment,
+        fragment: &PlanFragment,
     ) -> Result<(ExecContext, Interrupts), SqlError> {
         let settings = Settings::new(&[])?;
         let shared = SharedSession::new(
@@ -53,15 +53,17 @@ impl Engine {
             0,
             settings,
         );
-        let bounds = Interrupts {
+        let interrupts = Interrupts {
             cancel: shared.cancel.clone(),
             deadline: None,
         };
-        let txn = self.db.fragment_reader(part.read_at, part.notes_reads);
+        let txn = self
+            .db
+            .fragment_reader(fragment.read_at, fragment.returns_read_set);
         let runner = Runner {
             values: shared.values(),
             shared: Arc::new(shared),
-            bounds: bounds.clone(),
+            interrupts: interrupts.clone(),
             transaction_time: 0,
             statement_time: 0,
             isolation: txn.options().isolation,
@@ -70,7 +72,7 @@ impl Engine {
             txn,
         };
         let context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));
-        Ok((context, bounds))
+        Ok((context, interrupts))
     }
 }
 

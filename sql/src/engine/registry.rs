@@ -63,12 +63,12 @@ impl Drop for Registration {
 }
 
 impl LocalSessions for Engine {
-    fn count(&self, asked: SessionsRequest) -> usize {
+    fn count(&self, request: SessionsRequest) -> usize {
         let sessions = self.sessions.by_database.lock();
-        let sessions = sessions.range((asked.database, 0)..=(asked.database, u64::MAX));
+        let sessions = sessions.range((request.database, 0)..=(request.database, u64::MAX));
         let mut count = 0;
         for shared in sessions.filter_map(|(_, shared)| shared.upgrade()) {
-            if asked.terminates {
+            if request.terminates {
                 shared.terminate(Cause::DatabaseDropped);
             }
             count += usize::from(!shared.termination.is_requested());
@@ -76,13 +76,13 @@ impl LocalSessions for Engine {
         count
     }
 
-    fn backends(&self, asked: BackendsRequest) -> Vec<Backend> {
+    fn backends(&self, request: BackendsRequest) -> Vec<Backend> {
         let all: Vec<_> = self.sessions.by_database.lock().values().cloned().collect();
         let all = all.iter().filter_map(Weak::upgrade);
-        let wanted = all.filter(|shared| asked.pid.is_none_or(|pid| pid == shared.pid));
+        let wanted = all.filter(|shared| request.pid.is_none_or(|pid| pid == shared.pid));
         let backend = |shared: Arc<SharedSession>| {
             let backend = shared.backend()?;
-            match asked.signal {
+            match request.signal {
                 Some(Signal::Cancel) => shared.cancel.cancel(),
                 Some(Signal::Terminate) => shared.terminate(Cause::Command),
                 None => {}
@@ -92,8 +92,8 @@ impl LocalSessions for Engine {
         wanted.filter_map(backend).collect()
     }
 
-    fn statistics(&self, asked: StatisticsRequest) -> Vec<StatementStatistics> {
-        match asked.reset {
+    fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics> {
+        match request.reset {
             Some(filter) => self.statistics.reset(filter),
             None => return self.statistics.all(),
         }
@@ -113,8 +113,8 @@ impl Engine {
     }
 
     /// [`LocalSessions::count`] of all nodes that answer.
-    pub(crate) async fn count_everywhere(&self, asked: SessionsRequest) -> usize {
-        let here = self.count(asked);
+    pub(crate) async fn count_everywhere(&self, request: SessionsRequest) -> usize {
+        let here = self.count(request);
         let Some(sql_peers) = self.runtime.sql_peers() else {
             return here;
         };
@@ -122,7 +122,7 @@ impl Engine {
             .other_nodes()
             .into_iter()
             .filter(|(_, is_alive)| *is_alive);
-        let asks = others.map(|(node, _)| timeout(ANSWER_TIME_MAX, asked.ask(&sql_peers, node)));
+        let asks = others.map(|(node, _)| timeout(ANSWER_TIME_MAX, request.ask(&sql_peers, node)));
         let counts = join_all(asks).await.into_iter().flatten().flatten();
         here + counts.sum::<usize>()
     }
@@ -150,8 +150,8 @@ impl SharedSession {
     {
         let others = self.engine.other_nodes();
         let asks = others.iter().map(|(node, is_alive)| {
-            let asked = is_alive.then(|| timeout(ANSWER_TIME_MAX, ask(*node)));
-            async { asked?.await.ok()? }
+            let request = is_alive.then(|| timeout(ANSWER_TIME_MAX, ask(*node)));
+            async { request?.await.ok()? }
         });
         let asks: Vec<_> = asks.collect();
         let mut found = Vec::new();
@@ -165,11 +165,11 @@ impl SharedSession {
     }
 
     /// [`LocalSessions::backends`] of all nodes that respond, sorted by pid.
-    pub(crate) async fn backends(&self, asked: BackendsRequest) -> Vec<Backend> {
-        let mut found = self.engine.backends(asked);
-        let is_found = asked.pid.is_some() && !found.is_empty();
+    pub(crate) async fn backends(&self, request: BackendsRequest) -> Vec<Backend> {
+        let mut found = self.engine.backends(request);
+        let is_found = request.pid.is_some() && !found.is_empty();
         if let Some(sql_peers) = self.engine.runtime.sql_peers().filter(|_| !is_found) {
-            let ask = |node| asked.ask(&sql_peers, node);
+            let ask = |node| request.ask(&sql_peers, node);
             found.extend(self.ask_others("its sessions are left out", ask).await);
         }
         found.sort_by_key(|backend| backend.pid);
@@ -177,10 +177,10 @@ impl SharedSession {
     }
 
     /// [`LocalSessions::statistics`], summed over all nodes that answer.
-    pub(crate) async fn statistics(&self, asked: StatisticsRequest) -> Vec<StatementStatistics> {
-        let mut found = self.engine.statistics(asked);
+    pub(crate) async fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics> {
+        let mut found = self.engine.statistics(request);
         if let Some(sql_peers) = self.engine.runtime.sql_peers() {
-            let ask = |node| asked.ask(&sql_peers, node);
+            let ask = |node| request.ask(&sql_peers, node);
             found.extend(self.ask_others("its statements are left out", ask).await);
         }
         summed(found.into_iter())
@@ -189,16 +189,16 @@ impl SharedSession {
     /// Signals a session on any node and waits up to `wait_max` for it to exit. Returns false, with
     /// PostgreSQL's warning, if the session does not exist or the wait times out.
     pub(crate) async fn signal(&self, pid: i32, signal: Signal, wait_max: Duration) -> bool {
-        let asked = |signal| BackendsRequest {
+        let request = |signal| BackendsRequest {
             pid: Some(pid),
             signal,
         };
-        if self.backends(asked(Some(signal))).await.is_empty() {
+        if self.backends(request(Some(signal))).await.is_empty() {
             self.warn(format!("PID {pid} is not a PostgreSQL backend process"));
             return false;
         }
         let began = Instant::now();
-        while !wait_max.is_zero() && !self.backends(asked(None)).await.is_empty() {
+        while !wait_max.is_zero() && !self.backends(request(None)).await.is_empty() {
             if began.elapsed() >= wait_max {
                 let ms = wait_max.as_millis();
                 self.warn(format!(

@@ -28,7 +28,7 @@ pub(crate) struct Runner {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) txn: Txn,
     pub(crate) values: Arc<SettingValues>,
-    pub(crate) bounds: Interrupts,
+    pub(crate) interrupts: Interrupts,
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
@@ -66,7 +66,7 @@ impl Runner {
             shared: Arc::clone(&self.shared),
             catalog: Arc::clone(catalog),
             values: Arc::clone(&self.values),
-            bounds: self.bounds.clone(),
+            interrupts: self.interrupts.clone(),
             transaction_time: self.transaction_time,
             statement_time: self.statement_time,
             isolation: self.isolation,
@@ -272,14 +272,14 @@ impl RowSource for ReadyRows {
 /// A source that ends with an error when its statement is cancelled or takes too long.
 pub(crate) struct BoundedRows {
     pub(crate) inner: Box<dyn RowSource>,
-    pub(crate) bounds: Interrupts,
+    pub(crate) interrupts: Interrupts,
 }
 
 impl RowSource for BoundedRows {
     fn next(&mut self) -> BoxFuture<'_, Result<Option<RowBatch>, SqlError>> {
         Box::pin(async {
-            self.bounds.check()?;
-            self.bounds.run(self.inner.next()).await
+            self.interrupts.check()?;
+            self.interrupts.run(self.inner.next()).await
         })
     }
 }

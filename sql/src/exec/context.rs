@@ -264,11 +264,15 @@ impl Runtime {
         table: &TableDesc,
         eval: &dyn EvalContext,
     ) -> Result<Arc<Layout>, SqlError> {
-        Ok(self.derived(table, eval)?.layout)
+        Ok(self.table_cache(table, eval)?.layout)
     }
 
-    fn derived(&self, table: &TableDesc, eval: &dyn EvalContext) -> Result<TableCache, SqlError> {
-        let fits = |derived: &&TableCache| derived.is_of(table);
+    fn table_cache(
+        &self,
+        table: &TableDesc,
+        eval: &dyn EvalContext,
+    ) -> Result<TableCache, SqlError> {
+        let fits = |table_cache: &&TableCache| table_cache.is_of(table);
         if let Some(found) = self.tables.lock().get(&table.storage).filter(fits) {
             return Ok(found.clone());
         }
@@ -279,7 +283,7 @@ impl Runtime {
             Some(known) => known.layout,
             None => Arc::new(Layout::new(table, eval)?),
         };
-        let derived = TableCache {
+        let table_cache = TableCache {
             version: table.version,
             columns: table.columns.clone().into(),
             layout,
@@ -291,8 +295,8 @@ impl Runtime {
         if tables.len() >= CACHED_MAX || columns >= CACHED_COLUMNS_MAX {
             tables.clear();
         }
-        tables.insert(table.storage, derived.clone());
-        Ok(derived)
+        tables.insert(table.storage, table_cache.clone());
+        Ok(table_cache)
     }
 
     /// The CHECK constraints of a table, bound once for each version of it.
@@ -304,8 +308,8 @@ impl Runtime {
         if table.checks.is_empty() {
             return Ok(Arc::new([]));
         }
-        let derived = self.derived(table, cx.eval.as_ref())?;
-        if let Some(checks) = derived.checks {
+        let table_cache = self.table_cache(table, cx.eval.as_ref())?;
+        if let Some(checks) = table_cache.checks {
             return Ok(checks);
         }
         let checks: Arc<[BoundCheck]> = super::write::bind_checks(table, cx)?.into();

@@ -35,7 +35,7 @@ struct DistOperator {
     me: NodeId,
     local_ranges: Vec<u64>,
     read_here: u64,
-    parts: Vec<DistFragment>,
+    fragments: Vec<DistFragment>,
 }
 
 struct DistFragment {
@@ -80,17 +80,20 @@ pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
 
 impl DistOperator {
     fn of(operator: &Arc<DistributionReport>) -> Self {
-        let parts = operator.fragments().into_iter().map(|part| DistFragment {
-            node: part.node,
-            ranges: part.ranges.clone(),
-            measured: part.measured(),
-        });
+        let fragments = operator
+            .fragments()
+            .into_iter()
+            .map(|fragment| DistFragment {
+                node: fragment.node,
+                ranges: fragment.ranges.clone(),
+                measured: fragment.measured(),
+            });
         Self {
             title: operator.title.clone(),
             me: operator.me,
             local_ranges: operator.local_ranges.clone(),
             read_here: operator.read_here(),
-            parts: parts.collect(),
+            fragments: fragments.collect(),
         }
     }
 }
@@ -100,9 +103,9 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
     let mut lines = vec!["Distribution:".to_owned()];
     for operator in &report.operators {
         lines.push(format!("  {}", operator.title));
-        let shown = operator.parts.iter().take(LINES_MAX);
-        lines.extend(shown.map(|part| format!("    {}", part_line(part, report.analyzed))));
-        lines.extend(omitted_line(operator.parts.len(), "parts"));
+        let shown = operator.fragments.iter().take(LINES_MAX);
+        lines.extend(shown.map(|fragment| format!("    {}", part_line(fragment, report.analyzed))));
+        lines.extend(omitted_line(operator.fragments.len(), "parts"));
         if !operator.local_ranges.is_empty() || (report.analyzed && operator.read_here > 0) {
             let mut line = format!(
                 "    {} (this node): {}",
@@ -125,7 +128,7 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
     lines
 }
 
-fn part_line(part: &DistFragment, analyzed: bool) -> String {
+fn part_line(fragment: &DistFragment, analyzed: bool) -> String {
     let Measured {
         pages,
         rows: received,
@@ -135,10 +138,10 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
         read,
         shuffled,
         fallback,
-    } = &part.measured;
-    let mut line = match part.ranges.is_empty() {
-        true => format!("{}: rows shuffled to it", part.node),
-        false => format!("{}: {}", part.node, ranges(&part.ranges)),
+    } = &fragment.measured;
+    let mut line = match fragment.ranges.is_empty() {
+        true => format!("{}: rows shuffled to it", fragment.node),
+        false => format!("{}: {}", fragment.node, ranges(&fragment.ranges)),
     };
     if !analyzed {
         return line;
@@ -161,7 +164,7 @@ fn part_line(part: &DistFragment, analyzed: bool) -> String {
         line.push_str("; not asked, or given up before it answered");
         return line;
     };
-    if let Some(read) = read.filter(|_| !part.ranges.is_empty()) {
+    if let Some(read) = read.filter(|_| !fragment.ranges.is_empty()) {
         let _ = write!(line, "; {} read", rows(read));
     }
     let _ = write!(
@@ -257,7 +260,7 @@ fn ms(time: Duration) -> String {
 mod tests {
     use super::*;
 
-    fn part(node: u64, ranges: &[u64], measured: Measured) -> DistFragment {
+    fn fragment(node: u64, ranges: &[u64], measured: Measured) -> DistFragment {
         DistFragment {
             node: NodeId(node),
             ranges: ranges.to_vec(),
@@ -294,11 +297,11 @@ mod tests {
             me: NodeId(1),
             local_ranges: vec![7],
             read_here: 12,
-            parts: vec![
-                part(2, &[4, 5], measured),
-                part(3, &many, left),
-                part(2, &[6], refused),
-                part(3, &[9], Measured::default()),
+            fragments: vec![
+                fragment(2, &[4, 5], measured),
+                fragment(3, &many, left),
+                fragment(2, &[6], refused),
+                fragment(3, &[9], Measured::default()),
             ],
         };
         let request_stats = |range, leader: u64, rows| RequestStats {

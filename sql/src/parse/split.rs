@@ -40,23 +40,23 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         }
         memory_limit::track_allocation(size_of::<Parsed>())?;
         depth::check(part)?;
-        let past = past::extract_as_of(sql, part)?;
-        let tokens = past.as_ref().map_or(part, |(rest, _)| rest);
-        let statement = match past
+        let as_of = past::extract_as_of(sql, part)?;
+        let tokens = as_of.as_ref().map_or(part, |(rest, _)| rest);
+        let statement = match as_of
             .as_ref()
             .and_then(|_| past::bare_set_transaction(tokens))
         {
             Some(statement) => statement,
             None => run(sql, tokens, statement)?,
         };
-        if past.is_some() {
+        if as_of.is_some() {
             past::check(&statement)?;
         }
         out.push(Parsed {
             text: Arc::from(sql.get(first.start..last.end).unwrap_or("")),
             fingerprint: normal::fingerprint(sql, part),
             statement,
-            as_of: past.map(|(_, when)| when),
+            as_of: as_of.map(|(_, when)| when),
             offset: (char_position(first.token.span.start)).saturating_sub(1),
             notices: part
                 .iter()

@@ -44,8 +44,8 @@ pub(super) fn rows(name: &str) -> Option<OfCluster> {
 }
 
 /// Text, or NULL when there is none.
-fn text_or_null(text: &str) -> Datum {
-    t_or_null((!text.is_empty()).then_some(text))
+fn null_if_empty(text: &str) -> Datum {
+    text_or_null((!text.is_empty()).then_some(text))
 }
 
 fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -63,20 +63,20 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
         let of_disk = |bytes| if disk { number(bytes) } else { NULL };
         vec![
             number(row.place.node.0),
-            b(status.alive),
-            t(state),
-            text_or_null(&row.roles.to_string()),
-            text_or_null(&locality.collect::<Vec<_>>().join(",")),
-            text_or_null(&row.rpc),
-            text_or_null(&row.sql),
-            text_or_null(&row.admin),
-            text_or_null(&row.version),
+            Datum::Bool(status.alive),
+            Datum::text(state),
+            null_if_empty(&row.roles.to_string()),
+            null_if_empty(&locality.collect::<Vec<_>>().join(",")),
+            null_if_empty(&row.rpc),
+            null_if_empty(&row.sql),
+            null_if_empty(&row.admin),
+            null_if_empty(&row.version),
             number(status.replicas),
             number(status.leads),
             of_disk(usage.disk_bytes),
             of_disk(usage.free_bytes),
             number(usage.data_bytes),
-            b(row.place.node == overview.view.coordinator),
+            Datum::Bool(row.place.node == overview.view.coordinator),
         ]
     };
     Ok(overview.view.nodes.iter().map(row).collect())
@@ -119,10 +119,10 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
         let reported = |value: fn(&RangeReport) -> Datum| range.map_or(NULL, value);
         vec![
             reported(|range| number(range.descriptor.range)),
-            t(storages.format_key(start, eval)),
-            t(storages.format_key(end, eval)),
-            t_or_null(table.map(|table| table.schema_name.as_str())),
-            t_or_null(table.map(|table| table.name.as_str())),
+            Datum::text(storages.format_key(start, eval)),
+            Datum::text(storages.format_key(end, eval)),
+            text_or_null(table.map(|table| table.schema_name.as_str())),
+            text_or_null(table.map(|table| table.name.as_str())),
             reported(|range| number(range.descriptor.generation)),
             reported(|range| number(range.leader.place.node.0)),
             reported(|range| {
@@ -132,7 +132,7 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
                 array(Oid::INT8, nodes.into_iter().map(number).collect())
             }),
             reported(|range| number(range.bytes)),
-            reported(|range| b(range.settled)),
+            reported(|range| Datum::Bool(range.settled)),
         ]
     };
     Ok(span_reports(overview).into_iter().map(row).collect())
@@ -154,8 +154,8 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
                 number(range.descriptor.range),
                 number(replica.0),
                 number(place.node.0),
-                b(voters.contains(replica)),
-                b(leads),
+                Datum::Bool(voters.contains(replica)),
+                Datum::Bool(leads),
                 behind.map_or(NULL, number),
             ]);
         }
@@ -167,7 +167,7 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
     let storages = TablesByStorage::of(catalog);
     let mut rows = Vec::new();
     let mut add = |range: u64, what: String, why: String| {
-        rows.push(vec![number(range), t(what), t(why)]);
+        rows.push(vec![number(range), Datum::text(what), Datum::text(why)]);
     };
     for begun in &overview.moves {
         let is_moving = |range: &&RangeReport| range.descriptor.range == begun.range;
@@ -202,7 +202,7 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
             let keys = [start, end].map(|key| storages.format_key(key, eval));
             let [start, end] = keys;
             let why = format!("no leader reports the keys from {start} to {end}");
-            rows.push(vec![NULL, t("missing"), t(why)]);
+            rows.push(vec![NULL, Datum::text("missing"), Datum::text(why)]);
         }
     }
     Ok(rows)
@@ -210,18 +210,19 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
 
 fn placement_rules(overview: &Overview, catalog: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let constraint_text =
-        |constraint: &Option<Constraint>| t_or_null(constraint.as_ref().map(|c| c.to_string()));
+        |constraint: &Option<Constraint>| text_or_null(constraint.as_ref().map(|c| c.to_string()));
     let row = |table: &Arc<TableDesc>| {
         let rule = rule_of(table)?;
         let why = unmet(&rule, &keys::table_span(table.storage), overview);
         Some(vec![
-            t(table.schema_name.as_str()),
-            t(table.name.as_str()),
-            rule.replicas.map_or(NULL, |replicas| i4(replicas.into())),
+            Datum::text(table.schema_name.as_str()),
+            Datum::text(table.name.as_str()),
+            rule.replicas
+                .map_or(NULL, |replicas| Datum::Int4(replicas.into())),
             constraint_text(&rule.constraint),
             constraint_text(&rule.leaders),
-            b(why.is_none()),
-            t_or_null(why),
+            Datum::Bool(why.is_none()),
+            text_or_null(why),
         ])
     };
     Ok(catalog.tables.values().filter_map(row).collect())

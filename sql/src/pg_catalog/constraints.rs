@@ -92,7 +92,7 @@ fn equalities(
             Oid::ANYARRAY
         };
         let found = find(sides(parent, child)).or_else(|| find((any, any)));
-        found.map(|operator| o(operator.oid))
+        found.map(|operator| Datum::Oid(operator.oid))
     };
     let pairs = child
         .columns_at(&key.columns)
@@ -107,24 +107,24 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
         .map(|key| &key.delete_sets)
         .filter(|sets| !sets.is_empty());
     vec![
-        o(c.oid),
-        t(c.name),
-        o(table.schema),
-        t(c.kind),
-        b(c.deferral.is_deferrable()),
-        b(c.deferral == Deferral::InitiallyDeferred),
-        b(c.valid),
-        o(table.oid),
+        Datum::Oid(c.oid),
+        Datum::text(c.name),
+        Datum::Oid(table.schema),
+        Datum::text(c.kind),
+        Datum::Bool(c.deferral.is_deferrable()),
+        Datum::Bool(c.deferral == Deferral::InitiallyDeferred),
+        Datum::Bool(c.valid),
+        Datum::Oid(table.oid),
         NONE,
-        o(c.index),
+        Datum::Oid(c.index),
         NONE,
-        key.map_or(NONE, |key| o(key.parent)),
-        t(key.map_or(" ", |key| action_code(key.on_update))),
-        t(key.map_or(" ", |key| action_code(key.on_delete))),
-        t(key.map_or(" ", |key| if key.match_full { "f" } else { "s" })),
-        b(true),
-        i4(0),
-        b(c.kind != "c"),
+        key.map_or(NONE, |key| Datum::Oid(key.parent)),
+        Datum::text(key.map_or(" ", |key| action_code(key.on_update))),
+        Datum::text(key.map_or(" ", |key| action_code(key.on_delete))),
+        Datum::text(key.map_or(" ", |key| if key.match_full { "f" } else { "s" })),
+        Datum::Bool(true),
+        Datum::Int4(0),
+        Datum::Bool(c.kind != "c"),
         int2s(c.columns),
         c.reference.map_or(NULL, |(key, parent)| {
             int2s(attnums(parent, key.parent_columns.clone()))
@@ -134,7 +134,7 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
         operators(|_, child| (child, child)),
         delete_sets.map_or(NULL, |sets| int2s(attnums(table, sets.clone()))),
         NULL,
-        t_or_null(c.expr),
+        text_or_null(c.expr),
     ]
 }
 
@@ -205,7 +205,15 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 type Edge = (u32, Oid, i32, u32, Oid, i32, &'static str);
 
 fn edge_row(e: Edge) -> Row {
-    vec![n(e.0), o(e.1), i4(e.2), n(e.3), o(e.4), i4(e.5), t(e.6)]
+    vec![
+        fixed_oid(e.0),
+        Datum::Oid(e.1),
+        Datum::Int4(e.2),
+        fixed_oid(e.3),
+        Datum::Oid(e.4),
+        Datum::Int4(e.5),
+        Datum::text(e.6),
+    ]
 }
 
 pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

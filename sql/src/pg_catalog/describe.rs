@@ -44,28 +44,28 @@ pub fn describe(
     let flag = |i: usize| matches!(args.get(i), Some(Datum::Bool(true)));
     let number = |i: usize| args.get(i).and_then(Datum::as_i64).unwrap_or(0);
     Ok(match function {
-        "pg_get_userbyid" => t(role_name(oid(0))),
-        "to_regrole" => text(0).and_then(role_oid).map_or(NULL, o),
+        "pg_get_userbyid" => Datum::text(role_name(oid(0))),
+        "to_regrole" => text(0).and_then(role_oid).map_or(NULL, Datum::Oid),
         "pg_get_expr" => {
             let shown = text(0).map(|expr| to_show(&with_type_names(expr, cx), s, search_path));
-            t_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
+            text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
         "pg_get_indexdef" => indexdef(s, oid(0), number(1), flag(2)),
-        "pg_get_constraintdef" => t_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
+        "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => {
             let found = text(0).map_or(Some(oid(0)), |name| {
                 relation_named(s, search_path, name).ok()
             });
-            t_or_null(found.and_then(|oid| Some(view_definition(view(s, oid)?, s, cx))))
+            text_or_null(found.and_then(|oid| Some(view_definition(view(s, oid)?, s, cx))))
         }
-        "pg_get_ruledef" => t_or_null(ruledef(s, cx, oid(0))),
+        "pg_get_ruledef" => text_or_null(ruledef(s, cx, oid(0))),
         "pg_get_serial_sequence" => {
             let table = relation_named(s, search_path, text(0).unwrap_or(""))?;
             serial_sequence(s, table, text(1).unwrap_or(""))?
         }
         "obj_description" => {
             let class = text(1).map(|name| find("pg_catalog", name).map_or(0, |t| t.oid.0));
-            t_or_null(comment(s, oid(0), class))
+            text_or_null(comment(s, oid(0), class))
         }
         "col_description" => {
             let column = s.tables.get(&oid(0)).and_then(|x| {
@@ -73,7 +73,7 @@ pub fn describe(
                     .map(|(_, c)| c)
                     .find(|c| i64::from(c.attnum) == number(1))
             });
-            t_or_null(column.and_then(|c| c.comment.as_deref()))
+            text_or_null(column.and_then(|c| c.comment.as_deref()))
         }
         "shobj_description" => {
             let database = s
@@ -81,21 +81,21 @@ pub fn describe(
                 .0
                 .get(&oid(0))
                 .filter(|_| text(1) == Some("pg_database"));
-            t_or_null(database.and_then(|d| d.comment.as_deref()))
+            text_or_null(database.and_then(|d| d.comment.as_deref()))
         }
         "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
-            t_or_null(registry().function(oid(0)).map(function_arguments))
+            text_or_null(registry().function(oid(0)).map(function_arguments))
         }
-        "pg_get_function_result" => t_or_null(registry().function(oid(0)).map(function_result)),
-        "pg_encoding_to_char" => t(if number(0) == 6 { "UTF8" } else { "" }),
-        "pg_describe_object" => t_or_null(object_text(s, oid(0), oid(1))),
-        "pg_tablespace_location" => t(""),
-        "pg_relation_is_publishable" => b(table(s, oid(0)).is_some()),
+        "pg_get_function_result" => text_or_null(registry().function(oid(0)).map(function_result)),
+        "pg_encoding_to_char" => Datum::text(if number(0) == 6 { "UTF8" } else { "" }),
+        "pg_describe_object" => text_or_null(object_text(s, oid(0), oid(1))),
+        "pg_tablespace_location" => Datum::text(""),
+        "pg_relation_is_publishable" => Datum::Bool(table(s, oid(0)).is_some()),
         "pg_relation_is_updatable" => {
             // Bits: 4 update, 8 insert, 16 delete.
-            i4(if table(s, oid(0)).is_some() { 28 } else { 0 })
+            Datum::Int4(if table(s, oid(0)).is_some() { 28 } else { 0 })
         }
-        "pg_column_is_updatable" => b(table(s, oid(0)).is_some() && number(1) > 0),
+        "pg_column_is_updatable" => Datum::Bool(table(s, oid(0)).is_some() && number(1) > 0),
         "pg_relation_size" => relation_size(s, cx, oid(0), SizeParts::of_fork(text(1))?)?,
         "pg_table_size" => relation_size(s, cx, oid(0), SizeParts::Own)?,
         "pg_indexes_size" => relation_size(s, cx, oid(0), SizeParts::Indexes)?,
@@ -152,7 +152,7 @@ fn indexdef(s: &CatalogSnapshot, oid: Oid, column: i64, short: bool) -> Datum {
         } else {
             qualified(&table.schema_name, &table.name)
         };
-        return t(index_definition(table, index, &name));
+        return Datum::text(index_definition(table, index, &name));
     }
     let i = usize::try_from(column).ok().and_then(|c| c.checked_sub(1));
     // One column is printed without ordering, as PostgreSQL does.
@@ -162,7 +162,7 @@ fn indexdef(s: &CatalogSnapshot, oid: Oid, column: i64, short: bool) -> Datum {
         let position = keys.chain(index.include.iter().copied()).nth(i)?;
         table.columns.get(position)
     });
-    name.map_or(NULL, |c| t(quoted(&c.name)))
+    name.map_or(NULL, |c| Datum::text(quoted(&c.name)))
 }
 
 fn constraintdef(
@@ -223,7 +223,7 @@ fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datu
         .sequences
         .values()
         .find(|q| q.owned_by == Some((table.oid, position)));
-    Ok(t_or_null(
+    Ok(text_or_null(
         sequence.map(|q| qualified(&q.schema_name, &q.name)),
     ))
 }

@@ -8,6 +8,7 @@ use super::row::*;
 use super::tables::TABLES;
 use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL};
 use crate::error::SqlError;
+use crate::types::Datum;
 use crate::types::Oid;
 use crate::types::registry::{EvalContext, registry};
 
@@ -23,12 +24,12 @@ const SCHEMA: &str = "pontoon_internal";
 pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     let row = |(oid, name, version): (Oid, &str, &str)| {
         vec![
-            o(oid),
-            t(name),
-            n(10),
-            o(PG_CATALOG),
-            b(false),
-            t(version),
+            Datum::Oid(oid),
+            Datum::text(name),
+            fixed_oid(10),
+            Datum::Oid(PG_CATALOG),
+            Datum::Bool(false),
+            Datum::text(version),
             NULL,
             NULL,
         ]

@@ -23,7 +23,7 @@ type Rows = Result<Vec<Row>, SqlError>;
 
 /// Name of the database, the catalog of the standard.
 fn catalog(s: &CatalogSnapshot) -> Datum {
-    t(s.database_name())
+    Datum::text(s.database_name())
 }
 
 /// The function that computes a view.
@@ -44,7 +44,7 @@ pub(super) fn rows(name: &str) -> Option<OfCatalog> {
         "character_sets" => character_sets,
         "collations" => collations,
         "collation_character_set_applicability" => collation_sets,
-        "enabled_roles" => |_, _| Ok(vec![vec![t("postgres")]]),
+        "enabled_roles" => |_, _| Ok(vec![vec![Datum::text("postgres")]]),
         "table_privileges" | "role_table_grants" => table_privileges,
         "column_privileges" | "role_column_grants" => column_privileges,
         _ => return None,
@@ -66,7 +66,15 @@ fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         } else {
             "postgres"
         };
-        vec![catalog(s), t(name), t(owner), NULL, NULL, NULL, NULL]
+        vec![
+            catalog(s),
+            Datum::text(name),
+            Datum::text(owner),
+            NULL,
+            NULL,
+            NULL,
+            NULL,
+        ]
     };
     Ok(s.schemas.values().map(|x| row(&x.name)).collect())
 }
@@ -74,9 +82,9 @@ fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable: bool) -> Row {
     vec![
         catalog(s),
-        t(schema),
-        t(name),
-        t(match view {
+        Datum::text(schema),
+        Datum::text(name),
+        Datum::text(match view {
             true => "VIEW",
             false if is_temporary(schema) => "LOCAL TEMPORARY",
             false => "BASE TABLE",
@@ -132,33 +140,39 @@ fn shape(ty: PgType) -> Shape {
         datetime: NULL,
     };
     match ty.oid {
-        Oid::TEXT => s.octets = i4(1 << 30),
+        Oid::TEXT => s.octets = Datum::Int4(1 << 30),
         Oid::VARCHAR | Oid::BPCHAR if ty.typmod >= 4 => {
-            s.length = i4(ty.typmod - 4);
-            s.octets = i4((ty.typmod - 4).saturating_mul(4));
+            s.length = Datum::Int4(ty.typmod - 4);
+            s.octets = Datum::Int4((ty.typmod - 4).saturating_mul(4));
         }
-        Oid::VARCHAR | Oid::BPCHAR => s.octets = i4(1 << 30),
-        Oid::INT2 => (s.precision, s.radix, s.scale) = (i4(16), i4(2), i4(0)),
-        Oid::INT4 => (s.precision, s.radix, s.scale) = (i4(32), i4(2), i4(0)),
-        Oid::INT8 => (s.precision, s.radix, s.scale) = (i4(64), i4(2), i4(0)),
-        Oid::FLOAT4 => (s.precision, s.radix) = (i4(24), i4(2)),
-        Oid::FLOAT8 => (s.precision, s.radix) = (i4(53), i4(2)),
+        Oid::VARCHAR | Oid::BPCHAR => s.octets = Datum::Int4(1 << 30),
+        Oid::INT2 => {
+            (s.precision, s.radix, s.scale) = (Datum::Int4(16), Datum::Int4(2), Datum::Int4(0))
+        }
+        Oid::INT4 => {
+            (s.precision, s.radix, s.scale) = (Datum::Int4(32), Datum::Int4(2), Datum::Int4(0))
+        }
+        Oid::INT8 => {
+            (s.precision, s.radix, s.scale) = (Datum::Int4(64), Datum::Int4(2), Datum::Int4(0))
+        }
+        Oid::FLOAT4 => (s.precision, s.radix) = (Datum::Int4(24), Datum::Int4(2)),
+        Oid::FLOAT8 => (s.precision, s.radix) = (Datum::Int4(53), Datum::Int4(2)),
         Oid::NUMERIC => {
-            s.radix = i4(10);
+            s.radix = Datum::Int4(10);
             if ty.typmod >= 4 {
                 let packed = ty.typmod - 4;
-                s.precision = i4(packed >> 16 & 0xffff);
+                s.precision = Datum::Int4(packed >> 16 & 0xffff);
                 // The scale has 11 bits and a sign.
-                s.scale = i4(((packed & 0x7ff) ^ 1024) - 1024);
+                s.scale = Datum::Int4(((packed & 0x7ff) ^ 1024) - 1024);
             }
         }
-        Oid::DATE => s.datetime = i4(0),
+        Oid::DATE => s.datetime = Datum::Int4(0),
         Oid::TIME | Oid::TIMETZ | Oid::TIMESTAMP | Oid::TIMESTAMPTZ => {
-            s.datetime = i4(if ty.typmod < 0 { 6 } else { ty.typmod });
+            s.datetime = Datum::Int4(if ty.typmod < 0 { 6 } else { ty.typmod });
         }
         Oid::INTERVAL => {
             let precision = ty.typmod & 0xffff;
-            s.datetime = i4(if ty.typmod < 0 || precision == 0xffff {
+            s.datetime = Datum::Int4(if ty.typmod < 0 || precision == 0xffff {
                 6
             } else {
                 precision
@@ -225,8 +239,8 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
     let Some(ty) = oid.user_element().and_then(|ty| s.types.get(&ty)) else {
         return [
-            t("pg_catalog"),
-            t(registry().type_info(oid).map_or("", |info| info.name)),
+            Datum::text("pg_catalog"),
+            Datum::text(registry().type_info(oid).map_or("", |info| info.name)),
         ];
     };
     let name = match oid == ty.oid {
@@ -234,8 +248,8 @@ fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
         false => s.array_name(ty),
     };
     [
-        t_or_null(s.schemas.get(&ty.schema).map(|schema| &*schema.name)),
-        t(name),
+        text_or_null(s.schemas.get(&ty.schema).map(|schema| &*schema.name)),
+        Datum::text(name),
     ]
 }
 
@@ -252,7 +266,7 @@ fn column_row(
         .and_then(|c| c.sequence)
         .and_then(|oid| s.sequences.get(&oid))
         .map(AsRef::as_ref);
-    let number = |f: fn(&SequenceDesc) -> i64| t_or_null(sequence.map(|q| f(q).to_string()));
+    let number = |f: fn(&SequenceDesc) -> i64| text_or_null(sequence.map(|q| f(q).to_string()));
     let generated = d.column.and_then(|c| c.generated.as_deref());
     let generated = generated.map(|text| with_type_names(text, cx));
     let default = d
@@ -262,13 +276,13 @@ fn column_row(
     let not_null = d.column.is_some_and(|c| c.not_null);
     let mut row = vec![
         catalog(s),
-        t(d.schema),
-        t(d.table),
-        t(d.name),
-        i4(d.ordinal),
-        t_or_null(default.map(|text| to_show(&with_type_names(text, cx), s, search_path))),
+        Datum::text(d.schema),
+        Datum::text(d.table),
+        Datum::text(d.name),
+        Datum::Int4(d.ordinal),
+        text_or_null(default.map(|text| to_show(&with_type_names(text, cx), s, search_path))),
         yes_or_no(!not_null),
-        t(x.data_type),
+        Datum::text(x.data_type),
         x.length,
         x.octets,
         x.precision,
@@ -279,7 +293,7 @@ fn column_row(
     row.extend(std::iter::repeat_n(NULL, 5));
     // Only a collation other than the default one is named; name columns have C.
     match collation_of(d.ty.oid) {
-        950 => row.extend([catalog(s), t("pg_catalog"), t("C")]),
+        950 => row.extend([catalog(s), Datum::text("pg_catalog"), Datum::text("C")]),
         _ => row.extend([NULL, NULL, NULL]),
     }
     row.extend([NULL, NULL, NULL, catalog(s)]);
@@ -289,14 +303,14 @@ fn column_row(
         NULL,
         NULL,
         NULL,
-        t(d.ordinal.to_string()),
+        Datum::text(d.ordinal.to_string()),
         yes_or_no(false),
     ]);
     row.extend([
         yes_or_no(identity.is_some()),
         match identity {
-            Some(Identity::Always) => t("ALWAYS"),
-            Some(Identity::ByDefault) => t("BY DEFAULT"),
+            Some(Identity::Always) => Datum::text("ALWAYS"),
+            Some(Identity::ByDefault) => Datum::text("BY DEFAULT"),
             None => NULL,
         },
         number(|q| q.start),
@@ -304,12 +318,12 @@ fn column_row(
         number(|q| q.max),
         number(|q| q.min),
         yes_or_no(sequence.is_some_and(|q| q.cycle)),
-        t(if generated.is_some() {
+        Datum::text(if generated.is_some() {
             "ALWAYS"
         } else {
             "NEVER"
         }),
-        t_or_null(generated),
+        text_or_null(generated),
         yes_or_no(d.writable),
     ]);
     row
@@ -317,14 +331,26 @@ fn column_row(
 
 fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |schema: &str, name: &str, text: Datum| {
-        let mut row = vec![catalog(s), t(schema), t(name), text, t("NONE")];
+        let mut row = vec![
+            catalog(s),
+            Datum::text(schema),
+            Datum::text(name),
+            text,
+            Datum::text("NONE"),
+        ];
         row.resize(10, yes_or_no(false));
         row
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'v');
     let mut rows: Vec<Row> = computed.map(|v| row(v.schema, v.name, NULL)).collect();
     let own = s.tables.values().filter(|x| x.kind == RelationKind::View);
-    rows.extend(own.map(|x| row(&x.schema_name, &x.name, t(view_definition(x, s, cx)))));
+    rows.extend(own.map(|x| {
+        row(
+            &x.schema_name,
+            &x.name,
+            Datum::text(view_definition(x, s, cx)),
+        )
+    }));
     Ok(rows)
 }
 
@@ -342,16 +368,16 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         let x = shape(PgType::new(q.ty));
         vec![
             catalog(s),
-            t(q.schema_name.as_str()),
-            t(q.name.as_str()),
-            t(x.data_type),
+            Datum::text(q.schema_name.as_str()),
+            Datum::text(q.name.as_str()),
+            Datum::text(x.data_type),
             x.precision,
             x.radix,
             x.scale,
-            t(q.start.to_string()),
-            t(q.min.to_string()),
-            t(q.max.to_string()),
-            t(q.increment.to_string()),
+            Datum::text(q.start.to_string()),
+            Datum::text(q.min.to_string()),
+            Datum::text(q.max.to_string()),
+            Datum::text(q.increment.to_string()),
             yes_or_no(q.cycle),
         ]
     };
@@ -364,7 +390,11 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 /// Catalog, schema and name of an object in the schema of a table.
 fn qualified_name(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
-    [catalog(s), t(table.schema_name.as_str()), t(name)]
+    [
+        catalog(s),
+        Datum::text(table.schema_name.as_str()),
+        Datum::text(name),
+    ]
 }
 
 /// Catalog, schema and name of a constraint, then of its table.
@@ -394,7 +424,11 @@ fn table_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         let mut add = |name: &str, kind: &str, deferral: Deferral, distinct: Datum| {
             let mut row = constraint_and_table_names(s, table, name);
             let deferred = yes_or_no(deferral == Deferral::InitiallyDeferred);
-            row.extend([t(kind), yes_or_no(deferral.is_deferrable()), deferred]);
+            row.extend([
+                Datum::text(kind),
+                yes_or_no(deferral.is_deferrable()),
+                deferred,
+            ]);
             row.extend([yes_or_no(true), distinct]);
             rows.push(row);
         };
@@ -445,7 +479,7 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             let names = column_names(table, &key_attnums(table, index));
             for (ordinal, column) in (1..).zip(names) {
                 let mut row = constraint_and_table_names(s, table, &index.name);
-                row.extend([t(column), i4(ordinal), NULL]);
+                row.extend([Datum::text(column), Datum::Int4(ordinal), NULL]);
                 rows.push(row);
             }
         }
@@ -457,9 +491,9 @@ fn key_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 let place = (1..).zip(&unique).find(|(_, c)| *c == referenced);
                 let mut row = constraint_and_table_names(s, table, &key.name);
                 row.extend([
-                    t(&*column.name),
-                    i4(ordinal),
-                    place.map_or(NULL, |(n, _)| i4(n)),
+                    Datum::text(&*column.name),
+                    Datum::Int4(ordinal),
+                    place.map_or(NULL, |(n, _)| Datum::Int4(n)),
                 ]);
                 rows.push(row);
             }
@@ -493,12 +527,12 @@ fn constraint_column_usage(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 let schema = table.schema_name.as_str();
                 rows.push(vec![
                     catalog(s),
-                    t(used.schema_name.as_str()),
-                    t(used.name.as_str()),
-                    t(column),
+                    Datum::text(used.schema_name.as_str()),
+                    Datum::text(used.name.as_str()),
+                    Datum::text(column),
                     catalog(s),
-                    t(schema),
-                    t(constraint),
+                    Datum::text(schema),
+                    Datum::text(constraint),
                 ]);
             }
         }
@@ -536,7 +570,7 @@ fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 qualified_name(s, parent, &index.name)
             });
             let matching = if key.match_full { "FULL" } else { "NONE" };
-            let rules = [matching, key.on_update.words(), key.on_delete.words()].map(t);
+            let rules = [matching, key.on_update.words(), key.on_delete.words()].map(Datum::text);
             rows.push([qualified_name(s, table, &key.name), unique, rules].concat());
         }
     }
@@ -551,18 +585,18 @@ fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             let clause = parenthesized(&with_type_names(&check.expr, cx));
             rows.push(vec![
                 catalog(s),
-                t(schema),
-                t(check.name.as_str()),
-                t(clause),
+                Datum::text(schema),
+                Datum::text(check.name.as_str()),
+                Datum::text(clause),
             ]);
         }
         for column in not_nulls(table) {
             let clause = format!("{} IS NOT NULL", column.name);
             rows.push(vec![
                 catalog(s),
-                t(schema),
-                t(not_null_name(table, column)),
-                t(clause),
+                Datum::text(schema),
+                Datum::text(not_null_name(table, column)),
+                Datum::text(clause),
             ]);
         }
     }
@@ -573,22 +607,38 @@ fn character_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![vec![
         NULL,
         NULL,
-        t("UTF8"),
-        t("UCS"),
-        t("UTF8"),
+        Datum::text("UTF8"),
+        Datum::text("UCS"),
+        Datum::text("UTF8"),
         catalog(s),
-        t("pg_catalog"),
-        t("default"),
+        Datum::text("pg_catalog"),
+        Datum::text("default"),
     ]])
 }
 
 fn collations(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| vec![catalog(s), t("pg_catalog"), t(name), t("NO PAD")];
+    let row = |name: &str| {
+        vec![
+            catalog(s),
+            Datum::text("pg_catalog"),
+            Datum::text(name),
+            Datum::text("NO PAD"),
+        ]
+    };
     Ok(["default", "C", "POSIX"].map(row).to_vec())
 }
 
 fn collation_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| vec![catalog(s), t("pg_catalog"), t(name), NULL, NULL, t("UTF8")];
+    let row = |name: &str| {
+        vec![
+            catalog(s),
+            Datum::text("pg_catalog"),
+            Datum::text(name),
+            NULL,
+            NULL,
+            Datum::text("UTF8"),
+        ]
+    };
     Ok(["default", "C", "POSIX"].map(row).to_vec())
 }
 
@@ -606,12 +656,12 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     for x in standard_tables(s) {
         for right in rights {
             rows.push(vec![
-                t("postgres"),
-                t("postgres"),
+                Datum::text("postgres"),
+                Datum::text("postgres"),
                 catalog(s),
-                t(x.schema_name.as_str()),
-                t(x.name.as_str()),
-                t(right),
+                Datum::text(x.schema_name.as_str()),
+                Datum::text(x.name.as_str()),
+                Datum::text(right),
                 yes_or_no(true),
                 yes_or_no(right == "SELECT"),
             ]);
@@ -626,13 +676,13 @@ fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for (_, column) in x.live_columns() {
             for right in ["INSERT", "SELECT", "UPDATE", "REFERENCES"] {
                 rows.push(vec![
-                    t("postgres"),
-                    t("postgres"),
+                    Datum::text("postgres"),
+                    Datum::text("postgres"),
                     catalog(s),
-                    t(x.schema_name.as_str()),
-                    t(x.name.as_str()),
-                    t(column.name.as_str()),
-                    t(right),
+                    Datum::text(x.schema_name.as_str()),
+                    Datum::text(x.name.as_str()),
+                    Datum::text(column.name.as_str()),
+                    Datum::text(right),
                     yes_or_no(true),
                 ]);
             }

@@ -54,21 +54,23 @@ pub(super) fn pg_locks(
         let advisory_field =
             |part: fn(&AdvisoryLock) -> Datum| advisory.as_ref().map_or(NULL, part);
         vec![
-            t(kind),
-            database.or(table.map(|_| catalog.database)).map_or(NULL, o),
-            table.map_or(NULL, |table| o(table.oid)),
+            Datum::text(kind),
+            database
+                .or(table.map(|_| catalog.database))
+                .map_or(NULL, Datum::Oid),
+            table.map_or(NULL, |table| Datum::Oid(table.oid)),
             NULL,
             NULL,
             NULL,
             NULL,
-            advisory_field(|lock| n(lock.class)),
-            advisory_field(|lock| n(lock.object)),
+            advisory_field(|lock| fixed_oid(lock.class)),
+            advisory_field(|lock| fixed_oid(lock.object)),
             advisory_field(|lock| Datum::Int2(lock.key_count.into())),
-            t(format!("{}/{}", owner.node.0, owner.txn.0)),
-            i4(owner.session),
-            t(lock_mode(&lock.key, lock.strength)),
-            b(lock.granted),
-            b(false),
+            Datum::text(format!("{}/{}", owner.node.0, owner.txn.0)),
+            Datum::Int4(owner.session),
+            Datum::text(lock_mode(&lock.key, lock.strength)),
+            Datum::Bool(lock.granted),
+            Datum::Bool(false),
             NULL,
         ]
     };

@@ -75,15 +75,15 @@ pub(super) fn default_opclass(ty: Oid) -> Oid {
 pub(super) fn pg_opclass(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |c: &OpClass| {
         vec![
-            o(c.oid),
-            n(B_TREE),
-            t(c.name),
-            o(PG_CATALOG),
-            n(10),
-            o(c.family),
-            o(c.input),
-            b(c.default),
-            o(c.key),
+            Datum::Oid(c.oid),
+            fixed_oid(B_TREE),
+            Datum::text(c.name),
+            Datum::Oid(PG_CATALOG),
+            fixed_oid(10),
+            Datum::Oid(c.family),
+            Datum::Oid(c.input),
+            Datum::Bool(c.default),
+            Datum::Oid(c.key),
         ]
     };
     Ok(OPCLASS.iter().map(row).collect())
@@ -93,11 +93,11 @@ pub(super) fn pg_opfamily(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |line: &'static str| {
         let (oid, name) = line.split_once('\t')?;
         Some(vec![
-            n(oid.parse().ok()?),
-            n(B_TREE),
-            t(name),
-            o(PG_CATALOG),
-            n(10),
+            fixed_oid(oid.parse().ok()?),
+            fixed_oid(B_TREE),
+            Datum::text(name),
+            Datum::Oid(PG_CATALOG),
+            fixed_oid(10),
         ])
     };
     Ok(OPFAMILIES.lines().filter_map(row).collect())
@@ -105,23 +105,33 @@ pub(super) fn pg_opfamily(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 pub(super) fn pg_am(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![
-        vec![n(2), t("heap"), n(3), t("t")],
-        vec![n(B_TREE), t("btree"), n(330), t("i")],
+        vec![
+            fixed_oid(2),
+            Datum::text("heap"),
+            fixed_oid(3),
+            Datum::text("t"),
+        ],
+        vec![
+            fixed_oid(B_TREE),
+            Datum::text("btree"),
+            fixed_oid(330),
+            Datum::text("i"),
+        ],
     ])
 }
 
 pub(super) fn pg_collation(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |oid: u32, name: &str, provider: &str, locale: Option<&str>| {
         vec![
-            n(oid),
-            t(name),
-            o(PG_CATALOG),
-            n(10),
-            t(provider),
-            b(true),
-            i4(-1),
-            t_or_null(locale),
-            t_or_null(locale),
+            fixed_oid(oid),
+            Datum::text(name),
+            Datum::Oid(PG_CATALOG),
+            fixed_oid(10),
+            Datum::text(provider),
+            Datum::Bool(true),
+            Datum::Int4(-1),
+            text_or_null(locale),
+            text_or_null(locale),
             NULL,
             NULL,
         ]
@@ -135,28 +145,43 @@ pub(super) fn pg_collation(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![vec![
-        n(12),
-        t("internal"),
-        n(10),
-        b(false),
-        b(false),
+        fixed_oid(12),
+        Datum::text("internal"),
+        fixed_oid(10),
+        Datum::Bool(false),
+        Datum::Bool(false),
         NONE,
         NONE,
-        n(2246),
+        fixed_oid(2246),
         NULL,
     ]])
 }
 
 pub(super) fn pg_tablespace(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![
-        vec![n(1663), t("pg_default"), n(10), NULL, NULL],
-        vec![n(1664), t("pg_global"), n(10), NULL, NULL],
+        vec![
+            fixed_oid(1663),
+            Datum::text("pg_default"),
+            fixed_oid(10),
+            NULL,
+            NULL,
+        ],
+        vec![
+            fixed_oid(1664),
+            Datum::text("pg_global"),
+            fixed_oid(10),
+            NULL,
+            NULL,
+        ],
     ])
 }
 
 /// Privileges as an array of aclitem texts.
 fn acl(items: &[&str]) -> Datum {
-    array(Oid::ACLITEM, items.iter().map(|i| t(*i)).collect())
+    array(
+        Oid::ACLITEM,
+        items.iter().map(|i| Datum::text(*i)).collect(),
+    )
 }
 
 /// The privileges on system schemas.
@@ -166,10 +191,10 @@ const SYSTEM_RIGHTS: &[&str] = &["postgres=UC/postgres", "=U/postgres"];
 pub(super) fn pg_init_privs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |(schema, source): (Oid, &str)| {
         vec![
-            o(schema),
-            n(PG_NAMESPACE),
-            i4(0),
-            t(source),
+            Datum::Oid(schema),
+            fixed_oid(PG_NAMESPACE),
+            Datum::Int4(0),
+            Datum::text(source),
             acl(SYSTEM_RIGHTS),
         ]
     };
@@ -191,7 +216,12 @@ pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             }
             _ => (schema.owner, NULL),
         };
-        vec![o(schema.oid), t(schema.name.as_str()), o(owner), rights]
+        vec![
+            Datum::Oid(schema.oid),
+            Datum::text(schema.name.as_str()),
+            Datum::Oid(owner),
+            rights,
+        ]
     };
     Ok(s.schemas.values().map(|x| row(x)).collect())
 }
@@ -199,19 +229,19 @@ pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 pub(super) fn pg_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.databases.0.values().map(|d| {
         vec![
-            o(d.oid),
-            t(d.name.as_str()),
-            o(d.owner),
-            i4(6),
-            t("c"),
-            b(d.is_template),
-            b(d.allows_connections),
-            i4(d.connection_limit),
+            Datum::Oid(d.oid),
+            Datum::text(d.name.as_str()),
+            Datum::Oid(d.owner),
+            Datum::Int4(6),
+            Datum::text("c"),
+            Datum::Bool(d.is_template),
+            Datum::Bool(d.allows_connections),
+            Datum::Int4(d.connection_limit),
             NONE,
             NONE,
-            n(1663),
-            t(LOCALE),
-            t(LOCALE),
+            fixed_oid(1663),
+            Datum::text(LOCALE),
+            Datum::text(LOCALE),
             NULL,
             NULL,
             NULL,
@@ -226,15 +256,24 @@ pub(super) fn pg_db_role_setting(s: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
         let settings = d
             .settings
             .iter()
-            .map(|(name, value)| t(format!("{name}={value}")));
-        vec![o(d.oid), NONE, array(Oid::TEXT, settings.collect())]
+            .map(|(name, value)| Datum::text(format!("{name}={value}")));
+        vec![
+            Datum::Oid(d.oid),
+            NONE,
+            array(Oid::TEXT, settings.collect()),
+        ]
     });
     Ok(rows.collect())
 }
 
 pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |oid: Oid, class: u32, column: i16, text: &str| {
-        vec![o(oid), n(class), i4(i32::from(column)), t(text)]
+        vec![
+            Datum::Oid(oid),
+            fixed_oid(class),
+            Datum::Int4(i32::from(column)),
+            Datum::text(text),
+        ]
     };
     let mut rows = vec![
         row(Oid(2), PG_AM, 0, "heap table access method"),
@@ -275,10 +314,12 @@ pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 pub(super) fn pg_shdescription(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = s
-        .databases
-        .0
-        .values()
-        .filter_map(|d| Some(vec![o(d.oid), n(PG_DATABASE), t(d.comment.as_deref()?)]));
+    let rows = s.databases.0.values().filter_map(|d| {
+        Some(vec![
+            Datum::Oid(d.oid),
+            fixed_oid(PG_DATABASE),
+            Datum::text(d.comment.as_deref()?),
+        ])
+    });
     Ok(rows.collect())
 }

@@ -96,10 +96,10 @@ pub(super) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         let TypeDefinition::Enum(values) = &ty.definition;
         values.all().iter().map(|value| {
             vec![
-                o(value.oid),
-                o(ty.oid),
+                Datum::Oid(value.oid),
+                Datum::Oid(ty.oid),
                 Datum::Float4(value.sort_order),
-                t(&*value.label),
+                Datum::text(&*value.label),
             ]
         })
     });
@@ -118,35 +118,35 @@ fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
         subscript,
     ] = io.map_or([0; 7], |io| io.functions);
     vec![
-        o(x.oid),
-        t(name),
-        o(schema),
-        n(10),
-        i2(x.len),
-        b(x.by_value),
-        t(x.kind.to_string()),
-        t(x.category.to_string()),
-        b(x.preferred),
-        b(true),
-        t(x.delimiter.to_string()),
+        Datum::Oid(x.oid),
+        Datum::text(name),
+        Datum::Oid(schema),
+        fixed_oid(10),
+        Datum::Int2(x.len),
+        Datum::Bool(x.by_value),
+        Datum::text(x.kind.to_string()),
+        Datum::text(x.category.to_string()),
+        Datum::Bool(x.preferred),
+        Datum::Bool(true),
+        Datum::text(x.delimiter.to_string()),
         NONE,
-        n(subscript),
-        o(x.element),
-        o(x.array),
-        n(input),
-        n(output),
-        n(receive),
-        n(send),
-        n(modifier_in),
-        n(modifier_out),
+        fixed_oid(subscript),
+        Datum::Oid(x.element),
+        Datum::Oid(x.array),
+        fixed_oid(input),
+        fixed_oid(output),
+        fixed_oid(receive),
+        fixed_oid(send),
+        fixed_oid(modifier_in),
+        fixed_oid(modifier_out),
         NONE,
-        t(x.align.to_string()),
-        t(storage_of(x.oid)),
-        b(false),
+        Datum::text(x.align.to_string()),
+        Datum::text(storage_of(x.oid)),
+        Datum::Bool(false),
         NONE,
-        i4(-1),
-        i4(0),
-        n(collation_of(x.oid)),
+        Datum::Int4(-1),
+        Datum::Int4(0),
+        fixed_oid(collation_of(x.oid)),
         NULL,
         NULL,
         NULL,
@@ -188,36 +188,36 @@ fn function_row(f: &'static Function) -> Row {
         None => PG_CATALOG,
     };
     vec![
-        o(f.oid),
-        t(name),
-        o(schema),
-        n(10),
-        n(12),
+        Datum::Oid(f.oid),
+        Datum::text(name),
+        Datum::Oid(schema),
+        fixed_oid(10),
+        fixed_oid(12),
         Datum::Float4(1.0),
         Datum::Float4(if returns_set { 1000.0 } else { 0.0 }),
-        o(f.variadic.unwrap_or_default()),
+        Datum::Oid(f.variadic.unwrap_or_default()),
         NONE,
-        t(kind),
-        b(false),
-        b(false),
-        b(f.strict),
-        b(returns_set),
-        t(match f.volatility {
+        Datum::text(kind),
+        Datum::Bool(false),
+        Datum::Bool(false),
+        Datum::Bool(f.strict),
+        Datum::Bool(returns_set),
+        Datum::text(match f.volatility {
             Volatility::Immutable => "i",
             Volatility::Stable => "s",
             Volatility::Volatile => "v",
         }),
-        t("s"),
-        count2(args.len()),
-        i2(i16::from(f.defaults)),
-        o(f.result),
-        vector(Oid::OID, args.into_iter().map(o).collect()),
+        Datum::text("s"),
+        count_int2(args.len()),
+        Datum::Int2(i16::from(f.defaults)),
+        Datum::Oid(f.result),
+        vector(Oid::OID, args.into_iter().map(Datum::Oid).collect()),
         all,
         modes,
         names,
         NULL,
         NULL,
-        t(name),
+        Datum::text(name),
         NULL,
         NULL,
         NULL,
@@ -235,8 +235,10 @@ fn output_arguments(f: &Function, args: &[Oid]) -> (Datum, Datum, Datum) {
     if columns.is_empty() && f.variadic.is_none() {
         return (NULL, NULL, NULL);
     }
-    let inputs = args.iter().map(|a| o(*a));
-    let all = inputs.chain(columns.iter().map(|(_, ty)| o(*ty))).collect();
+    let inputs = args.iter().map(|a| Datum::Oid(*a));
+    let all = inputs
+        .chain(columns.iter().map(|(_, ty)| Datum::Oid(*ty)))
+        .collect();
     let last = args.len().saturating_sub(1);
     let mode = |i: usize| {
         if f.variadic.is_some() && i == last {
@@ -246,7 +248,7 @@ fn output_arguments(f: &Function, args: &[Oid]) -> (Datum, Datum, Datum) {
         }
     };
     let modes = (0..args.len()).map(mode).chain(columns.iter().map(|_| "o"));
-    let modes = array(Oid::CHAR, modes.map(t).collect());
+    let modes = array(Oid::CHAR, modes.map(Datum::text).collect());
     let names = args
         .iter()
         .map(|_| "")
@@ -254,7 +256,7 @@ fn output_arguments(f: &Function, args: &[Oid]) -> (Datum, Datum, Datum) {
     let names = if columns.is_empty() {
         NULL
     } else {
-        array(Oid::TEXT, names.map(t).collect())
+        array(Oid::TEXT, names.map(Datum::text).collect())
     };
     (array(Oid::OID, all), modes, names)
 }
@@ -271,23 +273,23 @@ fn operator_row(x: &'static Operator) -> Row {
                 .iter()
                 .find(|c| c.left == left && c.right == right)
         });
-        found.map_or(NONE, |c| o(c.oid))
+        found.map_or(NONE, |c| Datum::Oid(c.oid))
     };
     let equality = x.name == "=";
     vec![
-        o(x.oid),
-        t(x.name),
-        o(PG_CATALOG),
-        n(10),
-        t(if x.left == Oid::INVALID { "l" } else { "b" }),
-        b(equality),
-        b(equality),
-        o(x.left),
-        o(x.right),
-        o(x.function.result),
+        Datum::Oid(x.oid),
+        Datum::text(x.name),
+        Datum::Oid(PG_CATALOG),
+        fixed_oid(10),
+        Datum::text(if x.left == Oid::INVALID { "l" } else { "b" }),
+        Datum::Bool(equality),
+        Datum::Bool(equality),
+        Datum::Oid(x.left),
+        Datum::Oid(x.right),
+        Datum::Oid(x.function.result),
         named(x.commutator, x.right, x.left),
         named(x.negator, x.left, x.right),
-        o(x.function.oid),
+        Datum::Oid(x.function.oid),
         NONE,
         NONE,
     ]
@@ -306,12 +308,12 @@ pub(super) fn pg_cast(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             CastContext::Explicit => "e",
         };
         vec![
-            n(oid),
-            o(c.source),
-            o(c.target),
-            o(function),
-            t(context),
-            t(method),
+            fixed_oid(oid),
+            Datum::Oid(c.source),
+            Datum::Oid(c.target),
+            Datum::Oid(function),
+            Datum::text(context),
+            Datum::text(method),
         ]
     });
     Ok(rows.collect())
@@ -322,18 +324,18 @@ pub(super) fn pg_aggregate(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         .functions()
         .filter(|f| matches!(f.body, FunctionBody::Aggregate(_)));
     let row = |f: &'static Function| {
-        let mut row = vec![o(f.oid), t("n"), i2(0)];
+        let mut row = vec![Datum::Oid(f.oid), Datum::text("n"), Datum::Int2(0)];
         row.extend(std::iter::repeat_n(NONE, 8));
         row.extend([
-            b(false),
-            b(false),
-            t("r"),
-            t("r"),
+            Datum::Bool(false),
+            Datum::Bool(false),
+            Datum::text("r"),
+            Datum::text("r"),
             NONE,
             NONE,
-            i4(0),
+            Datum::Int4(0),
             NONE,
-            i4(0),
+            Datum::Int4(0),
             NULL,
             NULL,
         ]);

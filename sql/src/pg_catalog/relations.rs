@@ -63,34 +63,34 @@ fn class_row(c: &Class<'_>) -> Row {
     let stored = matches!(c.kind, "r" | "m" | "i" | "S");
     let is_table = matches!(c.kind, "r" | "m");
     vec![
-        o(c.oid),
-        t(c.name),
-        o(c.schema),
+        Datum::Oid(c.oid),
+        Datum::text(c.name),
+        Datum::Oid(c.schema),
         NONE,
         NONE,
-        o(c.owner),
-        n(c.access_method),
-        if stored { o(c.oid) } else { NONE },
+        Datum::Oid(c.owner),
+        fixed_oid(c.access_method),
+        if stored { Datum::Oid(c.oid) } else { NONE },
         NONE,
         // relpages and reltuples: those of a new index, or unknown for a table.
-        i4(i32::from(c.kind == "i")),
+        Datum::Int4(i32::from(c.kind == "i")),
         Datum::Float4(if c.kind == "i" { 0.0 } else { -1.0 }),
-        i4(0),
+        Datum::Int4(0),
         NONE,
-        b(c.has_index),
-        b(false),
-        t(if c.schema == TEMPORARY { "t" } else { "p" }),
-        t(c.kind),
-        count2(c.columns),
-        count2(c.checks),
-        b(c.has_rules),
-        b(c.has_triggers),
-        b(false),
-        b(false),
-        b(false),
-        b(c.is_populated),
-        t(if is_table { "d" } else { "n" }),
-        b(false),
+        Datum::Bool(c.has_index),
+        Datum::Bool(false),
+        Datum::text(if c.schema == TEMPORARY { "t" } else { "p" }),
+        Datum::text(c.kind),
+        count_int2(c.columns),
+        count_int2(c.checks),
+        Datum::Bool(c.has_rules),
+        Datum::Bool(c.has_triggers),
+        Datum::Bool(false),
+        Datum::Bool(false),
+        Datum::Bool(false),
+        Datum::Bool(c.is_populated),
+        Datum::text(if is_table { "d" } else { "n" }),
+        Datum::Bool(false),
         NONE,
         NONE,
         NONE,
@@ -98,7 +98,7 @@ fn class_row(c: &Class<'_>) -> Row {
         if c.options.is_empty() {
             NULL
         } else {
-            let options = c.options.iter().map(|option| t(option.as_str()));
+            let options = c.options.iter().map(|option| Datum::text(option.as_str()));
             array(Oid::TEXT, options.collect())
         },
         NULL,
@@ -217,28 +217,32 @@ impl<'a> Attribute<'a> {
         let facts = type_facts(self.ty.oid);
         let dimensions = i32::from(facts.is_some_and(|f| f.category == 'A' && f.len == -1));
         vec![
-            o(self.relation),
-            t(self.name),
-            if self.dropped { NONE } else { o(self.ty.oid) },
-            i4(if self.dropped { 0 } else { -1 }),
-            i2(facts.map_or(-1, |f| f.len)),
-            i2(self.attnum),
-            i4(dimensions),
-            i4(-1),
-            i4(self.ty.typmod),
-            b(facts.is_some_and(|f| f.by_value)),
-            t(facts.map_or_else(|| "i".to_owned(), |f| f.align.to_string())),
-            t(storage_of(self.ty.oid)),
-            t(""),
-            b(self.not_null),
-            b(self.has_default),
-            b(self.has_missing),
-            t(self.identity),
-            t(self.generated),
-            b(self.dropped),
-            b(true),
-            i4(0),
-            n(if self.dropped {
+            Datum::Oid(self.relation),
+            Datum::text(self.name),
+            if self.dropped {
+                NONE
+            } else {
+                Datum::Oid(self.ty.oid)
+            },
+            Datum::Int4(if self.dropped { 0 } else { -1 }),
+            Datum::Int2(facts.map_or(-1, |f| f.len)),
+            Datum::Int2(self.attnum),
+            Datum::Int4(dimensions),
+            Datum::Int4(-1),
+            Datum::Int4(self.ty.typmod),
+            Datum::Bool(facts.is_some_and(|f| f.by_value)),
+            Datum::text(facts.map_or_else(|| "i".to_owned(), |f| f.align.to_string())),
+            Datum::text(storage_of(self.ty.oid)),
+            Datum::text(""),
+            Datum::Bool(self.not_null),
+            Datum::Bool(self.has_default),
+            Datum::Bool(self.has_missing),
+            Datum::text(self.identity),
+            Datum::text(self.generated),
+            Datum::Bool(self.dropped),
+            Datum::Bool(true),
+            Datum::Int4(0),
+            fixed_oid(if self.dropped {
                 0
             } else {
                 collation_of(self.ty.oid)
@@ -362,7 +366,12 @@ pub(super) fn pg_attrdef(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for (_, column) in table.live_columns() {
             if let Some(text) = default_text(column) {
                 let oid = derived_oid(table.oid, column.attnum);
-                rows.push(vec![o(oid), o(table.oid), i2(column.attnum), t(text)]);
+                rows.push(vec![
+                    Datum::Oid(oid),
+                    Datum::Oid(table.oid),
+                    Datum::Int2(column.attnum),
+                    Datum::text(text),
+                ]);
             }
         }
     }
@@ -388,10 +397,13 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
     let attnums = index_columns(table, index)
         .map(|c| Datum::Int2(c.attnum))
         .collect();
-    let collations = keys.iter().map(|c| n(collation_of(c.ty.oid))).collect();
+    let collations = keys
+        .iter()
+        .map(|c| fixed_oid(collation_of(c.ty.oid)))
+        .collect();
     let classes = keys
         .iter()
-        .map(|c| o(super::objects::default_opclass(c.ty.oid)))
+        .map(|c| Datum::Oid(super::objects::default_opclass(c.ty.oid)))
         .collect();
     let options = index
         .columns
@@ -399,21 +411,21 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         .map(|c| Datum::Int2(i16::from(c.descending) | i16::from(c.nulls_first) << 1))
         .collect();
     vec![
-        o(index.oid),
-        o(table.oid),
-        count2(index.columns.len() + index.include.len()),
-        count2(index.columns.len()),
-        b(index.is_unique()),
-        b(index.nulls_not_distinct),
-        b(index.kind == IndexKind::Primary),
-        b(false),
-        b(!index.deferral.is_deferrable()),
-        b(false),
-        b(true),
-        b(false),
-        b(true),
-        b(true),
-        b(false),
+        Datum::Oid(index.oid),
+        Datum::Oid(table.oid),
+        count_int2(index.columns.len() + index.include.len()),
+        count_int2(index.columns.len()),
+        Datum::Bool(index.is_unique()),
+        Datum::Bool(index.nulls_not_distinct),
+        Datum::Bool(index.kind == IndexKind::Primary),
+        Datum::Bool(false),
+        Datum::Bool(!index.deferral.is_deferrable()),
+        Datum::Bool(false),
+        Datum::Bool(true),
+        Datum::Bool(false),
+        Datum::Bool(true),
+        Datum::Bool(true),
+        Datum::Bool(false),
         vector(Oid::INT2, attnums),
         vector(Oid::OID, collations),
         vector(Oid::OID, classes),
@@ -426,14 +438,14 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
 pub(super) fn pg_sequence(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |q: &SequenceDesc| {
         vec![
-            o(q.oid),
-            o(q.ty),
-            i8(q.start),
-            i8(q.increment),
-            i8(q.max),
-            i8(q.min),
-            i8(q.cache),
-            b(q.cycle),
+            Datum::Oid(q.oid),
+            Datum::Oid(q.ty),
+            Datum::Int8(q.start),
+            Datum::Int8(q.increment),
+            Datum::Int8(q.max),
+            Datum::Int8(q.min),
+            Datum::Int8(q.cache),
+            Datum::Bool(q.cycle),
         ]
     };
     Ok(s.sequences.values().map(|q| row(q)).collect())
@@ -457,14 +469,14 @@ fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
 pub(super) fn pg_rewrite(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |v: &TableDesc| {
         vec![
-            o(derived_oid(v.oid, 0)),
-            t("_RETURN"),
-            o(v.oid),
-            t("1"),
-            t("O"),
-            b(true),
-            t("<>"),
-            t(view_definition(v, s, cx)),
+            Datum::Oid(derived_oid(v.oid, 0)),
+            Datum::text("_RETURN"),
+            Datum::Oid(v.oid),
+            Datum::text("1"),
+            Datum::text("O"),
+            Datum::Bool(true),
+            Datum::text("<>"),
+            Datum::text(view_definition(v, s, cx)),
         ]
     };
     let materialized = stored(s).filter(|x| x.is_materialized());
@@ -474,13 +486,13 @@ pub(super) fn pg_rewrite(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |v: &TableDesc| {
         vec![
-            t(v.schema_name.as_str()),
-            t(v.name.as_str()),
-            t(role_name(v.owner)),
+            Datum::text(v.schema_name.as_str()),
+            Datum::text(v.name.as_str()),
+            Datum::text(role_name(v.owner)),
             NULL,
-            b(!v.indexes.is_empty()),
-            b(!v.is_unpopulated),
-            t(view_definition(v, s, cx)),
+            Datum::Bool(!v.indexes.is_empty()),
+            Datum::Bool(!v.is_unpopulated),
+            Datum::text(view_definition(v, s, cx)),
         ]
     };
     Ok(stored(s).filter(|x| x.is_materialized()).map(row).collect())
@@ -489,14 +501,14 @@ pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |schema: &str, name: &str, owner: Oid, indexed: bool| {
         vec![
-            t(schema),
-            t(name),
-            t(role_name(owner)),
+            Datum::text(schema),
+            Datum::text(name),
+            Datum::text(role_name(owner)),
             NULL,
-            b(indexed),
-            b(false),
-            b(false),
-            b(false),
+            Datum::Bool(indexed),
+            Datum::Bool(false),
+            Datum::Bool(false),
+            Datum::Bool(false),
         ]
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'r');
@@ -511,14 +523,21 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let computed = TABLES.iter().filter(|v| v.kind == 'v');
     let mut rows: Vec<Row> = computed
-        .map(|v| vec![t(v.schema), t(v.name), t("postgres"), NULL])
+        .map(|v| {
+            vec![
+                Datum::text(v.schema),
+                Datum::text(v.name),
+                Datum::text("postgres"),
+                NULL,
+            ]
+        })
         .collect();
     rows.extend(views(s).map(|v| {
         vec![
-            t(v.schema_name.as_str()),
-            t(v.name.as_str()),
-            t(role_name(v.owner)),
-            t(view_definition(v, s, cx)),
+            Datum::text(v.schema_name.as_str()),
+            Datum::text(v.name.as_str()),
+            Datum::text(role_name(v.owner)),
+            Datum::text(view_definition(v, s, cx)),
         ]
     }));
     Ok(rows)
@@ -529,11 +548,11 @@ pub(super) fn pg_indexes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     for table in stored(s) {
         for index in &table.indexes {
             rows.push(vec![
-                t(table.schema_name.as_str()),
-                t(table.name.as_str()),
-                t(index.name.as_str()),
+                Datum::text(table.schema_name.as_str()),
+                Datum::text(table.name.as_str()),
+                Datum::text(index.name.as_str()),
                 NULL,
-                t(index_definition(
+                Datum::text(index_definition(
                     table,
                     index,
                     &qualified(&table.schema_name, &table.name),
@@ -548,17 +567,17 @@ pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |q: &SequenceDesc| {
         let (last, called) = cx.sequence_position(q.oid)?;
         Ok(vec![
-            t(q.schema_name.as_str()),
-            t(q.name.as_str()),
-            t(role_name(q.owner)),
-            o(q.ty),
-            i8(q.start),
-            i8(q.min),
-            i8(q.max),
-            i8(q.increment),
-            b(q.cycle),
-            i8(q.cache),
-            if called { i8(last) } else { NULL },
+            Datum::text(q.schema_name.as_str()),
+            Datum::text(q.name.as_str()),
+            Datum::text(role_name(q.owner)),
+            Datum::Oid(q.ty),
+            Datum::Int8(q.start),
+            Datum::Int8(q.min),
+            Datum::Int8(q.max),
+            Datum::Int8(q.increment),
+            Datum::Bool(q.cycle),
+            Datum::Int8(q.cache),
+            if called { Datum::Int8(last) } else { NULL },
         ])
     };
     s.sequences.values().map(|q| row(q)).collect()
@@ -567,7 +586,11 @@ pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 /// The counters are not tracked, so they are NULL rather than zero.
 pub(super) fn pg_stat_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |x: &TableDesc| {
-        let mut row = vec![o(x.oid), t(x.schema_name.as_str()), t(x.name.as_str())];
+        let mut row = vec![
+            Datum::Oid(x.oid),
+            Datum::text(x.schema_name.as_str()),
+            Datum::text(x.name.as_str()),
+        ];
         row.resize(23, NULL);
         row
     };
@@ -582,11 +605,11 @@ pub(super) fn pg_stat_indexes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
     for table in stored(s) {
         for index in &table.indexes {
             rows.push(vec![
-                o(table.oid),
-                o(index.oid),
-                t(table.schema_name.as_str()),
-                t(table.name.as_str()),
-                t(index.name.as_str()),
+                Datum::Oid(table.oid),
+                Datum::Oid(index.oid),
+                Datum::text(table.schema_name.as_str()),
+                Datum::text(table.name.as_str()),
+                Datum::text(index.name.as_str()),
                 NULL,
                 NULL,
                 NULL,

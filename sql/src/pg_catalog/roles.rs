@@ -45,14 +45,22 @@ pub(super) fn role_oid(name: &str) -> Option<Oid> {
 /// superuser, inherit, create role, create database, log in, replication, bypass row security.
 fn rights(oid: u32) -> [Datum; 7] {
     let all = oid == 10;
-    [b(all), b(true), b(all), b(all), b(all), b(all), b(all)]
+    [
+        Datum::Bool(all),
+        Datum::Bool(true),
+        Datum::Bool(all),
+        Datum::Bool(all),
+        Datum::Bool(all),
+        Datum::Bool(all),
+        Datum::Bool(all),
+    ]
 }
 
 pub(super) fn pg_authid(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |&(oid, name): &(u32, &str)| {
-        let mut row = vec![n(oid), t(name)];
+        let mut row = vec![fixed_oid(oid), Datum::text(name)];
         row.extend(rights(oid));
-        row.extend([i4(-1), NULL, NULL]);
+        row.extend([Datum::Int4(-1), NULL, NULL]);
         row
     };
     Ok(ROLES.iter().map(row).collect())
@@ -70,19 +78,19 @@ pub(super) fn pg_roles(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             bypass,
         ] = rights(oid);
         vec![
-            t(name),
+            Datum::text(name),
             superuser,
             inherit,
             role,
             database,
             login,
             replication,
-            i4(-1),
-            t("********"),
+            Datum::Int4(-1),
+            Datum::text("********"),
             NULL,
             bypass,
             NULL,
-            n(oid),
+            fixed_oid(oid),
         ]
     };
     Ok(ROLES.iter().map(row).collect())
@@ -90,12 +98,12 @@ pub(super) fn pg_roles(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 fn user_row(password: Datum) -> Row {
     vec![
-        t("postgres"),
-        n(10),
-        b(true),
-        b(true),
-        b(true),
-        b(true),
+        Datum::text("postgres"),
+        fixed_oid(10),
+        Datum::Bool(true),
+        Datum::Bool(true),
+        Datum::Bool(true),
+        Datum::Bool(true),
         password,
         NULL,
         NULL,
@@ -103,7 +111,7 @@ fn user_row(password: Datum) -> Row {
 }
 
 pub(super) fn pg_user(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(vec![user_row(t("********"))])
+    Ok(vec![user_row(Datum::text("********"))])
 }
 
 pub(super) fn pg_shadow(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -115,17 +123,24 @@ pub(super) fn pg_group(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(groups
         .map(|&(oid, name)| {
             let members = if matches!(oid, 3374 | 3375 | 3377) {
-                vec![n(3373)]
+                vec![fixed_oid(3373)]
             } else {
                 vec![]
             };
-            vec![t(name), n(oid), array(Oid::OID, members)]
+            vec![Datum::text(name), fixed_oid(oid), array(Oid::OID, members)]
         })
         .collect())
 }
 
 pub(super) fn pg_auth_members(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok([3374, 3375, 3377]
-        .map(|role| vec![n(role), n(3373), n(10), b(false)])
+        .map(|role| {
+            vec![
+                fixed_oid(role),
+                fixed_oid(3373),
+                fixed_oid(10),
+                Datum::Bool(false),
+            ]
+        })
         .to_vec())
 }

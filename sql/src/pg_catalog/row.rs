@@ -1,4 +1,4 @@
-//! Short constructors for the values of catalog rows.
+//! Constructors for the values of catalog rows.
 
 use std::sync::Arc;
 
@@ -10,62 +10,32 @@ pub(super) type Row = Vec<Datum>;
 /// NULL.
 pub(super) const NULL: Datum = Datum::Null;
 
-/// text, name, "char", pg_node_tree.
-pub(super) fn t(s: impl Into<Arc<str>>) -> Datum {
-    Datum::Text(s.into())
-}
-
-/// The same, or NULL.
-pub(super) fn t_or_null(s: Option<impl Into<Arc<str>>>) -> Datum {
-    s.map_or(NULL, t)
-}
-
-/// oid, reg*, xid.
-pub(super) fn o(oid: Oid) -> Datum {
-    Datum::Oid(oid)
+/// A text, or NULL.
+pub(super) fn text_or_null(s: Option<impl Into<Arc<str>>>) -> Datum {
+    s.map_or(NULL, Datum::text)
 }
 
 /// A fixed oid.
-pub(super) fn n(oid: u32) -> Datum {
+pub(super) fn fixed_oid(oid: u32) -> Datum {
     Datum::Oid(Oid(oid))
 }
 
 /// No object.
 pub(super) const NONE: Datum = Datum::Oid(Oid::INVALID);
 
-/// bool.
-pub(super) fn b(value: bool) -> Datum {
-    Datum::Bool(value)
-}
-
-/// int2.
-pub(super) fn i2(value: i16) -> Datum {
-    Datum::Int2(value)
-}
-
-/// int4.
-pub(super) fn i4(value: i32) -> Datum {
-    Datum::Int4(value)
-}
-
-/// int8.
-pub(super) fn i8(value: i64) -> Datum {
-    Datum::Int8(value)
-}
-
 /// A count as int8.
 pub(super) fn number(value: u64) -> Datum {
-    i8(i64::try_from(value).unwrap_or(i64::MAX))
+    Datum::Int8(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
 /// A count as int2.
-pub(super) fn count2(value: usize) -> Datum {
+pub(super) fn count_int2(value: usize) -> Datum {
     Datum::Int2(i16::try_from(value).unwrap_or(i16::MAX))
 }
 
 /// `YES` or `NO` of information_schema.
 pub(super) fn yes_or_no(value: bool) -> Datum {
-    t(if value { "YES" } else { "NO" })
+    Datum::text(if value { "YES" } else { "NO" })
 }
 
 /// A one-dimensional array.

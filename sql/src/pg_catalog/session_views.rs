@@ -5,6 +5,7 @@ use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
 use crate::settings::table::VARIABLES;
 use crate::settings::variables::{Changeable, Kind, Variable};
+use crate::types::Datum;
 use crate::types::Oid;
 use crate::types::datetime::Zone;
 use crate::types::registry::EvalContext;
@@ -20,10 +21,20 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
     let value = bare_value(v, &shown).unwrap_or_else(|| shown.clone());
     let (kind, min, max, words) = match v.kind {
         Kind::Bool => ("bool", NULL, NULL, NULL),
-        Kind::Int { min, max } => ("integer", t(min.to_string()), t(max.to_string()), NULL),
-        Kind::Real { min, max } => ("real", t(format!("{min}")), t(format!("{max}")), NULL),
+        Kind::Int { min, max } => (
+            "integer",
+            Datum::text(min.to_string()),
+            Datum::text(max.to_string()),
+            NULL,
+        ),
+        Kind::Real { min, max } => (
+            "real",
+            Datum::text(format!("{min}")),
+            Datum::text(format!("{max}")),
+            NULL,
+        ),
         Kind::Enum(words) => {
-            let words = words.iter().map(|w| t(*w)).collect();
+            let words = words.iter().map(|w| Datum::text(*w)).collect();
             ("enum", NULL, NULL, array(Oid::TEXT, words))
         }
         Kind::Text => ("string", NULL, NULL, NULL),
@@ -41,23 +52,27 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
         "session"
     };
     vec![
-        t(v.name),
-        t(value),
-        if v.unit.is_empty() { NULL } else { t(v.unit) },
-        t(v.category),
-        t(v.description),
+        Datum::text(v.name),
+        Datum::text(value),
+        if v.unit.is_empty() {
+            NULL
+        } else {
+            Datum::text(v.unit)
+        },
+        Datum::text(v.category),
+        Datum::text(v.description),
         NULL,
-        t(context),
-        t(kind),
-        t(source),
+        Datum::text(context),
+        Datum::text(kind),
+        Datum::text(source),
         min,
         max,
         words,
-        t(v.default),
-        t(v.default),
+        Datum::text(v.default),
+        Datum::text(v.default),
         NULL,
         NULL,
-        b(false),
+        Datum::Bool(false),
     ]
 }
 
@@ -90,7 +105,10 @@ fn bare_value(v: &Variable, shown: &str) -> Option<String> {
 /// The counters are not tracked, so they are NULL rather than zero.
 pub(super) fn pg_stat_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.databases.0.values().map(|database| {
-        let mut row = vec![o(database.oid), t(database.name.as_str())];
+        let mut row = vec![
+            Datum::Oid(database.oid),
+            Datum::text(database.name.as_str()),
+        ];
         row.resize(28, NULL);
         row
     });

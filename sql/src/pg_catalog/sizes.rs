@@ -72,7 +72,7 @@ pub(super) fn relation_size(
         }
         Some(Relation::Index(table, index)) if index.id != PRIMARY => (table, index.id, Vec::new()),
         None if cx.catalog().relation_name(oid).is_none() => return Ok(NULL),
-        _ => return Ok(i8(0)),
+        _ => return Ok(Datum::Int8(0)),
     };
     let ids = match counted {
         SizeParts::Own => vec![own],
@@ -125,10 +125,10 @@ pub(super) fn tablespace_size(
 pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     let row = |kind: &str, table: Option<&TableDesc>, index: Option<&str>, bytes: StoredBytes| {
         vec![
-            t(kind),
-            t_or_null(table.map(|table| table.schema_name.as_str())),
-            t_or_null(table.map(|table| table.name.as_str())),
-            t_or_null(index),
+            Datum::text(kind),
+            text_or_null(table.map(|table| table.schema_name.as_str())),
+            text_or_null(table.map(|table| table.name.as_str())),
+            text_or_null(index),
             number(bytes.rows),
             number(bytes.history),
         ]

@@ -26,9 +26,14 @@ pub(super) fn pg_stat_statements(
 ) -> Result<Vec<Row>, SqlError> {
     let row = |statement: StatementStatistics| {
         let times = statement.times;
-        let mut row = vec![n(10), o(statement.database), b(true), i8(statement.id)];
+        let mut row = vec![
+            fixed_oid(10),
+            Datum::Oid(statement.database),
+            Datum::Bool(true),
+            Datum::Int8(statement.id),
+        ];
         // As in PostgreSQL while `pg_stat_statements.track_planning` is off.
-        row.extend([t(statement.query), i8(0)]);
+        row.extend([Datum::text(statement.query), Datum::Int8(0)]);
         row.extend([0.0; 5].map(Datum::Float8));
         row.push(number(times.calls));
         let (mean, deviation) = (times.mean_ms(), times.deviation_ms());

@@ -356,7 +356,7 @@ pub fn resolve(
             KeyTerm::IsNull => vec![Datum::Null],
         };
         let is_null = matches!(term, KeyTerm::IsNull);
-        let mut endings: Vec<Vec<u8>> = Vec::with_capacity(values.len());
+        let mut suffixes: Vec<Vec<u8>> = Vec::with_capacity(values.len());
         for value in values {
             part.clear();
             match fit(value, column.oid) {
@@ -364,18 +364,18 @@ pub fn resolve(
                 Fit::Null if is_null => column.append(&Datum::Null, &mut part),
                 _ => continue,
             }
-            endings.push(part.clone());
+            suffixes.push(part.clone());
         }
-        if endings.len() > 1 {
-            endings.sort_unstable();
-            endings.dedup();
+        if suffixes.len() > 1 {
+            suffixes.sort_unstable();
+            suffixes.dedup();
         }
-        if let [only] = endings.as_slice() {
+        if let [only] = suffixes.as_slice() {
             prefixes.iter_mut().for_each(|p| p.extend_from_slice(only));
         } else {
             prefixes = prefixes
                 .iter()
-                .flat_map(|p| endings.iter().map(move |e| [p.as_slice(), e].concat()))
+                .flat_map(|p| suffixes.iter().map(move |e| [p.as_slice(), e].concat()))
                 .collect();
         }
     }

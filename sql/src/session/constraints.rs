@@ -52,7 +52,7 @@ impl Session {
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));
             runner
-                .bounds
+                .interrupts
                 .run(integrity::check_deferred(commits, &cx))
                 .await
         };

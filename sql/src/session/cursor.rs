@@ -202,11 +202,11 @@ impl Session {
 
     /// FETCH and MOVE.
     pub(crate) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome, SqlError> {
-        let bounds = self.bounds();
+        let interrupts = self.interrupts();
         let Some(cursor) = self.cursors.get_mut(&fetch.cursor) else {
             return Err(no_cursor(&fetch.cursor));
         };
-        let rows = bounds.run(cursor.move_by(fetch.direction)).await?;
+        let rows = interrupts.run(cursor.move_by(fetch.direction)).await?;
         if fetch.is_move {
             return Ok(Outcome::Done(format!("MOVE {}", rows.len())));
         }

@@ -139,7 +139,7 @@ impl Session {
                 1 => break "There is 1 other session using the database.".to_owned(),
                 others => break format!("There are {others} other sessions using the database."),
             }
-            runner.bounds.check()?;
+            runner.interrupts.check()?;
         };
         let message = format!("{what} \"{used}\" is being accessed by other users");
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail))

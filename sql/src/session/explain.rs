@@ -65,7 +65,7 @@ impl Session {
             .flatten();
         let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
-        let bounds = runner.bounds.clone();
+        let interrupts = runner.interrupts.clone();
         let bound = inner.bound(&runner, &catalog)?.statement;
         if options.analyze && runner.read_only {
             super::state::check_read_only(&bound)?;
@@ -74,7 +74,7 @@ impl Session {
             self.shared.catalog.require_unchanged(&runner.txn);
         }
         let context = runner.context(&catalog, params);
-        let lines = bounds
+        let lines = interrupts
             .run(Box::pin(exec::explain(&bound, context, options, settings)))
             .await?;
         self.transaction().statements += 1;

@@ -53,8 +53,8 @@ impl Session {
     pub async fn prepare(&mut self, name: &str, sql: &str, types: &[Oid]) -> Result<(), SqlError> {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
-        let bounds = self.bounds();
-        let result = bounds
+        let interrupts = self.interrupts();
+        let result = interrupts
             .scope(Box::pin(self.try_prepare(name, sql, types)))
             .await;
         if result.is_err() {
@@ -154,10 +154,10 @@ impl Session {
         result_formats: &[Format],
     ) -> Result<(), SqlError> {
         self.reset_cancel_and_deadline();
-        let bounds = self.bounds();
+        let interrupts = self.interrupts();
         let loaded = self.statement_to_bind(statement).await;
         let result = loaded.and_then(|prepared| {
-            bounds.sync_scope(|| {
+            interrupts.sync_scope(|| {
                 self.try_bind(portal, statement, prepared, parameters, result_formats)
             })
         });
@@ -277,8 +277,8 @@ impl Session {
     /// Execute: starts a portal. The server keeps the source of a portal that it suspends.
     pub async fn execute(&mut self, portal: &str) -> Result<Outcome, SqlError> {
         self.begin_command();
-        let bounds = self.bounds();
-        let result = bounds.scope(Box::pin(self.try_execute(portal))).await;
+        let interrupts = self.interrupts();
+        let result = interrupts.scope(Box::pin(self.try_execute(portal))).await;
         if result.is_err() {
             self.abort();
         }

@@ -51,9 +51,9 @@ impl Session {
             ));
             return done(tag);
         };
-        let (bounds, db) = (runner.bounds.clone(), self.shared.engine.db.clone());
+        let (interrupts, db) = (runner.interrupts.clone(), self.shared.engine.db.clone());
         let work = apply_split_points(&runner, &catalog, &target, &split.points, &db);
-        let merge_failures = bounds.run(Box::pin(work)).await?;
+        let merge_failures = interrupts.run(Box::pin(work)).await?;
         if let Some(reason) = merge_failures.first() {
             let left = merge_failures.len();
             let notice = SqlError::notice(

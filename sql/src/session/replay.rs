@@ -270,7 +270,7 @@ impl Session {
                     }
                     Err(error) if is_conflict(&error) => last = Some(error),
                     // The statement was cancelled or timed out.
-                    Err(error) if self.bounds().check().is_err() => return Err(error),
+                    Err(error) if self.interrupts().check().is_err() => return Err(error),
                     Ok(false) | Err(_) => return Err(conflict),
                 }
             }

@@ -135,7 +135,7 @@ impl Session {
     pub fn split(&mut self, sql: &str) -> Result<Vec<Parsed>, SqlError> {
         self.reset_cancel_and_deadline();
         self.report_active(sql, now_micros());
-        let statements = self.bounds().sync_scope(|| parse::split(sql))?;
+        let statements = self.interrupts().sync_scope(|| parse::split(sql))?;
         for statement in &statements {
             self.shared.notice_all(&statement.notices);
         }
@@ -160,9 +160,9 @@ impl Session {
         };
         let result = match as_of_applied {
             Ok(()) => {
-                let bounds = self.bounds();
+                let interrupts = self.interrupts();
                 let done = self.dispatch(&statement.statement, work, Arc::from([]), is_whole_txn);
-                bounds.scope(Box::pin(done)).await
+                interrupts.scope(Box::pin(done)).await
             }
             Err(error) => Err(error),
         };
@@ -248,7 +248,7 @@ impl Session {
             shared: Arc::clone(&self.shared),
             catalog,
             values: self.shared.values(),
-            bounds: self.bounds(),
+            interrupts: self.interrupts(),
             transaction_time: self.statement_time,
             statement_time: self.statement_time,
             isolation: pontoon_kv::IsolationLevel::Serializable,
@@ -305,7 +305,7 @@ impl Session {
         self.deadline = None;
     }
 
-    pub(crate) fn bounds(&self) -> Interrupts {
+    pub(crate) fn interrupts(&self) -> Interrupts {
         Interrupts {
             cancel: self.shared.cancel.clone(),
             deadline: self.deadline,
@@ -314,7 +314,7 @@ impl Session {
 
     /// Builds the runner for a statement of this transaction.
     pub(crate) fn runner(&mut self, txn: pontoon_kv::Txn) -> Runner {
-        let bounds = self.bounds();
+        let interrupts = self.interrupts();
         let statement_time = self.statement_time;
         let shared = Arc::clone(&self.shared);
         let values = self.replayed_settings.clone();
@@ -331,7 +331,7 @@ impl Session {
             shared,
             txn,
             values,
-            bounds,
+            interrupts,
             transaction_time: tx.start_time,
             statement_time,
             isolation: tx.isolation,
@@ -356,7 +356,7 @@ impl Session {
     fn may_restart(&self, error: &SqlError, attempt: u32) -> bool {
         self.may_succeed_on_retry(error)
             && attempt < RERUNS_MAX
-            && self.bounds().check().is_ok()
+            && self.interrupts().check().is_ok()
             && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
     }
 
@@ -401,7 +401,7 @@ impl Session {
         let pause = longest
             .min(PAUSE_MAX)
             .mul_f64(0.5 + random as f64 / 2_000.0);
-        self.bounds()
+        self.interrupts()
             .run(async {
                 tokio::time::sleep(pause).await;
                 Ok(())
@@ -449,7 +449,7 @@ impl Session {
             {
                 Err(error) if exec::is_rerun(&error) => {
                     self.shared.advisory.begin_retry(advisory_calls);
-                    self.bounds().check()?;
+                    self.interrupts().check()?;
                 }
                 other => return other,
             }
@@ -466,7 +466,7 @@ impl Session {
     ) -> Result<Outcome, SqlError> {
         let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
-        let bounds = runner.bounds.clone();
+        let interrupts = runner.interrupts.clone();
         let mut bound = work.bound(&runner, &catalog)?;
         if bound.is_long && scheduling::is_on_session_thread() {
             scheduling::move_to_pool().await;
@@ -492,9 +492,11 @@ impl Session {
         if self.shared.engine.db.has_peers()
             && let Some(prefetch) = self.prefetch(&bound, &context, &runner)
         {
-            bounds.run(prefetch.map(Ok).boxed()).await?;
+            interrupts.run(prefetch.map(Ok).boxed()).await?;
         }
-        let mut outcome = bounds.run(Box::pin(exec::execute(&bound, context))).await?;
+        let mut outcome = interrupts
+            .run(Box::pin(exec::execute(&bound, context)))
+            .await?;
         if writes && is_whole_txn {
             // A failure leaves no transaction, and the statement may be run again.
             self.transaction().replay_log = None;
@@ -512,7 +514,7 @@ impl Session {
                 columns,
                 source: Box::new(BoundedRows {
                     inner: source,
-                    bounds,
+                    interrupts,
                 }),
                 tag,
             },
@@ -547,12 +549,12 @@ impl Session {
     ) -> Result<String, SqlError> {
         let (txn, mut catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
-        let bounds = runner.bounds.clone();
+        let interrupts = runner.interrupts.clone();
         let locking = ddl::lock_catalog(statement, &runner, &catalog);
-        if bounds.run(locking.boxed()).await? {
+        if interrupts.run(locking.boxed()).await? {
             (_, catalog) = self.begin_kv_statement().await?;
         }
-        let done = bounds
+        let done = interrupts
             .run(Box::pin(ddl::execute(statement, runner, catalog)))
             .await?;
         let tx = self.transaction();
@@ -588,7 +590,7 @@ impl Session {
             let catalog = shared.temporary.merge(catalog, &txn).await?;
             Ok((txn, catalog))
         };
-        let (txn, catalog) = self.bounds().run(begun).await?;
+        let (txn, catalog) = self.interrupts().run(begun).await?;
         let implicit = self.transaction.is_none();
         let runner = self.runner(txn);
         if implicit {

@@ -160,11 +160,11 @@ impl Session {
     pub(crate) async fn begin_kv_statement(
         &mut self,
     ) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
-        let bounds = self.bounds();
-        bounds.run(self.begin_unbounded()).await
+        let interrupts = self.interrupts();
+        interrupts.run(self.begin_uninterrupted()).await
     }
 
-    async fn begin_unbounded(&mut self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
+    async fn begin_uninterrupted(&mut self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
         let shared = Arc::clone(&self.shared);
         let (engine, advisory) = (&shared.engine, &shared.advisory);
         let (has_open_readers, session) = (self.has_open_readers, self.shared.pid);
@@ -269,7 +269,7 @@ impl Session {
         if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }
-        self.bounds().await_commit(txn).await
+        self.interrupts().await_commit(txn).await
     }
 
     /// Rolls the open transaction back and closes it.

@@ -45,7 +45,7 @@ pub(super) trait Args {
     /// An interval.
     fn interval(&self, i: usize) -> Result<Interval, SqlError>;
     /// A date, time or timestamp of any kind as its integer.
-    fn moment(&self, i: usize) -> Result<i64, SqlError>;
+    fn temporal(&self, i: usize) -> Result<i64, SqlError>;
     /// An oid.
     fn oid(&self, i: usize) -> Result<Oid, SqlError>;
 }
@@ -108,7 +108,7 @@ impl Args for [Datum] {
             _ => Err(wrong_argument("interval function")),
         }
     }
-    fn moment(&self, i: usize) -> Result<i64, SqlError> {
+    fn temporal(&self, i: usize) -> Result<i64, SqlError> {
         match self.datum(i) {
             Datum::Date(v) => Ok(i64::from(*v)),
             Datum::Time(v) | Datum::Timestamp(v) | Datum::Timestamptz(v) | Datum::TimeTz(v, _) => {

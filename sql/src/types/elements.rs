@@ -45,13 +45,13 @@ impl ElementSetCache {
         ty: Oid,
         items: impl FnOnce() -> Option<Vec<&'a Datum>>,
     ) -> Result<Option<Arc<ElementSet>>, SqlError> {
-        let mut kept = self.0.lock();
-        if kept.is_none()
+        let mut cached = self.0.lock();
+        if cached.is_none()
             && let Some(items) = items()
         {
-            *kept = Some(Arc::new(ElementSet::new(None, ty, items.into_iter())?));
+            *cached = Some(Arc::new(ElementSet::new(None, ty, items.into_iter())?));
         }
-        Ok(kept.clone())
+        Ok(cached.clone())
     }
 
     /// The element set of an array that may differ between executions.
@@ -66,17 +66,17 @@ impl ElementSetCache {
         if array.items.len() <= LINEAR_SEARCH_MAX {
             return Ok(None);
         }
-        let mut kept = self.0.lock();
+        let mut cached = self.0.lock();
         // The cache keeps its array alive, so the address cannot be reused.
         let is_same = |known: &Arc<ElementSet>| {
             let held = known.array.as_ref();
             held.is_some_and(|held| Arc::ptr_eq(held, array))
         };
-        if !kept.as_ref().is_some_and(is_same) {
+        if !cached.as_ref().is_some_and(is_same) {
             let held = Some(Arc::clone(array));
-            *kept = Some(Arc::new(ElementSet::new(held, ty, array.items.iter())?));
+            *cached = Some(Arc::new(ElementSet::new(held, ty, array.items.iter())?));
         }
-        Ok(kept.clone())
+        Ok(cached.clone())
     }
 }
 

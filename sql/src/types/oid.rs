@@ -57,7 +57,7 @@ impl PgType {
     }
 
     /// The common type of a result that passes values of these types through unchanged.
-    pub fn mixed(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
+    pub fn with_mixed_typmods(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
         let made = Self::made_of(oid, values.clone());
         let is_filled = |ty: Self| ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
@@ -68,7 +68,7 @@ impl PgType {
     }
 
     /// The type to coerce operands to for a result of this type: they keep their typmods, or are padded.
-    pub fn of_operands(self) -> Self {
+    pub fn operand_type(self) -> Self {
         match self.typmod {
             KEEPS_BLANKS_TYPMOD => self,
             _ => Self::new(self.oid),

@@ -87,11 +87,11 @@ impl<'a> Shrinker<'a> {
     }
 
     fn statement(&mut self, case: &mut Case) -> Result<(), ComparisonFailure> {
-        'plainer: loop {
-            for plainer in case.statement.plainer() {
-                if self.differs(&case.tables, &plainer)? {
-                    case.statement = plainer;
-                    continue 'plainer;
+        'simpler: loop {
+            for simpler in case.statement.simpler() {
+                if self.differs(&case.tables, &simpler)? {
+                    case.statement = simpler;
+                    continue 'simpler;
                 }
             }
             break;

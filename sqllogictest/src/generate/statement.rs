@@ -51,7 +51,7 @@ impl Statement {
     }
 
     /// Smaller ways to send it: without parameters, with fewer calls, as text.
-    pub(super) fn plainer(&self) -> Vec<Self> {
+    pub(super) fn simpler(&self) -> Vec<Self> {
         let Some(prepared) = &self.prepared else {
             return Vec::new();
         };

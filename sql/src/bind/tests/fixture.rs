@@ -18,7 +18,7 @@ use crate::types::testing::FixedContext;
 use crate::types::{Oid, PgType};
 
 /// Resolves every relation name to the same sequence.
-pub(crate) const NOWHERE: FixedContext = FixedContext {
+pub(crate) const FIXED_CONTEXT: FixedContext = FixedContext {
     relation: Some((Oid(16_384), "t_id_seq")),
     ..FixedContext::UTC
 };
@@ -68,7 +68,7 @@ impl Fixture {
             catalog: &self.catalog,
             search_path: &self.path,
             params: &[],
-            eval: &NOWHERE,
+            eval: &FIXED_CONTEXT,
             virtual_table: crate::pg_catalog::find,
         }
     }

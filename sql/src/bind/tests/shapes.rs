@@ -1,6 +1,6 @@
 //! Types, names and texts of results.
 
-use super::fixture::{Fixture, NOWHERE};
+use super::fixture::{FIXED_CONTEXT, Fixture};
 use crate::bind::tree::BoundStatement;
 use crate::bind::{Binder, deparse};
 use crate::types::NoUserTypes;
@@ -130,7 +130,7 @@ fn canonical_text_is_postgresqls() {
         let bound = binder
             .standalone(&ast, None, "test")
             .unwrap_or_else(|e| panic!("{sql}: {e}"));
-        let text = deparse(&bound, &|_| "?".into(), &NOWHERE).expect("text");
+        let text = deparse(&bound, &|_| "?".into(), &FIXED_CONTEXT).expect("text");
         assert_eq!(text, expected, "{sql}");
         let again = crate::parse::expression(&text).expect("parses again");
         let bound = Binder::new(&cx)
@@ -138,7 +138,7 @@ fn canonical_text_is_postgresqls() {
             .standalone(&again, None, "test")
             .unwrap_or_else(|e| panic!("{text}: {e}"));
         assert_eq!(
-            deparse(&bound, &|_| "?".into(), &NOWHERE).expect("text"),
+            deparse(&bound, &|_| "?".into(), &FIXED_CONTEXT).expect("text"),
             expected
         );
     }

@@ -14,9 +14,9 @@ use crate::exec::vector::lower::{lower, with_columns};
 use crate::plan::node::Plan;
 
 use super::SqlPeers;
+use super::distributed_scan::{DistributedScan, LeaderSpans};
 pub use super::draft::RequestedResult;
 use super::draft::{Base, Branch, Broadcasts, Draft};
-use super::spread::{DistributedScan, LeaderSpans};
 use super::wire::encode_batches;
 use crate::exec::remote::fragment::ExchangeInput;
 use crate::exec::remote::operators::FragmentOperators;
@@ -33,7 +33,7 @@ pub enum Distribution {
 /// A shuffle of table rows or partial aggregates, and the operators that consume each partition.
 pub struct Shuffled {
     /// The operators run on each partition.
-    pub work: Arc<FragmentOperators>,
+    pub operators: Arc<FragmentOperators>,
     /// The scans that feed the shuffle.
     pub sides: Vec<DistributedScan>,
     /// The node of each partition.
@@ -121,10 +121,10 @@ pub fn explain_distribution<'p>(
     let inputs = inputs.collect();
     // Assigning a fragment records it in the statistics.
     match distributed(executor, sql_peers, draft, spans, &broadcast_state)? {
-        Distribution::Scan(spread) if matches!(wanted, RequestedResult::Scan) => {
-            drop(spread.in_order())
+        Distribution::Scan(distributed) if matches!(wanted, RequestedResult::Scan) => {
+            drop(distributed.in_order())
         }
-        Distribution::Scan(spread) => drop(spread.remote_fragments()),
+        Distribution::Scan(distributed) => drop(distributed.remote_fragments()),
         Distribution::Shuffled(shuffled) => {
             for side in &shuffled.sides {
                 drop(side.remote_fragments());
@@ -212,7 +212,7 @@ fn distributed(
     broadcast_state: &Broadcasts,
 ) -> Result<Distribution, SqlError> {
     // Inputs are missing only in a dry run.
-    let given = |inputs: &[Branch<'_>]| -> Vec<ExchangeInput> {
+    let exchanged = |inputs: &[Branch<'_>]| -> Vec<ExchangeInput> {
         let rows = inputs
             .iter()
             .map(|input| broadcast_state.rows(input).cloned());
@@ -221,20 +221,26 @@ fn distributed(
     };
     let partitions: BTreeSet<NodeId> = spans.others().chain([sql_peers.me]).collect();
     let Draft {
-        work,
+        operators,
         base,
         broadcasts: inputs,
     } = draft;
-    let exchange_inputs = given(&inputs);
+    let exchange_inputs = exchanged(&inputs);
     Ok(match (base, spans) {
         (Base::Shuffled(sides), SpansByLeader::Shuffled(led)) => {
             let partitions: Vec<NodeId> = partitions.into_iter().collect();
             let side = |mut side: Draft<'_>, led: LeaderSpans| {
-                if let Some(shuffle) = &mut side.work.shuffle {
+                if let Some(shuffle) = &mut side.operators.shuffle {
                     shuffle.partitions = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
                 }
-                let exchange_inputs = given(&side.broadcasts);
-                DistributedScan::new(executor, sql_peers.clone(), side.work, led, exchange_inputs)
+                let exchange_inputs = exchanged(&side.broadcasts);
+                DistributedScan::new(
+                    executor,
+                    sql_peers.clone(),
+                    side.operators,
+                    led,
+                    exchange_inputs,
+                )
             };
             let sides = sides
                 .into_iter()
@@ -244,10 +250,10 @@ fn distributed(
             let fragment_stats = executor.cx.fragment_stats.as_ref();
             let read = Arc::default();
             let fragment_stats = fragment_stats.map(|fragment_stats| {
-                fragment_stats.open(work.title(), sql_peers.me, Vec::new(), &read)
+                fragment_stats.open(operators.title(), sql_peers.me, Vec::new(), &read)
             });
             Distribution::Shuffled(Shuffled {
-                work: Arc::new(work),
+                operators: Arc::new(operators),
                 sides,
                 partitions,
                 sql_peers,
@@ -259,7 +265,7 @@ fn distributed(
         (Base::Scan(_), SpansByLeader::Scan(led)) => Distribution::Scan(DistributedScan::new(
             executor,
             sql_peers,
-            work,
+            operators,
             led,
             exchange_inputs,
         )?),

@@ -48,7 +48,7 @@ const TOP_MAX: u64 = 100_000;
 /// The distributable portion of a plan.
 pub(super) struct Draft<'p> {
     /// The operators of each fragment.
-    pub(super) work: FragmentOperators,
+    pub(super) operators: FragmentOperators,
     /// The source of their rows.
     pub(super) base: Base<'p>,
     /// Plans to broadcast. They are the last exchange inputs, in this order.
@@ -203,10 +203,10 @@ impl<'p> Draft<'p> {
                         }
                         Access::Full | Access::Part(_) => None,
                     },
-                    of_all: matches!(scan.access, Access::Full),
+                    covers_table: matches!(scan.access, Access::Full),
                 })?;
                 Some(Self {
-                    work: FragmentOperators::with(Source::Table(rows)),
+                    operators: FragmentOperators::with(Source::Table(rows)),
                     base: Base::Scan(scan),
                     broadcasts: Vec::new(),
                 })
@@ -235,14 +235,14 @@ impl<'p> Draft<'p> {
                 let mut portable = !calls.iter().any(|call| call.distinct);
                 portable = portable && make_portable(&mut keys, params);
                 for call in &mut calls {
-                    let parts = call.args.iter_mut().chain(&mut call.filter);
-                    portable = portable && make_portable(parts, params);
+                    let fragments = call.args.iter_mut().chain(&mut call.filter);
+                    portable = portable && make_portable(fragments, params);
                 }
                 let draft = portable
                     .then(|| Self::from_branch(&at.below(0, input), params, broadcast_state));
                 let mut draft = draft.flatten().filter(|draft| draft.returns_rows())?;
-                draft.work.groups = Some(Groups {
-                    stage: AggregateStage::First,
+                draft.operators.groups = Some(Groups {
+                    stage: AggregateStage::Partial,
                     keys,
                     calls,
                     columns: plan.columns.clone(),
@@ -263,36 +263,36 @@ impl<'p> Draft<'p> {
     }
 
     fn and_then(mut self, step: Step) -> Option<Self> {
-        self.work.steps.push(step);
+        self.operators.steps.push(step);
         self.returns_rows().then_some(self)
     }
 
     fn returns_rows(&self) -> bool {
-        self.work.stage().is_none()
+        self.operators.stage().is_none()
     }
 
     /// Adds a distributed final stage to a grouped aggregate. Partial results are shuffled across nodes
     /// unless they fit the broadcast limit.
     fn with_final_stage(mut self, broadcast_state: &Broadcasts) -> Self {
         let keys = self
-            .work
+            .operators
             .groups
             .as_ref()
             .map_or(0, |groups| groups.keys.len());
         if keys == 0 || !self.may_be_shuffled(broadcast_state) {
             return self;
         }
-        let mut work = self.work.clone();
-        if let Some(groups) = &mut work.groups {
-            groups.stage = AggregateStage::Second;
+        let mut operators = self.operators.clone();
+        if let Some(groups) = &mut operators.groups {
+            groups.stage = AggregateStage::Final;
         }
-        self.work.shuffle = Some(Shuffle {
+        self.operators.shuffle = Some(Shuffle {
             keys: Keys::First(keys),
             partitions: 0,
-            few: broadcast_state.max,
+            small_bytes_max: broadcast_state.max,
         });
         Self {
-            work,
+            operators,
             base: Base::Shuffled(vec![self]),
             broadcasts: Vec::new(),
         }
@@ -302,11 +302,11 @@ impl<'p> Draft<'p> {
     fn with_top_n(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
         let can = make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
-        if let Source::Table(rows) = &mut self.work.source {
+        if let Source::Table(rows) = &mut self.operators.source {
             // Without sort keys a fragment stops early, so the scan may not cover the table.
-            rows.of_all &= !top.keys.is_empty();
+            rows.covers_table &= !top.keys.is_empty();
         }
-        self.work.top = Some(top);
+        self.operators.top = Some(top);
         can.then_some(self)
     }
 
@@ -328,31 +328,31 @@ impl<'p> Draft<'p> {
         if !keys.iter_mut().all(sides) || !make_portable(&mut residual, params) {
             return None;
         }
-        let joined = |given: &Plan, exchange_input, is_left| Joined {
+        let joined = |exchanged: &Plan, exchange_input, is_left| Joined {
             kind: *kind,
             keys: keys.clone(),
             residual: residual.clone(),
             exchange_input,
-            given: given.columns.clone(),
-            rows: given.rows,
+            exchanged: exchanged.columns.clone(),
+            rows: exchanged.rows,
             is_left,
             columns: plan.columns.clone(),
         };
         let (of_left, of_right) = (at.below(0, left), at.below(1, right));
         let mut has_local_side = false;
         for broadcasts_left in broadcast_sides(*kind, left, right) {
-            let (spread, given) = if broadcasts_left {
+            let (distributed, exchanged) = if broadcasts_left {
                 (&of_right, &of_left)
             } else {
                 (&of_left, &of_right)
             };
-            if !broadcast_state.may_be_small(given) {
+            if !broadcast_state.may_be_small(exchanged) {
                 continue;
             }
-            if let Some(mut draft) = Self::from_branch(spread, params, broadcast_state) {
+            if let Some(mut draft) = Self::from_branch(distributed, params, broadcast_state) {
                 let exchange_input = draft.exchange_input_count();
-                draft.broadcasts.push(given.clone());
-                let step = joined(given.plan, exchange_input, broadcasts_left);
+                draft.broadcasts.push(exchanged.clone());
+                let step = joined(exchanged.plan, exchange_input, broadcasts_left);
                 return draft.and_then(Step::Join(Box::new(step)));
             }
             has_local_side = true;
@@ -373,9 +373,10 @@ impl<'p> Draft<'p> {
                 |key| key.right.clone(),
             )?,
         ];
-        let work = FragmentOperators::with(Source::ExchangeInput(left.columns.clone(), left.rows));
+        let operators =
+            FragmentOperators::with(Source::ExchangeInput(left.columns.clone(), left.rows));
         let draft = Self {
-            work,
+            operators,
             base: Base::Shuffled(sides),
             broadcasts: Vec::new(),
         };
@@ -410,10 +411,10 @@ impl<'p> Draft<'p> {
         let form = |key: &JoinKey| -> (Expr, Form) { (side(key), form_of(key)) };
         let keys: Vec<_> = keys.iter().map(form).collect();
         let can = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);
-        self.work.shuffle = Some(Shuffle {
+        self.operators.shuffle = Some(Shuffle {
             keys: Keys::Exprs(keys),
             partitions: 0,
-            few: 0,
+            small_bytes_max: 0,
         });
         can.then_some(self)
     }

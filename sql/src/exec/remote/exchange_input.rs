@@ -34,12 +34,12 @@ pub fn exchange_input(
             batches,
         )))
     };
-    CustomExec::plan("given", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("exchange input", schema, Vec::new(), Arc::new(start))
 }
 
 fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Batches, SqlError> {
     match executor.exchange_inputs.get(number) {
-        None => Err(SqlError::internal("a part lacks what it is to be given")),
+        None => Err(SqlError::internal("a fragment lacks its exchange input")),
         Some(ExchangeInput::Rows(rows)) => {
             let batches = decode_batches(rows, schema)?;
             Ok(stream::iter(batches.into_iter().map(Ok)).boxed())

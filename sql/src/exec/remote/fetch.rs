@@ -21,9 +21,9 @@ use crate::exec::rows::Executor;
 use crate::exec::vector::leaf::CustomExec;
 
 use super::SqlPeers;
+use super::distributed_scan::DistributedScan;
 use super::lease::Renewal;
 use super::serve::{FragmentId, PeerRequest};
-use super::spread::DistributedScan;
 use super::wire::{Page, Reply, UNFINISHED, decode, decode_batches, encode};
 use crate::exec::remote::fragment::PlanFragment;
 use crate::exec::remote::stats::FragmentReport;
@@ -72,15 +72,15 @@ pub(super) struct SharedReadState {
 }
 
 impl SharedReadState {
-    fn new(executor: &Executor, spread: &DistributedScan, schema: SchemaRef) -> Self {
-        let work = &spread.work;
+    fn new(executor: &Executor, distributed: &DistributedScan, schema: SchemaRef) -> Self {
+        let operators = &distributed.operators;
         Self {
-            sql_peers: spread.sql_peers.clone(),
+            sql_peers: distributed.sql_peers.clone(),
             runtime: Arc::clone(&executor.cx.runtime),
             txn: Some(executor.cx.txn.clone()),
-            rows_read: Arc::clone(&spread.rows_read),
+            rows_read: Arc::clone(&distributed.rows_read),
             schema,
-            full_scan_storage: work.whole_table(),
+            full_scan_storage: operators.whole_table(),
         }
     }
 
@@ -103,17 +103,17 @@ impl SharedReadState {
 /// An operator that gathers the rows of `local` and of all remote fragments, in any order.
 pub fn gather(
     executor: &Executor,
-    spread: &DistributedScan,
+    distributed: &DistributedScan,
     local: Arc<dyn ExecutionPlan>,
     remote: Vec<RemoteFragment>,
 ) -> Arc<dyn ExecutionPlan> {
     let schema = local.schema();
-    let reading = SharedReadState::new(executor, spread, Arc::clone(&schema));
+    let reading = SharedReadState::new(executor, distributed, Arc::clone(&schema));
     let remote = Arc::new(remote);
     let start = move |inputs: Vec<SendableRecordBatchStream>| {
         let mut all: Vec<Batches> = Vec::new();
-        for part in remote.iter() {
-            all.push(open_later(&reading, part));
+        for fragment in remote.iter() {
+            all.push(open_later(&reading, fragment));
         }
         // Last, so that the remote requests are sent before local work starts.
         all.extend(inputs.into_iter().map(StreamExt::boxed));
@@ -126,19 +126,19 @@ pub fn gather(
 /// An operator that concatenates the rows of fragments in order.
 pub fn in_order(
     executor: &Executor,
-    spread: &DistributedScan,
+    distributed: &DistributedScan,
     schema: SchemaRef,
-    parts: Vec<PlacedFragment>,
+    fragments: Vec<PlacedFragment>,
 ) -> Arc<dyn ExecutionPlan> {
-    let reading = SharedReadState::new(executor, spread, Arc::clone(&schema));
-    let parts = Arc::new(parts);
+    let reading = SharedReadState::new(executor, distributed, Arc::clone(&schema));
+    let fragments = Arc::new(fragments);
     let start = move |_: Vec<SendableRecordBatchStream>| {
-        let (reading, parts) = (reading.clone(), Arc::clone(&parts));
+        let (reading, fragments) = (reading.clone(), Arc::clone(&fragments));
         let own = reading.clone();
-        let opened = (0..parts.len()).map(move |n| {
-            let (reading, parts) = (own.clone(), Arc::clone(&parts));
+        let opened = (0..fragments.len()).map(move |n| {
+            let (reading, fragments) = (own.clone(), Arc::clone(&fragments));
             async move {
-                match parts.get(n) {
+                match fragments.get(n) {
                     Some(PlacedFragment::Local(exec)) => execute(&reading, exec),
                     Some(PlacedFragment::Remote(remote)) => open(&reading, remote).await,
                     None => Ok(stream::empty().boxed()),
@@ -147,14 +147,14 @@ pub fn in_order(
         });
         let rows = stream::iter(opened)
             .buffered(OPENED_AHEAD)
-            .flat_map(|part| {
-                part.unwrap_or_else(|error| {
+            .flat_map(|fragment| {
+                fragment.unwrap_or_else(|error| {
                     stream::once(async { Err(into_datafusion(error)) }).boxed()
                 })
             });
         Ok(reading.counted(rows.boxed()))
     };
-    CustomExec::plan("parts", schema, Vec::new(), Arc::new(start))
+    CustomExec::plan("fragments", schema, Vec::new(), Arc::new(start))
 }
 
 fn execute(reading: &SharedReadState, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {
@@ -211,8 +211,8 @@ async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batc
     let mut pages = Pages::of(cursor, reading.clone());
     pages.take(first)?;
     if pages.cursor.open {
-        let part = (pages.cursor.node, pages.cursor.fragment_id);
-        pages.renewal = Some(Renewal::start(reading.sql_peers.clone(), vec![part]));
+        let fragment = (pages.cursor.node, pages.cursor.fragment_id);
+        pages.renewal = Some(Renewal::start(reading.sql_peers.clone(), vec![fragment]));
     }
     Ok(pages.batches())
 }
@@ -273,7 +273,7 @@ impl Drop for Cursor {
     fn drop(&mut self) {
         let peer_request = match self.partition {
             None => PeerRequest::Close(self.fragment_id),
-            Some(partition) => PeerRequest::Leave(self.fragment_id, partition),
+            Some(partition) => PeerRequest::ClosePartition(self.fragment_id, partition),
         };
         if self.open
             && let Ok(peer_request) = encode(&peer_request)
@@ -353,7 +353,7 @@ impl Pages {
             }
             let peer_request = match self.cursor.partition {
                 None => PeerRequest::Next(self.cursor.fragment_id),
-                Some(partition) => PeerRequest::Take(self.cursor.fragment_id, partition),
+                Some(partition) => PeerRequest::NextOfPartition(self.cursor.fragment_id, partition),
             };
             match self.cursor.page(&peer_request).await? {
                 Ok(page) => self.take(page)?,

@@ -23,14 +23,14 @@ use crate::exec::remote::operators::FragmentOperators;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PlanFragment {
     /// The operators.
-    pub work: Arc<FragmentOperators>,
+    pub operators: Arc<FragmentOperators>,
     /// The read timestamp.
     pub read_at: Timestamp,
     /// Its pages carry their read set, because the spans do not cover all reads.
-    pub notes_reads: bool,
+    pub returns_read_set: bool,
     /// The key spans, in order.
     pub spans: Vec<Span>,
-    /// The exchange inputs, which `work` references by index.
+    /// The exchange inputs, which `operators` references by index.
     pub exchange_inputs: Vec<ExchangeInput>,
 }
 
@@ -55,9 +55,9 @@ impl PlanFragment {
         cx: &ExecContext,
         read: &Arc<AtomicUsize>,
     ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
-        let plan = self.work.plan(&self.spans, read);
+        let plan = self.operators.plan(&self.spans, read);
         let executor = self.executor(cx);
-        match self.work.stage() {
+        match self.operators.stage() {
             Some(stage) => aggregate_stage(&executor, &plan, stage).await,
             None => {
                 let lowered = lower(&executor, &plan).await?;
@@ -68,7 +68,7 @@ impl PlanFragment {
 
     /// The columns of its rows.
     pub fn columns(&self) -> Vec<Column> {
-        self.work.plan(&[], &Arc::default()).columns
+        self.operators.plan(&[], &Arc::default()).columns
     }
 
     /// Creates the fragment's executor.

@@ -12,16 +12,16 @@ use super::wire::encode;
 pub(super) struct Renewal(JoinHandle<()>);
 
 impl Renewal {
-    pub(super) fn start(sql_peers: SqlPeers, parts: Vec<(NodeId, FragmentId)>) -> Self {
+    pub(super) fn start(sql_peers: SqlPeers, fragments: Vec<(NodeId, FragmentId)>) -> Self {
         Self(tokio::spawn(async move {
             let renew = |(node, number): &(NodeId, FragmentId)| {
-                let peer_request = encode(&PeerRequest::Keep(*number)).ok()?;
+                let peer_request = encode(&PeerRequest::RenewLease(*number)).ok()?;
                 Some(sql_peers.transport.ask(*node, peer_request))
             };
             loop {
                 tokio::time::sleep(RENEW_INTERVAL).await;
                 // A lease outlasts several lost renewals.
-                let _ = join_all(parts.iter().filter_map(renew)).await;
+                let _ = join_all(fragments.iter().filter_map(renew)).await;
             }
         }))
     }

@@ -21,6 +21,7 @@
 //! Anything that depends on the session (time zone, settings, uncommitted writes, current time) runs on the
 //! gateway.
 
+mod distributed_scan;
 mod distribution;
 mod draft;
 mod exchange_input;
@@ -34,10 +35,10 @@ mod produce;
 mod serve;
 mod sessions;
 mod shuffle;
-mod spread;
 mod stats;
 mod wire;
 
+pub use distributed_scan::{DistributedScan, Placement};
 pub use distribution::{
     Distribution, RequestedResult, Shuffled, distribution, explain_distribution,
 };
@@ -48,7 +49,6 @@ pub use operators::{AggregateStage, Top};
 pub use serve::{Cursors, FragmentId};
 pub(crate) use sessions::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
 pub use shuffle::shuffle;
-pub use spread::{DistributedScan, Placement};
 pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};
 
 use std::sync::Arc;

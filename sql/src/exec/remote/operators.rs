@@ -42,7 +42,7 @@ pub(super) struct TableRows {
     /// The name of the secondary index used, if any.
     pub(super) index: Option<String>,
     /// The fragments together scan the whole table.
-    pub(super) of_all: bool,
+    pub(super) covers_table: bool,
 }
 
 /// An operator above the source.
@@ -62,7 +62,7 @@ pub(super) struct Joined {
     /// Index of the exchange input.
     pub(super) exchange_input: usize,
     /// Its columns.
-    pub(super) given: Vec<Column>,
+    pub(super) exchanged: Vec<Column>,
     /// Its estimated row count.
     pub(super) rows: f64,
     /// The exchange input is the left side.
@@ -83,10 +83,10 @@ pub(super) struct Groups {
 /// The stage of a two-stage aggregate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AggregateStage {
-    /// Partial: aggregates the rows of one fragment.
-    First,
-    /// Final: merges the partial results in the first exchange input by key.
-    Second,
+    /// Aggregates the rows of one fragment.
+    Partial,
+    /// Merges the partial results in the first exchange input by key.
+    Final,
 }
 
 /// A per-fragment top-N. The union over all fragments contains the global top N.
@@ -104,7 +104,7 @@ pub struct Shuffle {
     /// The keys.
     pub keys: Keys,
     /// Bytes up to which a partial aggregate counts as small.
-    pub few: usize,
+    pub small_bytes_max: usize,
     /// Number of partitions.
     pub partitions: u32,
 }
@@ -133,7 +133,7 @@ impl FragmentOperators {
     /// The table's storage id, if the fragments together scan all of it.
     pub fn whole_table(&self) -> Option<u32> {
         match &self.source {
-            Source::Table(rows) => rows.of_all.then_some(rows.table.storage),
+            Source::Table(rows) => rows.covers_table.then_some(rows.table.storage),
             Source::ExchangeInput(..) => None,
         }
     }
@@ -156,7 +156,7 @@ impl FragmentOperators {
             1 => format!("a join of {rows}"),
             n => format!("{n} joins of {rows}"),
         };
-        let second = |groups: &Groups| groups.stage == AggregateStage::Second;
+        let second = |groups: &Groups| groups.stage == AggregateStage::Final;
         match (&self.groups, &self.top, &self.shuffle) {
             (Some(groups), ..) if second(groups) => "Groups merged".to_owned(),
             (Some(_), _, Some(shuffle)) => {
@@ -227,16 +227,16 @@ impl Source {
     fn plan(&self, spans: &[Span], read: &Arc<AtomicUsize>) -> Plan {
         match self {
             Self::Table(rows) => {
-                let part = SpanPart {
+                let fragment = SpanPart {
                     spans: spans.into(),
                     through_index: rows.index.is_some(),
-                    is_full_scan: rows.of_all,
+                    is_full_scan: rows.covers_table,
                     read: Arc::clone(read),
                 };
                 let scan = TableScan {
                     table: Arc::clone(&rows.table),
                     positions: rows.positions.clone(),
-                    access: Access::Part(part),
+                    access: Access::Part(fragment),
                     filter: rows.filter.clone(),
                     reverse: false,
                 };
@@ -264,14 +264,14 @@ impl Step {
                 large_plan(Op::Project { input, exprs }, columns)
             }
             Self::Join(join) => {
-                let given = Box::new(Plan {
+                let exchanged = Box::new(Plan {
                     op: Op::ExchangeInput(join.exchange_input),
-                    columns: join.given.clone(),
+                    columns: join.exchanged.clone(),
                     rows: join.rows,
                 });
                 let (left, right) = match join.is_left {
-                    true => (given, input),
-                    false => (input, given),
+                    true => (exchanged, input),
+                    false => (input, exchanged),
                 };
                 let op = Op::Join {
                     kind: join.kind,

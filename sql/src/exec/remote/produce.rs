@@ -36,45 +36,45 @@ pub(super) struct Progress {
 
 /// Runs a fragment one page ahead of its readers. `to` has a sender per partition, or one without a shuffle.
 pub(super) async fn produce(
-    part: PlanFragment,
+    fragment: PlanFragment,
     cx: ExecContext,
     to: Vec<mpsc::Sender<PageResult>>,
     progress: Arc<Progress>,
 ) {
-    if let Some(shuffle) = part.work.shuffle() {
+    if let Some(shuffle) = fragment.operators.shuffle() {
         progress.begin.notified().await;
-        to_partitions(&part, shuffle, cx, to, &progress).await;
+        to_partitions(&fragment, shuffle, cx, to, &progress).await;
     } else if let Some(to) = to.first() {
-        to_one(&part, cx, to).await;
+        to_one(&fragment, cx, to).await;
     }
 }
 
 /// Executes a fragment and streams its batches.
 async fn batches_of(
-    part: &PlanFragment,
+    fragment: &PlanFragment,
     cx: &ExecContext,
     read: &Arc<AtomicUsize>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
-    let exec = part.lowered(cx, read).await?;
+    let exec = fragment.lowered(cx, read).await?;
     let stream = exec.execute(0, cx.runtime.task_context());
     stream.map_err(from_datafusion)
 }
 
 /// Runs a fragment and sends its pages on demand.
-async fn to_one(part: &PlanFragment, cx: ExecContext, to: &mpsc::Sender<PageResult>) {
-    if let Err(error) = pages(part, cx, to).await {
+async fn to_one(fragment: &PlanFragment, cx: ExecContext, to: &mpsc::Sender<PageResult>) {
+    if let Err(error) = pages(fragment, cx, to).await {
         // The receiver may be gone.
         let _ = to.send(Err(error.into())).await;
     }
 }
 
 async fn pages(
-    part: &PlanFragment,
+    fragment: &PlanFragment,
     cx: ExecContext,
     to: &mpsc::Sender<PageResult>,
 ) -> Result<(), SqlError> {
     let read = Arc::new(AtomicUsize::new(0));
-    let mut stream = batches_of(part, &cx, &read).await?;
+    let mut stream = batches_of(fragment, &cx, &read).await?;
     let (mut batches, mut bytes) = (Vec::new(), 0);
     while let Some(batch) = stream.next().await {
         for batch in pieces(batch.map_err(from_datafusion)?) {
@@ -105,7 +105,7 @@ async fn pages(
 
 /// Runs a fragment and shuffles its rows.
 async fn to_partitions(
-    part: &PlanFragment,
+    fragment: &PlanFragment,
     shuffle: &Shuffle,
     cx: ExecContext,
     to: Vec<mpsc::Sender<PageResult>>,
@@ -115,10 +115,11 @@ async fn to_partitions(
     let mut partitioner = Partitioner::new(to, finished);
     let all = async {
         let read = Arc::new(AtomicUsize::new(0));
-        let mut stream = batches_of(part, &cx, &read).await?;
-        partitioner.shuffle_by(&cx, shuffle, &part.columns());
+        let mut stream = batches_of(fragment, &cx, &read).await?;
+        partitioner.shuffle_by(&cx, shuffle, &fragment.columns());
         let (mut first, mut bytes, mut is_small) = (Vec::new(), 0, false);
-        while part.work.stage().is_some() && bytes <= shuffle.few && !is_small {
+        while fragment.operators.stage().is_some() && bytes <= shuffle.small_bytes_max && !is_small
+        {
             match stream.next().await {
                 Some(batch) => {
                     bytes += batch.as_ref().map_or(0, bytes_of);

@@ -43,15 +43,15 @@ pub(super) enum PeerRequest {
     /// Closes the fragment.
     Close(FragmentId),
     /// Fetches the next page of a partition.
-    Take(FragmentId, u32),
+    NextOfPartition(FragmentId, u32),
     /// Closes a partition whose consumer needs no more rows.
-    Leave(FragmentId, u32),
+    ClosePartition(FragmentId, u32),
     /// Renews the lease.
-    Keep(FragmentId),
+    RenewLease(FragmentId),
     /// Returns the final statistics and closes the fragment.
     Finish(FragmentId),
     /// Starts the producer and returns whether its partial aggregate is small.
-    Few(FragmentId),
+    IsAggregateSmall(FragmentId),
     /// Counts or terminates the sessions of a database.
     Sessions(SessionsRequest),
     /// Lists session activity, or signals a session.
@@ -137,8 +137,8 @@ impl Cursors {
         sessions: &impl LocalSessions,
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(peer_request)? {
-            PeerRequest::Open(number, part) => match context(&part) {
-                Ok((cx, bounds)) => match self.open(number, part, cx, bounds) {
+            PeerRequest::Open(number, fragment) => match context(&fragment) {
+                Ok((cx, interrupts)) => match self.open(number, fragment, cx, interrupts) {
                     Ok(cursor) if cursor.shuffles => Reply::Page(Page::default()),
                     Ok(_) => self.next(number, 0).await,
                     Err(refusal) => refusal,
@@ -149,12 +149,12 @@ impl Cursors {
             PeerRequest::Backends(asked) => Reply::Backends(sessions.backends(asked)),
             PeerRequest::Statistics(asked) => Reply::Statistics(sessions.statistics(asked)),
             PeerRequest::Next(number) => self.next(number, 0).await,
-            PeerRequest::Take(number, partition) => self.next(number, partition).await,
+            PeerRequest::NextOfPartition(number, partition) => self.next(number, partition).await,
             PeerRequest::Close(number) => {
                 self.registry.lock().close(number);
                 Reply::Page(Page::default())
             }
-            PeerRequest::Leave(number, partition) => {
+            PeerRequest::ClosePartition(number, partition) => {
                 let cursor = self.find(number);
                 if let Some(output_queue) = cursor
                     .as_ref()
@@ -166,17 +166,17 @@ impl Cursors {
                 }
                 Reply::Page(Page::default())
             }
-            PeerRequest::Keep(number) => {
+            PeerRequest::RenewLease(number) => {
                 if let Some(cursor) = self.find(number) {
                     cursor.renew();
                 }
                 Reply::Page(Page::default())
             }
-            PeerRequest::Few(number) => match self.find(number) {
+            PeerRequest::IsAggregateSmall(number) => match self.find(number) {
                 Some(cursor) => cursor
                     .is_partial_small()
                     .await
-                    .map_or_else(abandoned, Reply::Few),
+                    .map_or_else(abandoned, Reply::IsAggregateSmall),
                 None => abandoned(),
             },
             PeerRequest::Finish(number) => match self.registry.lock().running.remove(&number) {
@@ -195,9 +195,9 @@ impl Cursors {
     fn open(
         &self,
         number: FragmentId,
-        part: PlanFragment,
+        fragment: PlanFragment,
         cx: ExecContext,
-        bounds: Interrupts,
+        interrupts: Interrupts,
     ) -> Result<Arc<Cursor>, Reply> {
         let mut registry = self.registry.lock();
         if registry.running.len() >= CURSORS_MAX {
@@ -206,7 +206,10 @@ impl Cursors {
         if registry.closed_early.contains(&number) {
             return Err(abandoned());
         }
-        let partitions = part.work.shuffle().map(|shuffle| shuffle.partitions);
+        let partitions = fragment
+            .operators
+            .shuffle()
+            .map(|shuffle| shuffle.partitions);
         let channels = (0..partitions.unwrap_or(1)).map(|_| mpsc::channel(1));
         let (senders, output_queues): (Vec<_>, Vec<_>) = channels.unzip();
         let cursor = Arc::new(Cursor {
@@ -217,12 +220,13 @@ impl Cursors {
             shuffles: partitions.is_some(),
             progress: Arc::default(),
             renewed: Mutex::new(Instant::now()),
-            cancel: bounds.cancel.clone(),
+            cancel: interrupts.cancel.clone(),
         });
-        let (work, producer) = abortable(produce(part, cx, senders, Arc::clone(&cursor.progress)));
+        let (operators, producer) =
+            abortable(produce(fragment, cx, senders, Arc::clone(&cursor.progress)));
         self.threads.spawn(async move {
             // An error means that the fragment was aborted.
-            let _ = bounds.scope(work).await;
+            let _ = interrupts.scope(operators).await;
         });
         let (all, leased) = (Arc::clone(&self.registry), Arc::clone(&cursor));
         let expiry = tokio::spawn(async move {
@@ -290,8 +294,11 @@ impl Cursor {
 
     /// Whether the partial aggregate is small.
     async fn is_partial_small(&self) -> Option<bool> {
-        let mut few = self.progress.is_small.subscribe();
-        *self.produced(few.wait_for(Option::is_some)).await?.ok()?
+        let mut is_small = self.progress.is_small.subscribe();
+        *self
+            .produced(is_small.wait_for(Option::is_some))
+            .await?
+            .ok()?
     }
 
     /// Starts the producer and awaits `result`; `None` if the fragment is stopped first.
@@ -368,7 +375,7 @@ mod tests {
             let cancelled = Err(crate::interrupt::cancelled().into());
             producer.send(cancelled).await.unwrap();
         };
-        let (page, few, ()) = tokio::join!(cursor.next(0), cursor.is_partial_small(), end);
-        assert!(page.is_none() && few.is_none());
+        let (page, is_small, ()) = tokio::join!(cursor.next(0), cursor.is_partial_small(), end);
+        assert!(page.is_none() && is_small.is_none());
     }
 }

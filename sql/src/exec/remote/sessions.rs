@@ -13,11 +13,11 @@ use crate::types::statistics::{StatementFilter, StatementStatistics};
 /// The receiving node's sessions. Implemented by the session layer.
 pub(crate) trait LocalSessions: Sync {
     /// Counts the sessions of a database that are not terminated; terminates them first if asked.
-    fn count(&self, asked: SessionsRequest) -> usize;
+    fn count(&self, request: SessionsRequest) -> usize;
     /// Lists the matching client sessions, and signals them if requested.
-    fn backends(&self, asked: BackendsRequest) -> Vec<Backend>;
+    fn backends(&self, request: BackendsRequest) -> Vec<Backend>;
     /// The statistics of the node's statements; none after a reset.
-    fn statistics(&self, asked: StatisticsRequest) -> Vec<StatementStatistics>;
+    fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
 }
 
 /// Asks for the statistics of a node's statements.

@@ -23,11 +23,11 @@ use crate::exec::rows::Executor;
 use crate::exec::vector::leaf::CustomExec;
 
 use super::SqlPeers;
+use super::distributed_scan::{DistributedScan, Placement};
 use super::distribution::Shuffled;
 use super::fetch::{Batches, RemoteFragment, SharedReadState, ask, lost, open_later};
 use super::lease::Renewal;
 use super::serve::{FragmentId, PeerRequest};
-use super::spread::{DistributedScan, Placement};
 use super::wire::{Reply, encode};
 use crate::exec::remote::fragment::{ExchangeInput, PlanFragment};
 use crate::exec::remote::operators::AggregateStage;
@@ -66,21 +66,21 @@ struct OpenProducer {
 }
 
 /// The producers. Dropping this closes them.
-struct Sources {
-    begun: Vec<OpenProducer>,
+struct Producers {
+    opened: Vec<OpenProducer>,
     sql_peers: SqlPeers,
     renewal: Option<Renewal>,
 }
 
-impl Drop for Sources {
+impl Drop for Producers {
     fn drop(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
-        for begun in &self.begun {
-            if let Ok(peer_request) = encode(&PeerRequest::Close(begun.number)) {
+        for opened in &self.opened {
+            if let Ok(peer_request) = encode(&PeerRequest::Close(opened.number)) {
                 // If the request is lost, the fragment's lease expires.
-                runtime.spawn(self.sql_peers.transport.ask(begun.node, peer_request));
+                runtime.spawn(self.sql_peers.transport.ask(opened.node, peer_request));
             }
         }
     }
@@ -93,21 +93,26 @@ async fn open(
     schema: &SchemaRef,
 ) -> Result<Batches, SqlError> {
     let sql_peers = &shuffled.sql_peers;
-    let mut sources = Sources {
-        begun: Vec::new(),
+    let mut producers = Producers {
+        opened: Vec::new(),
         sql_peers: sql_peers.clone(),
         renewal: None,
     };
     let mut from = Vec::new();
     for (number, side) in shuffled.sides.iter().enumerate() {
-        let parts = parts_of(side).into_iter();
-        let begun = parts.map(|placed| begin(sql_peers, runtime, placed, number));
-        let begun = try_join_all(begun).await?;
-        from.push(begun.iter().map(|b| (b.node, b.number)).collect::<Vec<_>>());
-        sources.begun.extend(begun);
+        let fragments = fragments_of(side).into_iter();
+        let opened = fragments.map(|placed| open_producer(sql_peers, runtime, placed, number));
+        let opened = try_join_all(opened).await?;
+        from.push(
+            opened
+                .iter()
+                .map(|b| (b.node, b.number))
+                .collect::<Vec<_>>(),
+        );
+        producers.opened.extend(opened);
     }
-    let kept: Vec<_> = from.iter().flatten().copied().collect();
-    sources.renewal = Some(Renewal::start(sql_peers.clone(), kept));
+    let leased: Vec<_> = from.iter().flatten().copied().collect();
+    producers.renewal = Some(Renewal::start(sql_peers.clone(), leased));
 
     let reading = SharedReadState {
         sql_peers: sql_peers.clone(),
@@ -120,28 +125,28 @@ async fn open(
     let each = shuffled.partitions.iter().zip(0..);
     let each = each.map(|(node, partition)| (*node, partition..partition + 1));
     let mut partitions: Vec<(NodeId, Range<u32>)> = each.collect();
-    if shuffled.work.stage() == Some(AggregateStage::Second)
-        && are_partials_small(sql_peers, &sources.begun).await?
+    if shuffled.operators.stage() == Some(AggregateStage::Final)
+        && are_partials_small(sql_peers, &producers.opened).await?
     {
         let all = 0..u32::try_from(partitions.len()).unwrap_or(u32::MAX);
         partitions = vec![(sql_peers.me, all)];
     }
-    let parts = partitions.into_iter().map(|(node, partitions)| {
+    let fragments = partitions.into_iter().map(|(node, partitions)| {
         open_later(
             &reading,
             &remote_fragment(shuffled, &from, node, partitions),
         )
     });
-    let rows = stream::select_all(parts.collect::<Vec<_>>());
+    let rows = stream::select_all(fragments.collect::<Vec<_>>());
     let tables = shuffled.sides.iter().map(|side| SideScanStats {
-        storage: side.work.whole_table(),
+        storage: side.operators.whole_table(),
         read: Arc::clone(&side.rows_read),
         all: true,
     });
     let tables = tables.collect();
     let runtime = Arc::clone(runtime);
     let end = stream::once(async move {
-        for table in finish(&mut sources, tables).await {
+        for table in finish(&mut producers, tables).await {
             if let Some(storage) = table.storage.filter(|_| table.all) {
                 runtime.set_row_estimate(storage, table.read.load(Ordering::Relaxed));
             }
@@ -155,18 +160,27 @@ async fn open(
 /// Whether every producer's partial aggregate is small, so that one node should merge them all.
 async fn are_partials_small(
     sql_peers: &SqlPeers,
-    parts: &[OpenProducer],
+    fragments: &[OpenProducer],
 ) -> Result<bool, SqlError> {
-    let asked = parts.iter().map(|part| async move {
-        match ask(sql_peers, part.node, &PeerRequest::Few(part.number)).await? {
-            Ok((Reply::Few(few), _)) => Ok(few),
-            Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(part.node, reason)),
+    let asked = fragments.iter().map(|fragment| async move {
+        match ask(
+            sql_peers,
+            fragment.node,
+            &PeerRequest::IsAggregateSmall(fragment.number),
+        )
+        .await?
+        {
+            Ok((Reply::IsAggregateSmall(is_small), _)) => Ok(is_small),
+            Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(fragment.node, reason)),
             Ok(_) => Err(SqlError::internal(
                 "a plan fragment sent an unexpected response",
             )),
         }
     });
-    Ok(try_join_all(asked).await?.into_iter().all(|few| few))
+    Ok(try_join_all(asked)
+        .await?
+        .into_iter()
+        .all(|is_small| is_small))
 }
 
 /// Builds the consumer fragment for `partitions`.
@@ -176,7 +190,7 @@ fn remote_fragment(
     node: NodeId,
     partitions: Range<u32>,
 ) -> RemoteFragment {
-    let given = from.iter().map(|from| ExchangeInput::Shuffled {
+    let exchanged = from.iter().map(|from| ExchangeInput::Shuffled {
         from: from.clone(),
         partitions: partitions.clone(),
     });
@@ -184,11 +198,11 @@ fn remote_fragment(
     RemoteFragment {
         node,
         fragment: PlanFragment {
-            work: Arc::clone(&shuffled.work),
+            operators: Arc::clone(&shuffled.operators),
             read_at: shuffled.read_at,
-            notes_reads: false,
+            returns_read_set: false,
             spans: Vec::new(),
-            exchange_inputs: given
+            exchange_inputs: exchanged
                 .chain(shuffled.exchange_inputs.iter().cloned())
                 .collect(),
         },
@@ -201,54 +215,54 @@ fn remote_fragment(
 type PlacedFragment = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 
 /// The producers of a side, including the local one.
-fn parts_of(side: &DistributedScan) -> Vec<PlacedFragment> {
-    let here = side.local_fragment();
-    let own = (!here.spans.is_empty()).then_some((side.sql_peers.me, here, None));
-    let away = side.remote_fragments().into_iter();
-    let away = away.map(
+fn fragments_of(side: &DistributedScan) -> Vec<PlacedFragment> {
+    let local = side.local_fragment();
+    let own = (!local.spans.is_empty()).then_some((side.sql_peers.me, local, None));
+    let remote = side.remote_fragments().into_iter();
+    let remote = remote.map(
         |(
             node,
             Placement {
-                fragment: part,
+                fragment,
                 fragment_stats,
                 ..
             },
-        )| (node, part, fragment_stats),
+        )| (node, fragment, fragment_stats),
     );
-    away.chain(own).collect()
+    remote.chain(own).collect()
 }
 
 /// Opens a producer on its node, or locally if that node refuses or does not respond.
-async fn begin(
+async fn open_producer(
     sql_peers: &SqlPeers,
     runtime: &Runtime,
-    (node, part, fragment_stats): PlacedFragment,
+    (node, fragment, fragment_stats): PlacedFragment,
     side: usize,
 ) -> Result<OpenProducer, SqlError> {
     let number = runtime.next_fragment_id();
     if let Some(fragment_stats) = &fragment_stats {
         fragment_stats.begin();
     }
-    let peer_request = PeerRequest::Open(number, part);
-    let mut begun = OpenProducer {
+    let peer_request = PeerRequest::Open(number, fragment);
+    let mut opened = OpenProducer {
         node,
         number,
         fragment_stats,
         side,
     };
     let reason = match ask(sql_peers, node, &peer_request).await? {
-        Ok((Reply::Page(_), _)) => return Ok(begun),
+        Ok((Reply::Page(_), _)) => return Ok(opened),
         Ok((Reply::Failed(failure), _)) => return Err(failure.into()),
         Ok((Reply::Refused(reason), _)) | Err(reason) => reason,
         Ok(_) => "it sent an unexpected response".to_owned(),
     };
-    tracing::debug!(%node, reason, "a part of a query is run here instead");
-    if let Some(fragment_stats) = begun.fragment_stats.take() {
+    tracing::debug!(%node, reason, "a fragment runs locally instead");
+    if let Some(fragment_stats) = opened.fragment_stats.take() {
         fragment_stats.fallback(&reason);
     }
-    begun.node = sql_peers.me;
+    opened.node = sql_peers.me;
     match ask(sql_peers, sql_peers.me, &peer_request).await? {
-        Ok((Reply::Page(_), _)) => Ok(begun),
+        Ok((Reply::Page(_), _)) => Ok(opened),
         Ok((Reply::Failed(failure), _)) => Err(failure.into()),
         Ok((Reply::Refused(reason), _)) | Err(reason) => Err(lost(sql_peers.me, reason)),
         Ok(_) => Err(SqlError::internal(
@@ -267,18 +281,18 @@ struct SideScanStats {
 }
 
 /// Collects the producers' statistics and closes them.
-async fn finish(sources: &mut Sources, mut tables: Vec<SideScanStats>) -> Vec<SideScanStats> {
-    let sql_peers = sources.sql_peers.clone();
-    for begun in std::mem::take(&mut sources.begun) {
-        let Some(table) = tables.get_mut(begun.side) else {
+async fn finish(producers: &mut Producers, mut tables: Vec<SideScanStats>) -> Vec<SideScanStats> {
+    let sql_peers = producers.sql_peers.clone();
+    for opened in std::mem::take(&mut producers.opened) {
+        let Some(table) = tables.get_mut(opened.side) else {
             continue;
         };
-        match ask(&sql_peers, begun.node, &PeerRequest::Finish(begun.number)).await {
+        match ask(&sql_peers, opened.node, &PeerRequest::Finish(opened.number)).await {
             Ok(Ok((Reply::Finished(finished), _))) => {
                 let read = usize::try_from(finished.read).unwrap_or(usize::MAX);
                 table.read.fetch_add(read, Ordering::Relaxed);
                 table.all &= finished.all;
-                if let Some(fragment_stats) = &begun.fragment_stats {
+                if let Some(fragment_stats) = &opened.fragment_stats {
                     fragment_stats.shuffled(finished.rows, finished.bytes, finished.read);
                 }
             }

@@ -78,15 +78,15 @@ impl FragmentStats {
         here: Vec<u64>,
         read: &Arc<AtomicUsize>,
     ) -> Arc<DistributionReport> {
-        let spread = Arc::new(DistributionReport {
+        let distributed = Arc::new(DistributionReport {
             title: what,
             me,
             local_ranges: here,
             read: Arc::clone(read),
             remote_fragments: Mutex::default(),
         });
-        self.distributions.lock().push(Arc::clone(&spread));
-        spread
+        self.distributions.lock().push(Arc::clone(&distributed));
+        distributed
     }
 
     /// All registered operations, in registration order.
@@ -98,14 +98,14 @@ impl FragmentStats {
 impl DistributionReport {
     /// Registers a remote fragment.
     pub fn add_fragment(&self, node: NodeId, ranges: Vec<u64>) -> Arc<FragmentReport> {
-        let part = Arc::new(FragmentReport {
+        let fragment = Arc::new(FragmentReport {
             node,
             ranges,
             begun: Mutex::default(),
             measured: Mutex::default(),
         });
-        self.remote_fragments.lock().push(Arc::clone(&part));
-        part
+        self.remote_fragments.lock().push(Arc::clone(&fragment));
+        fragment
     }
 
     /// The remote fragments.
@@ -115,10 +115,13 @@ impl DistributionReport {
 
     /// Rows read on this node, including by fragments that fell back to it.
     pub fn read_here(&self) -> u64 {
-        let away = self.remote_fragments.lock();
-        let away: u64 = away.iter().filter_map(|part| part.measured().read).sum();
+        let remote_parts = self.remote_fragments.lock();
+        let remote_parts: u64 = remote_parts
+            .iter()
+            .filter_map(|fragment| fragment.measured().read)
+            .sum();
         let all = self.read.load(Ordering::Relaxed) as u64;
-        all.saturating_sub(away)
+        all.saturating_sub(remote_parts)
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) enum Reply {
     /// Final statistics of a shuffle producer.
     Finished(Finished),
     /// Whether a producer's partial aggregate is small.
-    Few(bool),
+    IsAggregateSmall(bool),
     /// How many sessions use a database.
     Sessions(usize),
     /// The sessions that were asked for.

@@ -41,7 +41,7 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
     let small_int = matches!(oid, Some(Oid::INT2 | Oid::INT4));
     let int = small_int || oid == Some(Oid::INT8);
     let exact = matches!(oid, Some(Oid::INT8 | Oid::NUMERIC));
-    let moment = matches!(
+    let temporal = matches!(
         oid,
         Some(Oid::DATE | Oid::TIMESTAMP | Oid::TIMESTAMPTZ | Oid::TIME)
     );
@@ -50,7 +50,7 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
         Some(Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR | Oid::NAME)
     );
     if call.distinct {
-        return (name == "count" && (int || moment || text))
+        return (name == "count" && (int || temporal || text))
             .then(|| (count::count_udaf(), Form::Plain));
     }
     match name {
@@ -60,8 +60,8 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
         "sum" if exact => Some((sums::exact_aggregate(SumKind::Sum), Form::Plain)),
         "avg" if exact || small_int => Some((sums::exact_aggregate(SumKind::Average), Form::Plain)),
         "avg" if oid == Some(Oid::FLOAT8) => Some((average::avg_udaf(), Form::Plain)),
-        "min" if int || moment || text => Some((min_max::min_udaf(), Form::Plain)),
-        "max" if int || moment || text => Some((min_max::max_udaf(), Form::Plain)),
+        "min" if int || temporal || text => Some((min_max::min_udaf(), Form::Plain)),
+        "max" if int || temporal || text => Some((min_max::max_udaf(), Form::Plain)),
         "bool_and" | "every" => Some((bool_and_or::bool_and_udaf(), Form::Plain)),
         "bool_or" => Some((bool_and_or::bool_or_udaf(), Form::Plain)),
         _ => None,
@@ -131,12 +131,12 @@ pub async fn aggregate_stage(
     stage: AggregateStage,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     let natives = natives(plan).ok_or_else(unexpected)?;
-    let (grouped, first) = partial_aggregate(executor, plan, natives).await?;
+    let (grouped, partial) = partial_aggregate(executor, plan, natives).await?;
     match stage {
-        AggregateStage::First => Ok(first),
-        AggregateStage::Second => {
-            let firsts = remote::exchange_input(executor, 0, first.schema());
-            grouped.exec(AggregateMode::Final, firsts)
+        AggregateStage::Partial => Ok(partial),
+        AggregateStage::Final => {
+            let partials = remote::exchange_input(executor, 0, partial.schema());
+            grouped.exec(AggregateMode::Final, partials)
         }
     }
 }
@@ -150,15 +150,21 @@ async fn in_two_stages(
 ) -> Result<Lowered, SqlError> {
     let cx = &executor.cx;
     let (grouped, gathered) = match distribution {
-        Distribution::Scan(spread) => {
-            let here = spread.local_fragment();
-            let own = here.work.plan(&here.spans, &spread.rows_read);
-            let (grouped, partial) = partial_aggregate(&here.executor(cx), &own, natives).await?;
-            let away = remote_fragments(executor, &spread).await?;
-            (grouped, remote::gather(executor, &spread, partial, away))
+        Distribution::Scan(distributed) => {
+            let local_fragment = distributed.local_fragment();
+            let fragment_plan = local_fragment
+                .operators
+                .plan(&local_fragment.spans, &distributed.rows_read);
+            let (grouped, partial) =
+                partial_aggregate(&local_fragment.executor(cx), &fragment_plan, natives).await?;
+            let remote_parts = remote_fragments(executor, &distributed).await?;
+            (
+                grouped,
+                remote::gather(executor, &distributed, partial, remote_parts),
+            )
         }
         Distribution::Shuffled(shuffled)
-            if shuffled.work.stage() == Some(AggregateStage::Second) =>
+            if shuffled.operators.stage() == Some(AggregateStage::Final) =>
         {
             return Ok(Lowered {
                 exec: remote::shuffle(executor, shuffled, schema_of(&plan.columns)),
@@ -167,9 +173,9 @@ async fn in_two_stages(
         }
         Distribution::Shuffled(shuffled) => {
             // The fragments' plan, lowered for its grouping and schema but not executed here.
-            let own = shuffled.work.plan(&[], &Arc::default());
+            let fragment_plan = shuffled.operators.plan(&[], &Arc::default());
             let (grouped, partial) =
-                partial_aggregate(&Executor::new(cx.clone()), &own, natives).await?;
+                partial_aggregate(&Executor::new(cx.clone()), &fragment_plan, natives).await?;
             (
                 grouped,
                 remote::shuffle(executor, shuffled, partial.schema()),

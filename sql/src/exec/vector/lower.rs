@@ -85,8 +85,8 @@ fn operator<'a>(
             Op::Scan(s) => {
                 let exec = match remote::distribution(executor, plan, RequestedResult::Scan).await?
                 {
-                    Some(Distribution::Scan(spread)) => {
-                        gather_ordered(executor, plan, &spread).await?
+                    Some(Distribution::Scan(distributed)) => {
+                        gather_ordered(executor, plan, &distributed).await?
                     }
                     _ => scan(&executor.cx, s, &plan.columns, None)?,
                 };
@@ -313,8 +313,8 @@ async fn push_down_limit(
     let wanted = RequestedResult::TopN(Top { keys, limit: most });
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
-        Some(Distribution::Scan(spread)) if !sorts => {
-            gather_ordered(executor, plan, &spread).await?
+        Some(Distribution::Scan(distributed)) if !sorts => {
+            gather_ordered(executor, plan, &distributed).await?
         }
         Some(distribution) => gather_unordered(executor, plan, distribution).await?,
     };
@@ -329,13 +329,13 @@ async fn gather_unordered(
     distribution: Distribution,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     match distribution {
-        Distribution::Scan(spread) => {
-            let here = spread
+        Distribution::Scan(distributed) => {
+            let here = distributed
                 .local_fragment()
-                .lowered(&executor.cx, &spread.rows_read)
+                .lowered(&executor.cx, &distributed.rows_read)
                 .await?;
-            let remotes = remote_fragments(executor, &spread).await?;
-            Ok(remote::gather(executor, &spread, here, remotes))
+            let remotes = remote_fragments(executor, &distributed).await?;
+            Ok(remote::gather(executor, &distributed, here, remotes))
         }
         Distribution::Shuffled(shuffled) => Ok(remote::shuffle(
             executor,
@@ -348,11 +348,11 @@ async fn gather_unordered(
 /// The remote fragments.
 pub(super) async fn remote_fragments(
     executor: &Arc<Executor>,
-    spread: &DistributedScan,
+    distributed: &DistributedScan,
 ) -> Result<Vec<RemoteFragment>, SqlError> {
     let mut remotes = Vec::new();
-    for (node, placement) in spread.remote_fragments() {
-        remotes.push(remote_fragment(executor, spread, node, placement).await?);
+    for (node, placement) in distributed.remote_fragments() {
+        remotes.push(remote_fragment(executor, distributed, node, placement).await?);
     }
     Ok(remotes)
 }
@@ -360,7 +360,7 @@ pub(super) async fn remote_fragments(
 /// A remote fragment with its local fallback.
 async fn remote_fragment(
     executor: &Arc<Executor>,
-    spread: &DistributedScan,
+    distributed: &DistributedScan,
     node: NodeId,
     placement: Placement,
 ) -> Result<RemoteFragment, SqlError> {
@@ -369,7 +369,7 @@ async fn remote_fragment(
         fragment_stats,
         ..
     } = placement;
-    let fallback = part.lowered(&executor.cx, &spread.rows_read).await?;
+    let fallback = part.lowered(&executor.cx, &distributed.rows_read).await?;
     Ok(RemoteFragment {
         node,
         fragment: part,
@@ -382,22 +382,22 @@ async fn remote_fragment(
 async fn gather_ordered(
     executor: &Arc<Executor>,
     plan: &Plan,
-    spread: &DistributedScan,
+    distributed: &DistributedScan,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     let mut placed = Vec::new();
-    for placement in spread.in_order() {
+    for placement in distributed.in_order() {
         placed.push(match placement.node {
             None => {
                 let part = placement.fragment;
-                PlacedFragment::Local(part.lowered(&executor.cx, &spread.rows_read).await?)
+                PlacedFragment::Local(part.lowered(&executor.cx, &distributed.rows_read).await?)
             }
-            Some(node) => {
-                PlacedFragment::Remote(remote_fragment(executor, spread, node, placement).await?)
-            }
+            Some(node) => PlacedFragment::Remote(
+                remote_fragment(executor, distributed, node, placement).await?,
+            ),
         });
     }
     let schema = schema_of(&plan.columns);
-    Ok(remote::in_order(executor, spread, schema, placed))
+    Ok(remote::in_order(executor, distributed, schema, placed))
 }
 
 /// A lowered plan with its columns in this order.

@@ -33,5 +33,5 @@ pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn 
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
     };
-    CustomExec::plan("pass", schema, vec![exec], Arc::new(start))
+    CustomExec::plan("pass-through", schema, vec![exec], Arc::new(start))
 }

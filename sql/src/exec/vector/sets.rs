@@ -140,7 +140,7 @@ fn filter_rows(
     let inputs = [Some(left.exec), right.map(|right| right.exec)];
     let inputs = inputs.into_iter().flatten().collect();
     Lowered {
-        exec: CustomExec::plan("sieve", schema, inputs, Arc::new(start)),
+        exec: CustomExec::plan("row filter", schema, inputs, Arc::new(start)),
         columns: left.columns,
     }
 }

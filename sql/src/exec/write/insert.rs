@@ -17,10 +17,10 @@ use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 
+use super::batches::BatchedWrite;
 use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
 use super::number::RowIds;
-use super::pieces::BatchedWrite;
 use super::returning::{Returned, outcome};
 
 /// Runs INSERT.
@@ -35,19 +35,19 @@ pub async fn insert(
         needed_columns: wanted.clone(),
     };
     let plan = executable.plan(&source, &cx)?;
-    let whole = insert.on_conflict.is_some();
-    let mut pieces = BatchedWrite::start(plan, &wanted, &cx, whole).await?;
+    let in_one_batch = insert.on_conflict.is_some();
+    let mut batches = BatchedWrite::start(plan, &wanted, &cx, in_one_batch).await?;
     let mut returned = Returned::default();
-    while let Some(sources) = pieces.next(&insert.table).await? {
+    while let Some(sources) = batches.next(&insert.table).await? {
         let changes = changes_of(insert, sources, &cx).await?;
-        pieces.apply(&insert.table, &changes).await?;
+        batches.apply(&insert.table, &changes).await?;
         returned.count += changes.len();
         returned
             .rows
             .extend(return_inserted(insert, &changes, &cx)?);
-        pieces.check_returning_memory(returned.rows.len(), wanted.len())?;
+        batches.check_returning_memory(returned.rows.len(), wanted.len())?;
     }
-    pieces.end()?;
+    batches.end()?;
     outcome(returned, insert.returning.as_ref(), "INSERT 0")
 }
 

@@ -1,12 +1,12 @@
 //! Writes: turns a statement's source rows into [`change::RowChange`]s and applies them in batches of thousands
-//! ([`pieces`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
+//! ([`batches`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
 //! statement that must be retried leaves no writes behind.
 
+mod batches;
 mod change;
 mod constraint;
 mod insert;
 mod number;
-mod pieces;
 mod returning;
 mod storage;
 mod update;

@@ -17,9 +17,9 @@ use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 
+use super::batches::{BatchedWrite, reads_once};
 use super::change::RowChange;
 use super::constraint::check_row;
-use super::pieces::{BatchedWrite, reads_once};
 use super::returning::{Returned, outcome};
 
 /// Expands a source row to all descriptor positions.
@@ -80,16 +80,16 @@ pub async fn update(
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.runtime.checks(table, &cx)?;
-    let mut pieces = BatchedWrite::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
     let mut returned = Returned::default();
-    while let Some(sources) = pieces.next(table).await? {
+    while let Some(sources) = batches.next(table).await? {
         let (changes, kept) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
-        pieces.apply(table, &changes).await?;
+        batches.apply(table, &changes).await?;
         returned.count += changes.len();
         return_updated(update, &changes, &kept, &slots, &cx, &mut returned.rows)?;
-        pieces.check_returning_memory(returned.rows.len(), table.columns.len())?;
+        batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
-    pieces.end()?;
+    batches.end()?;
     outcome(returned, update.returning.as_ref(), "UPDATE")
 }
 
@@ -173,9 +173,9 @@ pub async fn delete(
     let plan = executable.plan(&source, &cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let mut pieces = BatchedWrite::start(plan, &wanted, &cx, false).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, &cx, false).await?;
     let mut returned = Returned::default();
-    while let Some(sources) = pieces.next(table).await? {
+    while let Some(sources) = batches.next(table).await? {
         let mut changes = Vec::with_capacity(sources.len());
         for source in sources {
             let old = row_of(table, &delete.old, &slots, &source);
@@ -191,11 +191,11 @@ pub async fn delete(
                 new: None,
             });
         }
-        pieces.apply(table, &changes).await?;
+        batches.apply(table, &changes).await?;
         returned.count += changes.len();
-        pieces.check_returning_memory(returned.rows.len(), table.columns.len())?;
+        batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
-    pieces.end()?;
+    batches.end()?;
     outcome(returned, delete.returning.as_ref(), "DELETE")
 }
 

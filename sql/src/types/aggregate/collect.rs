@@ -55,8 +55,7 @@ impl AggregateState for Collect {
         if let [Datum::Array(rows)] = partial {
             for row in &rows.items {
                 if let Datum::Record(fields) = row {
-                    self.rows
-                        .push(fields.iter().map(|(_, v)| v.clone()).collect());
+                    self.update(&fields.iter().map(|(_, v)| v.clone()).collect::<Vec<_>>())?;
                 }
             }
         }

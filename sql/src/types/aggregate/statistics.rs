@@ -10,7 +10,7 @@ use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 
 /// Which of the one-variable statistics.
 #[derive(Clone, Copy)]
-struct Spread {
+struct Variance {
     sample: bool,
     root: bool,
 }
@@ -19,7 +19,7 @@ struct Spread {
 struct NumericVariance {
     sum: NumericSum,
     squares: NumericSum,
-    kind: Spread,
+    kind: Variance,
 }
 
 impl AggregateState for NumericVariance {
@@ -163,7 +163,7 @@ fn checked_sum(a: f64, b: f64) -> Result<f64, SqlError> {
 
 #[derive(Clone, Copy)]
 enum Statistic {
-    Spread(Spread),
+    Variance(Variance),
     Count,
     Sxx,
     Syy,
@@ -236,7 +236,7 @@ impl AggregateState for FloatStatistics {
         }
         match self.wanted {
             Statistic::Count => Ok(Datum::Int8(m.n as i64)),
-            Statistic::Spread(Spread { sample, root }) => {
+            Statistic::Variance(Variance { sample, root }) => {
                 if sample && m.n <= 1.0 {
                     return Ok(Datum::Null);
                 }
@@ -271,7 +271,7 @@ fn exact(sample: bool, root: bool) -> State {
     Box::new(NumericVariance {
         sum: NumericSum::default(),
         squares: NumericSum::default(),
-        kind: Spread { sample, root },
+        kind: Variance { sample, root },
     })
 }
 fn float(wanted: Statistic) -> State {
@@ -287,7 +287,7 @@ type Start = fn(&[PgType]) -> State;
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     const STATE_TYPES: &[Oid] = &[Oid::FLOAT8; 6];
     let floats = args.iter().all(|a| matches!(*a, Oid::FLOAT4 | Oid::FLOAT8));
-    let spread = |exact: Start, float: Start| {
+    let variance = |exact: Start, float: Start| {
         let (start, partial): (Start, &'static [Oid]) = if floats {
             (float, STATE_TYPES)
         } else {
@@ -302,10 +302,10 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     };
     macro_rules! kinds {
         ($sample:literal, $root:literal) => {
-            Some(spread(
+            Some(variance(
                 |_| exact($sample, $root),
                 |_| {
-                    float(Statistic::Spread(Spread {
+                    float(Statistic::Variance(Variance {
                         sample: $sample,
                         root: $root,
                     }))

@@ -475,7 +475,7 @@ enum Moment {
     Infinite(i64),
 }
 
-fn moment(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
+fn temporal(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
     let read = read(text)?;
     let today = || {
         cx.time_zone()
@@ -512,7 +512,7 @@ pub fn parse_date(text: &str, cx: &dyn EvalContext) -> Result<i32, SqlError> {
             format!("date out of range: \"{text}\""),
         )
     };
-    match moment(text, cx).map_err(|e| e.error("date", text))? {
+    match temporal(text, cx).map_err(|e| e.error("date", text))? {
         Moment::Local(days, ..) => check_date(days).map_err(|_| out_of_range()),
         Moment::Utc(0) => Ok(0),
         Moment::Utc(micros) => check_date(cx.time_zone().to_local(micros).div_euclid(DAY)),
@@ -531,7 +531,7 @@ pub fn parse_timestamp(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError
             )
         })
     };
-    match moment(text, cx).map_err(|e| e.error("timestamp", text))? {
+    match temporal(text, cx).map_err(|e| e.error("timestamp", text))? {
         Moment::Local(days, micros, _) => ranged(days_to_timestamp(days, micros)),
         Moment::Utc(0) => Ok(0),
         Moment::Utc(micros) => Ok(cx.time_zone().to_local(micros)),
@@ -541,7 +541,7 @@ pub fn parse_timestamp(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError
 
 /// Input of `timestamptz`.
 pub fn parse_timestamptz(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError> {
-    match moment(text, cx).map_err(|e| e.error("timestamp with time zone", text))? {
+    match temporal(text, cx).map_err(|e| e.error("timestamp with time zone", text))? {
         Moment::Local(days, micros, zone) => days_to_timestamp(days, micros)
             .and_then(|local| zone.unwrap_or_else(|| cx.time_zone()).to_utc(local))
             .and_then(check_timestamp)

@@ -54,7 +54,7 @@ macro_rules! takes {
 }
 
 takes! {
-    take_alone false false true;
+    take_exclusive false false true;
     take_shared true false true;
     take_in_transaction false true true;
     take_shared_in_transaction true true true;
@@ -82,8 +82,8 @@ fn unlock_all(cx: &dyn EvalContext, _: &[Datum]) -> Value {
 }
 
 pub(super) const SCALARS: &[Scalar] = &[
-    ("pg_advisory_lock_int8", take_alone),
-    ("pg_advisory_lock_int4", take_alone),
+    ("pg_advisory_lock_int8", take_exclusive),
+    ("pg_advisory_lock_int4", take_exclusive),
     ("pg_advisory_lock_shared_int8", take_shared),
     ("pg_advisory_lock_shared_int4", take_shared),
     ("pg_advisory_xact_lock_int8", take_in_transaction),

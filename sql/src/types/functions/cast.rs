@@ -230,13 +230,13 @@ fn days_of(micros: i64) -> Datum {
     })
 }
 fn timestamp_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(days_of(a.moment(0)?))
+    Ok(days_of(a.temporal(0)?))
 }
 fn timestamptz_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(days_of(cx.time_zone().to_local(a.moment(0)?)))
+    Ok(days_of(cx.time_zone().to_local(a.temporal(0)?)))
 }
 fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let v = a.moment(0)?;
+    let v = a.temporal(0)?;
     Ok(if is_infinite(v) {
         Datum::Null
     } else {
@@ -244,14 +244,14 @@ fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 fn timestamptz_time(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let v = a.moment(0)?;
+    let v = a.temporal(0)?;
     if is_infinite(v) {
         return Ok(Datum::Null);
     }
     Ok(Datum::Time(cx.time_zone().to_local(v).rem_euclid(DAY)))
 }
 fn timestamptz_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let v = a.moment(0)?;
+    let v = a.temporal(0)?;
     if is_infinite(v) {
         return Ok(Datum::Null);
     }
@@ -262,16 +262,16 @@ fn timestamptz_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     ))
 }
 fn timestamp_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Timestamptz(cx.time_zone().to_utc(a.moment(0)?)?))
+    Ok(Datum::Timestamptz(cx.time_zone().to_utc(a.temporal(0)?)?))
 }
 fn timestamptz_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Timestamp(cx.time_zone().to_local(a.moment(0)?)))
+    Ok(Datum::Timestamp(cx.time_zone().to_local(a.temporal(0)?)))
 }
 fn time_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(Interval {
         months: 0,
         days: 0,
-        micros: a.moment(0)?,
+        micros: a.temporal(0)?,
     }))
 }
 fn interval_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -279,12 +279,12 @@ fn interval_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn time_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::TimeTz(
-        a.moment(0)?,
+        a.temporal(0)?,
         cx.time_zone().offset_at(cx.transaction_time()),
     ))
 }
 fn timetz_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Time(a.moment(0)?))
+    Ok(Datum::Time(a.temporal(0)?))
 }
 fn fit_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
     typmod::apply(

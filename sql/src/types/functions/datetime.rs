@@ -72,7 +72,7 @@ fn datetime_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Ok(Datum::Timestamp(start));
     }
     Ok(Datum::Timestamp(civil::check_timestamp(
-        start + a.moment(1)?,
+        start + a.temporal(1)?,
     )?))
 }
 fn time_plus_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -98,30 +98,30 @@ fn timetz_plus_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 
 fn timestamp_pl(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Timestamp(arith::add_interval(
-        a.moment(0)?,
+        a.temporal(0)?,
         a.interval(1)?,
     )?))
 }
 fn timestamp_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Timestamp(arith::add_interval(
-        a.moment(0)?,
+        a.temporal(0)?,
         arith::neg(a.interval(1)?)?,
     )?))
 }
 fn interval_pl_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Timestamp(arith::add_interval(
-        a.moment(1)?,
+        a.temporal(1)?,
         a.interval(0)?,
     )?))
 }
 fn timestamptz_pl(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let sum = arith::add_interval_tz(a.moment(0)?, a.interval(1)?, cx.time_zone())?;
+    let sum = arith::add_interval_tz(a.temporal(0)?, a.interval(1)?, cx.time_zone())?;
     Ok(Datum::Timestamptz(sum))
 }
 fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let span = arith::neg(a.interval(1)?)?;
     Ok(Datum::Timestamptz(arith::add_interval_tz(
-        a.moment(0)?,
+        a.temporal(0)?,
         span,
         cx.time_zone(),
     )?))
@@ -131,8 +131,8 @@ fn interval_pl_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn timestamps_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(arith::subtract(
-        a.moment(0)?,
-        a.moment(1)?,
+        a.temporal(0)?,
+        a.temporal(1)?,
     )?))
 }
 
@@ -140,7 +140,7 @@ fn time_shift(a: &[Datum], time: usize, span: usize, sign: i64) -> Value {
     let by = a.interval(span)?.micros % DAY * sign;
     Ok(match a.datum(time) {
         Datum::TimeTz(v, zone) => Datum::TimeTz(arith::add_time(*v, by), *zone),
-        _ => Datum::Time(arith::add_time(a.moment(time)?, by)),
+        _ => Datum::Time(arith::add_time(a.temporal(time)?, by)),
     })
 }
 fn time_pl(_: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -156,7 +156,7 @@ fn times_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(Interval {
         months: 0,
         days: 0,
-        micros: a.moment(0)? - a.moment(1)?,
+        micros: a.temporal(0)? - a.temporal(1)?,
     }))
 }
 
@@ -205,13 +205,13 @@ fn justify_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 fn age(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Interval(arith::age(a.moment(0)?, a.moment(1)?)?))
+    Ok(Datum::Interval(arith::age(a.temporal(0)?, a.temporal(1)?)?))
 }
 fn age_tz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let zone = cx.time_zone();
     Ok(Datum::Interval(arith::age(
-        zone.to_local(a.moment(0)?),
-        zone.to_local(a.moment(1)?),
+        zone.to_local(a.temporal(0)?),
+        zone.to_local(a.temporal(1)?),
     )?))
 }
 fn today(cx: &dyn EvalContext) -> i64 {
@@ -221,12 +221,12 @@ fn today(cx: &dyn EvalContext) -> i64 {
         * DAY
 }
 fn age_now(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Interval(arith::age(today(cx), a.moment(0)?)?))
+    Ok(Datum::Interval(arith::age(today(cx), a.temporal(0)?)?))
 }
 fn age_now_tz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(arith::age(
         today(cx),
-        cx.time_zone().to_local(a.moment(0)?),
+        cx.time_zone().to_local(a.temporal(0)?),
     )?))
 }
 
@@ -262,7 +262,7 @@ fn date_part(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 fn trunc_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let cut = fields::truncate(a.text(0)?, a.moment(1)?, "timestamp without time zone")?;
+    let cut = fields::truncate(a.text(0)?, a.temporal(1)?, "timestamp without time zone")?;
     Ok(Datum::Timestamp(cut))
 }
 fn trunc_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -273,7 +273,7 @@ fn trunc_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     };
     Ok(Datum::Timestamptz(fields::truncate_tz(
         a.text(0)?,
-        a.moment(1)?,
+        a.temporal(1)?,
         zone,
     )?))
 }

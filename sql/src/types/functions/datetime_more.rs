@@ -29,16 +29,16 @@ fn number_template(cx: &dyn EvalContext, a: &[Datum]) -> Result<Template, SqlErr
 }
 
 fn timestamp_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    if is_infinite(a.moment(0)?) || a.text(1)?.is_empty() {
+    if is_infinite(a.temporal(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
-    datetime::timestamp_to_char(a.moment(0)?, None, time_template(cx, a)?).map(Datum::text)
+    datetime::timestamp_to_char(a.temporal(0)?, None, time_template(cx, a)?).map(Datum::text)
 }
 fn timestamptz_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    if is_infinite(a.moment(0)?) || a.text(1)?.is_empty() {
+    if is_infinite(a.temporal(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
-    datetime::timestamp_to_char(a.moment(0)?, Some(cx.time_zone()), time_template(cx, a)?)
+    datetime::timestamp_to_char(a.temporal(0)?, Some(cx.time_zone()), time_template(cx, a)?)
         .map(Datum::text)
 }
 fn interval_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
@@ -60,7 +60,7 @@ fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 
 /// `date_bin(stride, source, origin)`
 fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let (stride, source, origin) = (a.interval(0)?, a.moment(1)?, a.moment(2)?);
+    let (stride, source, origin) = (a.interval(0)?, a.temporal(1)?, a.temporal(2)?);
     if is_infinite(source) {
         return Ok(a.datum(1).clone());
     }
@@ -100,7 +100,7 @@ fn period(
         match d {
             Datum::Null => Ok(None),
             Datum::TimeTz(time, zone) => Ok(Some(time - i64::from(*zone) * 1_000_000)),
-            other => std::slice::from_ref(other).moment(0).map(Some),
+            other => std::slice::from_ref(other).temporal(0).map(Some),
         }
     };
     let from = point(start)?;

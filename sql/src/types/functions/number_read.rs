@@ -28,11 +28,11 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
         after: 0,
         point: false,
     };
-    for mark in &template.patterns {
+    for pattern in &template.patterns {
         if reader.peek().is_none() {
             break;
         }
-        reader.read_pattern(*mark);
+        reader.read_pattern(*pattern);
     }
     let Reader {
         sign,
@@ -98,10 +98,10 @@ impl Reader<'_> {
         }
     }
 
-    fn read_pattern(&mut self, mark: NumberPattern) {
-        match mark {
+    fn read_pattern(&mut self, pattern: NumberPattern) {
+        match pattern {
             NumberPattern::Nine | NumberPattern::Zero | NumberPattern::Point => {
-                self.number(mark != NumberPattern::Point)
+                self.number(pattern != NumberPattern::Point)
             }
             NumberPattern::Group => {
                 if !self.template.fill_mode {

@@ -141,7 +141,7 @@ impl Template {
             return refuse("\"EEEE\" must be the last pattern used");
         }
         self.follows_locale |= matches!(word, "D" | "G");
-        let mark = match word {
+        let pattern = match word {
             "9" | "0" => self.digit(word)?,
             "." | "D" => self.decimal_point()?,
             "," | "G" => NumberPattern::Group,
@@ -154,7 +154,7 @@ impl Template {
             }
             _ => return self.modify(word),
         };
-        self.patterns.push(mark);
+        self.patterns.push(pattern);
         Ok(())
     }
 

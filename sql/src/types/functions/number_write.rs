@@ -119,9 +119,9 @@ fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
     let pad = template.integer_digits.saturating_sub(length);
     let mut writer = Writer::new(template, text.as_bytes(), negative, pad);
     let mut steps = InterruptCounter::default();
-    for mark in &template.patterns {
+    for pattern in &template.patterns {
         steps.step()?;
-        writer.write_pattern(*mark)?;
+        writer.write_pattern(*pattern)?;
     }
     Ok(writer.out)
 }
@@ -204,11 +204,11 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn write_pattern(&mut self, mark: NumberPattern) -> Result<(), SqlError> {
-        match mark {
+    fn write_pattern(&mut self, pattern: NumberPattern) -> Result<(), SqlError> {
+        match pattern {
             NumberPattern::Nine | NumberPattern::Zero | NumberPattern::Point => {
                 self.opening_sign();
-                self.digit(mark == NumberPattern::Zero);
+                self.digit(pattern == NumberPattern::Zero);
                 self.closing_sign();
                 self.place += 1;
             }
@@ -368,8 +368,8 @@ fn roman(value: i64) -> String {
 /// Writes a Roman numeral; digit and sign patterns print no digits or signs.
 fn write_roman(template: &Template, value: i64) -> String {
     let mut out = String::new();
-    for mark in &template.patterns {
-        match mark {
+    for pattern in &template.patterns {
+        match pattern {
             NumberPattern::Roman { upper } => {
                 let mut text = roman(value);
                 if !upper {

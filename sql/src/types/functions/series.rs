@@ -101,7 +101,7 @@ fn moments(
     if a.iter().any(Datum::is_null) {
         return Ok(Vec::new());
     }
-    let (start, stop, step) = (a.moment(0)?, a.moment(1)?, a.interval(2)?);
+    let (start, stop, step) = (a.temporal(0)?, a.temporal(1)?, a.interval(2)?);
     let sign = step.total_micros().cmp(&0);
     if sign.is_eq() {
         return Err(invalid("step size cannot equal zero"));

@@ -67,11 +67,9 @@ impl NumericSum {
                 self.small = 0;
             }
         }
-        let small_moved = self.small;
         if let Some(spilled) = &mut self.spilled {
             *spilled *= pow10(by);
         }
-        self.small = small_moved;
         self.scale = scale;
     }
 

@@ -106,10 +106,10 @@ fn text_like(a: &[Datum]) -> Result<bool, SqlError> {
         _ => like(a.text(0)?.as_bytes(), a.text(1)?.as_bytes(), next_char),
     }
 }
-fn yes_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(text_like(a)?))
 }
-fn no_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_not_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(!text_like(a)?))
 }
 fn text_ilike(a: &[Datum]) -> Result<bool, SqlError> {
@@ -119,10 +119,10 @@ fn text_ilike(a: &[Datum]) -> Result<bool, SqlError> {
         next_char,
     )
 }
-fn yes_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(text_ilike(a)?))
 }
-fn no_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_not_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(!text_ilike(a)?))
 }
 
@@ -258,16 +258,16 @@ fn iregex_ne(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 pub(super) const SCALARS: &[Scalar] = &[
-    ("textlike", yes_like),
-    ("textnlike", no_like),
-    ("namelike", yes_like),
-    ("namenlike", no_like),
-    ("bytealike", yes_like),
-    ("byteanlike", no_like),
-    ("texticlike", yes_ilike),
-    ("texticnlike", no_ilike),
-    ("nameiclike", yes_ilike),
-    ("nameicnlike", no_ilike),
+    ("textlike", is_like),
+    ("textnlike", is_not_like),
+    ("namelike", is_like),
+    ("namenlike", is_not_like),
+    ("bytealike", is_like),
+    ("byteanlike", is_not_like),
+    ("texticlike", is_ilike),
+    ("texticnlike", is_not_ilike),
+    ("nameiclike", is_ilike),
+    ("nameicnlike", is_not_ilike),
     ("like_escape", like_escape),
     ("similar_to_escape_1", similar_to_escape),
     ("similar_to_escape_2", similar_to_escape),

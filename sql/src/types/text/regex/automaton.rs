@@ -2,7 +2,7 @@
 //!
 //! A DFA state is the set of NFA states reached at a position, closed under the conditions that hold there. A
 //! transition is therefore keyed by the state, the color of the character read, and the conditions at the
-//! next position.
+//! next position. A color is a class of characters that the pattern does not tell apart.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -65,7 +65,7 @@ pub(super) struct Automaton {
     table: Vec<Id>,
     /// One column per color, plus one for starting a match at the position.
     columns: usize,
-    /// Length of a row; 0 if transitions are in `others`.
+    /// Length of a row; 0 if transitions are in `sparse_table`.
     row_len: usize,
     sparse_table: HashMap<(Id, usize, Mask), Id>,
     bytes: usize,

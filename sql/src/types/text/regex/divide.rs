@@ -133,12 +133,12 @@ pub(super) fn clear(piece: &Piece, groups: &mut Groups) {
 }
 
 /// For each piece, last first: the positions from which the following pieces match up to `to`.
-fn rests(
+fn suffix_starts(
     scanner: &mut Scanner<'_>,
     pieces: &[Piece],
     (from, to): (usize, usize),
 ) -> Result<Vec<Positions>, SqlError> {
-    let mut rests = Vec::with_capacity(pieces.len());
+    let mut suffix_starts = Vec::with_capacity(pieces.len());
     let mut next = Positions::new(from, to);
     next.insert(to);
     for piece in pieces.iter().skip(1).rev() {
@@ -148,10 +148,10 @@ fn rests(
             rest.insert(at);
             false
         })?;
-        rests.push(std::mem::replace(&mut next, rest));
+        suffix_starts.push(std::mem::replace(&mut next, rest));
     }
-    rests.push(next);
-    Ok(rests)
+    suffix_starts.push(next);
+    Ok(suffix_starts)
 }
 
 fn sequence(
@@ -160,30 +160,31 @@ fn sequence(
     (from, to): (usize, usize),
     groups: &mut Groups,
 ) -> Result<bool, SqlError> {
-    let rests = rests(scanner, pieces, (from, to))?;
+    let suffix_starts = suffix_starts(scanner, pieces, (from, to))?;
     // begin and end of the pieces so far
-    let mut placed: Vec<(usize, Option<usize>)> = vec![(from, None)];
-    while let Some((begin, tried)) = placed.last().copied() {
-        let at = placed.len() - 1;
+    let mut chosen_spans: Vec<(usize, Option<usize>)> = vec![(from, None)];
+    while let Some((begin, tried)) = chosen_spans.last().copied() {
+        let at = chosen_spans.len() - 1;
         for piece in pieces.get(at..).unwrap_or_default() {
             clear(piece, groups);
         }
-        let (Some(piece), Some(rest)) = (pieces.get(at), rests.get(pieces.len() - 1 - at)) else {
+        let (Some(piece), Some(rest)) = (pieces.get(at), suffix_starts.get(pieces.len() - 1 - at))
+        else {
             return Ok(true);
         };
         let end = preferred_end(scanner, piece, (begin, to), tried, |end| rest.contains(end))?;
         let Some(end) = end else {
-            placed.pop();
+            chosen_spans.pop();
             continue;
         };
-        if let Some(place) = placed.last_mut() {
+        if let Some(place) = chosen_spans.last_mut() {
             place.1 = Some(end);
         }
         if divide(scanner, piece, (begin, end), groups)? {
-            if placed.len() == pieces.len() {
+            if chosen_spans.len() == pieces.len() {
                 return Ok(true);
             }
-            placed.push((end, None));
+            chosen_spans.push((end, None));
         }
     }
     Ok(false)

@@ -252,14 +252,14 @@ fn repeat<'p>(node: &'p Node, inner: &'p Node, Repeat { min, max, greedy }: Repe
         ..Traits::default()
     }
     .then(operand.traits);
-    let wish_granted = preferred.is_none()
+    let meets_preference = preferred.is_none()
         || (!operand.traits.mixed
             && (operand.traits.preference.is_none() || operand.traits.preference == preferred));
     if !traits.needs_own_piece() {
         return Draft::plain(vec![node], traits);
     }
     let groups = operand.groups.clone();
-    let kind = if min == 1 && max == Some(1) && wish_granted {
+    let kind = if min == 1 && max == Some(1) && meets_preference {
         return Draft { traits, ..operand };
     } else if !operand.traits.captures && !operand.traits.backrefs {
         DraftKind::Plain(vec![node])

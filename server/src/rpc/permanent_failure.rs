@@ -1,6 +1,6 @@
 //! Permanent connection failures, which a retry cannot fix.
 //!
-//! A rejection carries its [`Obstacle`] in the status metadata, alongside the readable message.
+//! A rejection carries its [`PermanentFailure`] in the status metadata, alongside the readable message.
 
 use std::io;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
 /// A permanent reason why the peer rejects this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Obstacle {
+pub(crate) enum PermanentFailure {
     /// It belongs to another cluster.
     Foreign,
     /// It speaks another protocol, or only one of the two runs with `--insecure`.
@@ -30,7 +30,7 @@ pub(crate) enum Obstacle {
     Removed,
 }
 
-impl Obstacle {
+impl PermanentFailure {
     const ALL: [Self; 3] = [Self::Foreign, Self::Mismatch, Self::Removed];
 
     fn name(self) -> &'static str {
@@ -41,14 +41,14 @@ impl Obstacle {
         }
     }
 
-    /// The refusal, marked with this obstacle.
+    /// The refusal, marked with this failure.
     pub(super) fn mark(self, mut status: Status) -> Status {
         let name = MetadataValue::from_static(self.name());
         status.metadata_mut().insert(KEY, name);
         status
     }
 
-    /// The obstacle that a refusal is marked with.
+    /// The failure that a refusal is marked with.
     pub(super) fn of(status: &Status) -> Option<Self> {
         let name = status.metadata().get(KEY)?;
         Self::ALL.into_iter().find(|known| name == known.name())
@@ -61,33 +61,39 @@ pub(super) struct NotConnected {
     /// A message with the peer as its subject.
     pub(super) reason: String,
     /// `None` where another attempt may succeed.
-    pub(super) obstacle: Option<Obstacle>,
+    pub(super) permanent_failure: Option<PermanentFailure>,
 }
 
 impl NotConnected {
     /// The failure of a TLS handshake.
     pub(super) fn of_handshake(error: &io::Error) -> Self {
-        let obstacle = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        let permanent_failure = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(
                 Error::AlertReceived(AlertDescription::UnknownCA)
                 | Error::InvalidCertificate(
                     CertificateError::UnknownIssuer | CertificateError::BadSignature,
                 ),
-            ) => Some(Obstacle::Foreign),
+            ) => Some(PermanentFailure::Foreign),
             Some(Error::AlertReceived(AlertDescription::InsufficientSecurity)) => {
-                Some(Obstacle::Mismatch)
+                Some(PermanentFailure::Mismatch)
             }
             _ => None,
         };
         let reason = explain(error);
-        Self { reason, obstacle }
+        Self {
+            reason,
+            permanent_failure,
+        }
     }
 }
 
 impl From<String> for NotConnected {
     fn from(reason: String) -> Self {
-        let obstacle = None;
-        Self { reason, obstacle }
+        let permanent_failure = None;
+        Self {
+            reason,
+            permanent_failure,
+        }
     }
 }
 

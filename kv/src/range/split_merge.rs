@@ -91,7 +91,7 @@ impl Replica {
             key: key.clone(),
         };
         let body = Body::Split(split);
-        self.reshape(guard, leadership, body, before.generation)
+        self.change_bounds(guard, leadership, body, before.generation)
             .await
     }
 
@@ -101,7 +101,7 @@ impl Replica {
     /// starts before the thaw.
     pub async fn freeze(&self, frozen: &Frozen) -> Result<FrozenRange, Refusal> {
         let range = self.state().range;
-        let Ok(_reshaping) = self.state().reshaping.try_lock() else {
+        let Ok(_guard) = self.state().change_lock.try_lock() else {
             return Err(unavailable(format!("range {range} is being changed")));
         };
         if self.state().planted.has(Fault::SkipFreeze) {
@@ -114,7 +114,7 @@ impl Replica {
         }
         self.steady_members()?;
         let body = Body::Freeze(frozen.clone());
-        self.reshape(guard, leadership, body, before.generation)
+        self.change_bounds(guard, leadership, body, before.generation)
             .await?;
         Ok(self.frozen_range(frozen))
     }
@@ -156,7 +156,7 @@ impl Replica {
         if before.generation != generation || before.frozen.is_none() {
             return Ok(());
         }
-        self.reshape(guard, leadership, Body::Thaw, generation)
+        self.change_bounds(guard, leadership, Body::Unfreeze, generation)
             .await
     }
 
@@ -191,7 +191,7 @@ impl Replica {
             membership,
         };
         let body = Body::Merge(merge_right);
-        self.reshape(guard, leadership, body, before.generation)
+        self.change_bounds(guard, leadership, body, before.generation)
             .await
     }
 
@@ -255,7 +255,7 @@ impl Replica {
     }
 
     /// Replicates a change of the bounds, and waits until it is applied here.
-    async fn reshape(
+    async fn change_bounds(
         &self,
         guard: LatchGuard,
         leadership: Leadership,

@@ -21,14 +21,14 @@ const SPANS_MAX: usize = 4_096;
 /// The plan fragments that scan one table, and their nodes.
 pub struct DistributedScan {
     /// The operators of each fragment.
-    pub work: Arc<FragmentOperators>,
+    pub operators: Arc<FragmentOperators>,
     /// The other nodes.
     pub sql_peers: SqlPeers,
     /// Rows read so far by all fragments.
     pub rows_read: Arc<AtomicUsize>,
     pub(super) read_at: Timestamp,
     /// Each fragment returns its read set.
-    notes_reads: bool,
+    returns_read_set: bool,
     /// The broadcast inputs.
     exchange_inputs: Vec<ExchangeInput>,
     /// Runs of spans with the same leader, in the order of their keys.
@@ -121,11 +121,11 @@ fn spans_of(executor: &Executor, scan: &TableScan) -> Result<Option<Vec<Span>>, 
 }
 
 impl DistributedScan {
-    /// Distributes `work` over a scan's spans, and records them for validation and in the statistics.
+    /// Distributes `operators` over a scan's spans, and records them for validation and in the statistics.
     pub(super) fn new(
         executor: &Executor,
         sql_peers: SqlPeers,
-        work: FragmentOperators,
+        operators: FragmentOperators,
         led: LeaderSpans,
         exchange_inputs: Vec<ExchangeInput>,
     ) -> Result<Self, SqlError> {
@@ -144,14 +144,14 @@ impl DistributedScan {
         let fragment_stats = cx.fragment_stats.as_ref().map(|fragment_stats| {
             let own = led.runs.iter().filter(|run| run.leader.is_none());
             let here = own.flat_map(|run| run.ranges.clone()).collect();
-            fragment_stats.open(work.title(), sql_peers.me, here, &read)
+            fragment_stats.open(operators.title(), sql_peers.me, here, &read)
         });
         Ok(Self {
-            work: Arc::new(work),
+            operators: Arc::new(operators),
             sql_peers,
             rows_read: read,
             read_at,
-            notes_reads: led.through_index && cx.txn.notes_reads(),
+            returns_read_set: led.through_index && cx.txn.notes_reads(),
             exchange_inputs,
             runs: led.runs,
             fragment_stats,
@@ -161,14 +161,14 @@ impl DistributedScan {
     /// The local fragment, when row order does not matter.
     pub fn local_fragment(&self) -> PlanFragment {
         let own = self.runs.iter().filter(|run| run.leader.is_none());
-        self.part(own.flat_map(|run| run.spans.clone()).collect())
+        self.fragment(own.flat_map(|run| run.spans.clone()).collect())
     }
 
-    fn part(&self, spans: Vec<Span>) -> PlanFragment {
+    fn fragment(&self, spans: Vec<Span>) -> PlanFragment {
         PlanFragment {
-            work: Arc::clone(&self.work),
+            operators: Arc::clone(&self.operators),
             read_at: self.read_at,
-            notes_reads: self.notes_reads,
+            returns_read_set: self.returns_read_set,
             spans,
             exchange_inputs: self.exchange_inputs.clone(),
         }
@@ -208,7 +208,7 @@ impl DistributedScan {
         let fragment_stats = self.fragment_stats.as_ref().zip(run.leader);
         Placement {
             node: run.leader,
-            fragment: self.part(run.spans.clone()),
+            fragment: self.fragment(run.spans.clone()),
             fragment_stats: fragment_stats.map(|(fragment_stats, node)| {
                 fragment_stats.add_fragment(node, run.ranges.clone())
             }),

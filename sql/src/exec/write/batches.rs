@@ -52,33 +52,33 @@ pub(super) struct BatchedWrite<'a> {
 }
 
 impl<'a> BatchedWrite<'a> {
-    /// Starts reading. With `whole`, all rows form one batch, for writes whose checks need them all.
+    /// Starts reading. With `in_one_batch`, all rows form one batch, for writes whose checks need them all.
     pub(super) async fn start(
         plan: Arc<Plan>,
         wanted: &'a [Column],
         cx: &'a ExecContext,
-        whole: bool,
+        in_one_batch: bool,
     ) -> Result<Self, SqlError> {
-        let mut pieces = Self {
+        let mut batches = Self {
             cx,
             wanted,
             source: None,
             collected: Vec::new().into_iter(),
-            single_batch: whole,
+            single_batch: in_one_batch,
             savepoint: None,
             is_stale: false,
         };
-        if whole || !query::is_large(&plan, &cx.runtime) {
-            pieces.collected = query::collect(plan, wanted, cx).await?.into_iter();
+        if in_one_batch || !query::is_large(&plan, &cx.runtime) {
+            batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {
                 txn: cx.txn.with_current_writes(),
                 ..cx.clone()
             };
             let executor = Executor::new(reader);
-            pieces.source = Some(vector::stream(&executor, &plan, wanted).await?);
+            batches.source = Some(vector::stream(&executor, &plan, wanted).await?);
         }
-        Ok(pieces)
+        Ok(batches)
     }
 
     /// The next rows to be written to `table`; `None` at the end.
