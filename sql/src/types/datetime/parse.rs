@@ -189,10 +189,12 @@ impl ParsedFields {
             Some((_, digits)) => (1, digits),
             None => return Err(ParseFailure::Format),
         };
-        let seconds = parse_hms(digits).ok_or(ParseFailure::Format)?;
-        if seconds >= 16 * 3600 {
-            return Err(ParseFailure::Displacement);
+        let is_number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
+        if !digits.splitn(3, ':').all(is_number) {
+            return Err(ParseFailure::Format);
         }
+        let seconds = parse_hms(digits).filter(|seconds| *seconds < 16 * 3600);
+        let seconds = seconds.ok_or(ParseFailure::Displacement)?;
         match self.zone {
             // "UTC+3" is a zone of POSIX style: its offset counts westwards
             Some(Zone::Fixed(base)) => self.zone = Some(Zone::Fixed(base - sign * seconds)),
