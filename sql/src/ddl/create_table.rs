@@ -10,7 +10,9 @@ use super::temporary::on_commit_in;
 use crate::bind::tree::OutputColumn;
 use crate::bind::{check_collation, resolve_type};
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{ColumnDesc, Identity, Relation, RelationKind, TableDesc};
+use crate::catalog::desc::{
+    ColumnDesc, Identity, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
+};
 use crate::catalog::names;
 use crate::catalog::temporary::storage_in;
 use crate::error::{SqlError, SqlState};
@@ -84,6 +86,37 @@ fn check_column_count(count: usize) -> Result<(), SqlError> {
         return Err(SqlError::new(
             SqlState::TOO_MANY_COLUMNS,
             format!("tables can have at most {COLUMNS_MAX} columns"),
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses clauses of a column definition that exclude each other.
+fn check_clause_conflicts(def: &ColumnDef, table: &str) -> Result<(), SqlError> {
+    let (name, is_identity) = (&def.name.value, def.identity.is_some());
+    let twice = |a: &str, b: &str| {
+        SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("both {a} and {b} specified for column \"{name}\" of table \"{table}\""),
+        )
+    };
+    match (
+        def.default.is_some() || def.serial,
+        is_identity,
+        def.generated.is_some(),
+    ) {
+        (true, true, _) => return Err(twice("default", "identity")),
+        (true, _, true) => return Err(twice("default", "generation expression")),
+        (_, true, true) => return Err(twice("identity", "generation expression")),
+        _ => {}
+    }
+    if def.not_null == Some(false) && (def.serial || is_identity) {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!(
+                "conflicting NULL/NOT NULL declarations for column \"{name}\" of table \
+                     \"{table}\""
+            ),
         ));
     }
     Ok(())
@@ -237,31 +270,7 @@ impl Ddl {
         check_column_type(&name, ty)?;
         def.collation.iter().try_for_each(check_collation)?;
         let is_identity = def.identity.is_some();
-        let twice = |a: &str, b: &str| {
-            SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("both {a} and {b} specified for column \"{name}\" of table \"{table}\""),
-            )
-        };
-        match (
-            def.default.is_some() || def.serial,
-            is_identity,
-            def.generated.is_some(),
-        ) {
-            (true, true, _) => return Err(twice("default", "identity")),
-            (true, _, true) => return Err(twice("default", "generation expression")),
-            (_, true, true) => return Err(twice("identity", "generation expression")),
-            _ => {}
-        }
-        if def.not_null == Some(false) && (def.serial || is_identity) {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!(
-                    "conflicting NULL/NOT NULL declarations for column \"{name}\" of table \
-                     \"{table}\""
-                ),
-            ));
-        }
+        check_clause_conflicts(def, table)?;
         let default = match &def.default {
             Some(expr) => Some(self.bind_default(expr, &name, ty)?.0),
             None => None,
@@ -381,60 +390,84 @@ impl Ddl {
             if like.identity
                 && let Some(identity) = column.identity
             {
+                let sequence = column
+                    .sequence
+                    .and_then(|oid| self.catalog().sequences.get(&oid));
                 wanted.push(WantedSequence {
                     column: table.columns.len(),
-                    options: SequenceOptions::default(),
+                    options: sequence.map(|found| options_of(found)).unwrap_or_default(),
                     ty: column.ty.oid,
                     identity: Some(identity),
                 });
             }
             table.columns.push(copy);
         }
-        let ident = |name: &str| ast::Ident::with_quote('"', name);
-        if like.constraints {
-            for check in &source.checks {
+        like_constraints(&source, like, constraints)
+    }
+}
+
+/// Appends the checks and keys that LIKE copies from `source`.
+fn like_constraints(
+    source: &TableDesc,
+    like: &LikeClause,
+    constraints: &mut Vec<Constraint>,
+) -> Result<(), SqlError> {
+    let ident = |name: &str| ast::Ident::with_quote('"', name);
+    if like.constraints {
+        for check in &source.checks {
+            constraints.push(Constraint {
+                name: Some(ident(&check.name)),
+                kind: ConstraintKind::Check(Box::new(crate::parse::expression(&check.expr)?)),
+                deferral: Deferral::Never,
+                not_valid: false,
+                options: Vec::new(),
+            });
+        }
+    }
+    if like.indexes {
+        for index in &source.indexes {
+            let mut add = |kind| {
                 constraints.push(Constraint {
-                    name: Some(ident(&check.name)),
-                    kind: ConstraintKind::Check(Box::new(crate::parse::expression(&check.expr)?)),
-                    deferral: Deferral::Never,
+                    name: None,
+                    kind,
                     not_valid: false,
                     options: Vec::new(),
+                    deferral: index.deferral,
                 });
-            }
-        }
-        if like.indexes {
-            use crate::catalog::desc::IndexKind;
-            for index in &source.indexes {
-                let mut add = |kind| {
-                    constraints.push(Constraint {
-                        name: None,
-                        kind,
-                        not_valid: false,
-                        options: Vec::new(),
-                        deferral: index.deferral,
-                    });
-                };
-                let name = |p: &usize| source.columns.get(*p).map(|c| ident(&c.name));
-                let columns = index
-                    .columns
-                    .iter()
-                    .filter_map(|c| name(&c.column))
-                    .collect();
-                let include = index.include.iter().filter_map(name).collect();
-                match index.kind {
-                    IndexKind::Primary => add(ConstraintKind::PrimaryKey { columns, include }),
-                    IndexKind::UniqueConstraint => add(ConstraintKind::Unique {
-                        columns,
-                        include,
-                        nulls_not_distinct: index.nulls_not_distinct,
-                    }),
-                    IndexKind::Unique | IndexKind::Plain => {
-                        return Err(SqlError::unsupported("LIKE INCLUDING INDEXES of an index"));
-                    }
+            };
+            let name = |p: &usize| source.columns.get(*p).map(|c| ident(&c.name));
+            let columns = index
+                .columns
+                .iter()
+                .filter_map(|c| name(&c.column))
+                .collect();
+            let include = index.include.iter().filter_map(name).collect();
+            match index.kind {
+                IndexKind::Primary => add(ConstraintKind::PrimaryKey { columns, include }),
+                IndexKind::UniqueConstraint => add(ConstraintKind::Unique {
+                    columns,
+                    include,
+                    nulls_not_distinct: index.nulls_not_distinct,
+                }),
+                IndexKind::Unique | IndexKind::Plain => {
+                    return Err(SqlError::unsupported("LIKE INCLUDING INDEXES of an index"));
                 }
             }
         }
-        Ok(())
+    }
+    Ok(())
+}
+
+/// The options that define a sequence like this one.
+fn options_of(sequence: &SequenceDesc) -> SequenceOptions {
+    SequenceOptions {
+        start: Some(sequence.start),
+        increment: Some(sequence.increment),
+        min: Some(Some(sequence.min)),
+        max: Some(Some(sequence.max)),
+        cache: Some(sequence.cache),
+        cycle: Some(sequence.cycle),
+        ..SequenceOptions::default()
     }
 }
 
