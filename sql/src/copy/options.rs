@@ -81,6 +81,15 @@ fn flag(name: &str, value: &CopyOption) -> Result<bool, SqlError> {
     option_flag(name, text)
 }
 
+fn format_named(name: &str) -> Result<CopyFormat, SqlError> {
+    match name {
+        "text" => Ok(CopyFormat::Text),
+        "csv" => Ok(CopyFormat::Csv),
+        "binary" => Ok(CopyFormat::Binary),
+        _ => Err(invalid(format!("COPY format \"{name}\" not recognized"))),
+    }
+}
+
 fn columns(name: &str, value: &CopyOption) -> Result<Columns, SqlError> {
     match value {
         CopyOption::All => Ok(Columns::All),
@@ -126,17 +135,7 @@ impl GivenOptions {
             }
             seen.push(name);
             match name.as_str() {
-                "format" => {
-                    let word = text(name, value)?;
-                    options.format = Some(match word.as_str() {
-                        "text" => CopyFormat::Text,
-                        "csv" => CopyFormat::Csv,
-                        "binary" => CopyFormat::Binary,
-                        _ => {
-                            return Err(invalid(format!("COPY format \"{word}\" not recognized")));
-                        }
-                    });
-                }
+                "format" => options.format = Some(format_named(&text(name, value)?)?),
                 "csv" => options.format = Some(CopyFormat::Csv),
                 "binary" => options.format = Some(CopyFormat::Binary),
                 "freeze" => {

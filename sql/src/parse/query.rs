@@ -450,17 +450,18 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
         out.having = Some(expr(p)?);
     }
     if p.eat(&["window"]) {
-        out.named_window = p.commas(|p| {
-            let name = p.column_id()?;
-            p.expect_words(&["as"])?;
-            let spec = p.parens(window_body)?;
-            Ok(NamedWindowDefinition(
-                name,
-                NamedWindowExpr::WindowSpec(spec),
-            ))
-        })?;
+        out.named_window = p.commas(named_window)?;
     }
+
     Ok(out)
+}
+
+/// One definition of a WINDOW clause.
+fn named_window(p: &mut Parser<'_>) -> Parse<NamedWindowDefinition> {
+    let name = p.column_id()?;
+    p.expect_words(&["as"])?;
+    let spec = NamedWindowExpr::WindowSpec(p.parens(window_body)?);
+    Ok(NamedWindowDefinition(name, spec))
 }
 
 /// Parses the select list after RETURNING.

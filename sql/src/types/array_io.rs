@@ -76,26 +76,35 @@ pub(super) fn parse(
         lengths.into_iter().map(|l| (l.unwrap_or(0), 1)).collect()
     };
     if !declared_bounds.is_empty() {
-        if declared_bounds.len() != dims.len()
-            || declared_bounds
-                .iter()
-                .zip(&dims)
-                .any(|((l, u), (n, _))| u - l + 1 != *n)
-        {
-            return Err(malformed(
-                text,
-                "Specified array dimensions do not match array contents.",
-            ));
-        }
-        for (dim, (l, _)) in dims.iter_mut().zip(&declared_bounds) {
-            dim.1 = *l;
-        }
+        apply_bounds(&declared_bounds, &mut dims, text)?;
     }
+
     Ok(Datum::Array(Arc::new(ArrayValue {
         element: ty.element,
         dims,
         items,
     })))
+}
+
+/// Gives each dimension, a length and a lower bound, the bounds that `text` declares for it.
+fn apply_bounds(
+    bounds: &[(i32, i32)],
+    dims: &mut [(i32, i32)],
+    text: &str,
+) -> Result<(), SqlError> {
+    let lengths = bounds
+        .iter()
+        .map(|(lower, upper)| i64::from(*upper) - i64::from(*lower) + 1);
+    if !lengths.eq(dims.iter().map(|(length, _)| i64::from(*length))) {
+        return Err(malformed(
+            text,
+            "Specified array dimensions do not match array contents.",
+        ));
+    }
+    for (dim, (lower, _)) in dims.iter_mut().zip(bounds) {
+        dim.1 = *lower;
+    }
+    Ok(())
 }
 
 impl Parser<'_> {

@@ -240,13 +240,9 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
             if let Some(function) = registry().functions().find(|f| f.oid == oid) {
                 out.push_str(function.name);
                 if ty == Oid::REGPROCEDURE {
-                    let args: Vec<String> = function
-                        .args
-                        .iter()
-                        .map(|a| super::format_type(PgType::new(*a), cx.types()))
-                        .collect();
-                    out.push_str(&format!("({})", args.join(",")));
+                    out.push_str(&argument_list(function.args, cx));
                 }
+
                 return;
             }
             if let Some((_, name)) = SUPPORT.iter().find(|(o, _)| *o == oid) {
@@ -267,4 +263,10 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         }
     }
     out.push_str(itoa::Buffer::new().format(oid.0));
+}
+
+/// The argument types of a function, as regprocedure prints them.
+fn argument_list(types: &[Oid], cx: &dyn EvalContext) -> String {
+    let name = |ty: &Oid| super::format_type(PgType::new(*ty), cx.types());
+    format!("({})", types.iter().map(name).collect::<Vec<_>>().join(","))
 }

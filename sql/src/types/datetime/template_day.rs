@@ -267,12 +267,7 @@ impl Fields {
         }
         if self.week.known() {
             if weeks {
-                let day = match self.weekday.0 {
-                    0 => 0,
-                    1 => 6,
-                    day => day - 2,
-                };
-                start = Some(iso_week_start(year, self.week.0) + day);
+                start = Some(iso_week_start(year, self.week.0) + days_after_monday(self.weekday.0));
             } else {
                 self.day_of_year.0 = (self.week.0 - 1) * 7 + 1;
             }
@@ -333,4 +328,13 @@ fn month_of(year: i64, of_year: i64) -> (i64, i64) {
     }
     debug_assert!(of_year > 365 + i64::from(is_leap(year)));
     (13, day)
+}
+
+/// `weekday` counts from 1 for Sunday; 0 stands for none.
+fn days_after_monday(weekday: i64) -> i64 {
+    match weekday {
+        0 => 0,
+        1 => 6,
+        day => day - 2,
+    }
 }
