@@ -10,12 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use pontoon_raft::{GroupId, ReplicaId};
+
 use super::*;
+use crate::cluster::OpenReplica;
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::keys::{self, Key};
+use crate::range::Descriptor;
 use crate::shell::Volume;
-use crate::storage::Reserve;
+use crate::storage::{Reserve, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 use crate::txn::{IsolationLevel, ScanOptions, TxnOptions};
 
@@ -246,6 +250,46 @@ async fn a_directory_in_use_is_refused_with_the_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
+    const RANGE: u64 = 900;
+    let member = |replica| OpenReplica {
+        descriptor: Descriptor {
+            range: RANGE,
+            generation: 1,
+            span: keys::Span {
+                start: "y".into(),
+                end: "z".into(),
+            },
+            frozen: None,
+        },
+        replica: ReplicaId(replica),
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let db = open(directory.path()).await.unwrap();
+    let store = &db.node().store;
+    store.open_member(&member(354)).await.unwrap();
+
+    // The steps of a removal, up to that of the log.
+    let mut tombstone = WriteBatch::default();
+    tombstone.put(
+        Space::Meta,
+        keys::meta::removed_replica(RANGE),
+        bytes::Bytes::copy_from_slice(&354_u64.to_be_bytes()),
+    );
+    store.write_engine(tombstone).await.unwrap();
+    store.router.ranges.remove(RANGE);
+    store.host.close_group(GroupId(RANGE)).await;
+
+    let opened = store.open_member(&member(469)).await;
+    db.shutdown().await.unwrap();
+    drop(db);
+    let db = open(directory.path()).await.unwrap();
+    assert_eq!(opened.unwrap(), Some(ReplicaId(469)));
+    let owner = db.node().store.host.log_owner(GroupId(RANGE));
+    assert_eq!(owner, Some(ReplicaId(469)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_and_future_directories_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("letter.txt"), "dear").unwrap();
@@ -340,7 +384,7 @@ async fn garbage_goes_and_what_is_read_stays() {
         4,
         "two versions, the tombstone and its mark"
     );
-    let entries = crate::storage::Space::History;
+    let entries = Space::History;
     let left = user
         .state()
         .engine

@@ -140,6 +140,19 @@ fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
         .collect())
 }
 
+/// Removes the log that an interrupted removal or creation of an older replica has left.
+///
+/// Invariant: the older id is never reopened, since the id of `replica` is durable, and later its tombstone.
+async fn remove_older_log(host: &Host, group: GroupId, replica: ReplicaId) -> Result<(), Error> {
+    if host.log_owner(group).is_none_or(|owner| owner >= replica) {
+        return Ok(());
+    }
+    let destroyed = host.destroy_group(group).await;
+    destroyed.map_err(|error| Error::Storage {
+        message: error.to_string(),
+    })
+}
+
 /// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
 /// split-off range because it was only a learner of the parent.
 pub(super) async fn open(
@@ -167,6 +180,9 @@ pub(super) async fn open(
     };
     if closed(&**engine, range)?.is_some_and(|closed| replica <= closed) {
         return Ok(None);
+    }
+    if joined.is_some() {
+        remove_older_log(&opener.host, GroupId(range), replica).await?;
     }
     let state = RangeState::open(
         Arc::clone(engine),
@@ -249,8 +265,8 @@ impl Store {
         }
     }
 
-    /// Creates an empty replica for the leader to fill, and returns its id; `None` if the id has a
-    /// tombstone. An existing empty replica is reused under its own id, because the change that
+    /// Creates an empty replica for the leader to fill, and returns its id; `None` if the id is
+    /// obsolete. An existing empty replica is reused under its own id, because the change that
     /// created it may still add it to the range.
     ///
     /// # Errors
@@ -281,6 +297,10 @@ impl Store {
             )));
         }
         if closed(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
+            return Ok(None);
+        }
+        // The store could not be opened with this id beside the log of a later one.
+        if self.host.log_owner(GroupId(range)) > Some(*replica) {
             return Ok(None);
         }
         self.check_unclaimed(descriptor)?;

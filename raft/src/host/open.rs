@@ -191,6 +191,12 @@ impl Host {
             .collect()
     }
 
+    /// The replica whose log of a group is stored here, whether or not the group is open.
+    pub fn log_owner(&self, group: GroupId) -> Option<ReplicaId> {
+        let mut logs = self.inner.host_context.log.groups().into_iter();
+        logs.find_map(|(id, replica)| (id == group).then_some(replica))
+    }
+
     /// Event counts since the host was opened.
     pub fn counts(&self) -> HostCounts {
         self.inner.host_context.counters.read()
