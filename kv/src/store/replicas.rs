@@ -140,14 +140,9 @@ fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
         .collect())
 }
 
-/// Removes the log that an interrupted removal or creation of an older replica has left.
-///
-/// Invariant: the older id is never reopened, since the id of `replica` is durable, and later its tombstone.
-async fn remove_older_log(host: &Host, group: GroupId, replica: ReplicaId) -> Result<(), Error> {
-    if host.log_owner(group).is_none_or(|owner| owner >= replica) {
-        return Ok(());
-    }
-    let destroyed = host.destroy_group(group).await;
+/// Stops a range's Raft group and durably removes its log.
+async fn destroy_log(host: &Host, range: u64) -> Result<(), Error> {
+    let destroyed = host.destroy_group(GroupId(range)).await;
     destroyed.map_err(|error| Error::Storage {
         message: error.to_string(),
     })
@@ -181,8 +176,13 @@ pub(super) async fn open(
     if closed(&**engine, range)?.is_some_and(|closed| replica <= closed) {
         return Ok(None);
     }
-    if joined.is_some() {
-        remove_older_log(&opener.host, GroupId(range), replica).await?;
+    // An interrupted removal or creation may have left the log of an older replica.
+    // Invariant: its id is never reopened, since the id of `replica` is durable, and later its tombstone.
+    if joined.is_some()
+        && let Some(owner) = opener.host.log_owner(GroupId(range))
+        && owner < replica
+    {
+        destroy_log(&opener.host, range).await?;
     }
     let state = RangeState::open(
         Arc::clone(engine),
@@ -377,7 +377,7 @@ impl Store {
         // Invariant: a range's log is removed only once the merge is durable. Until then the merge
         // entry may be replayed, and needs the range intact.
         self.sync_engine().await?;
-        self.destroy_log(range).await?;
+        destroy_log(&self.host, range).await?;
         // Remove metadata that the replica wrote meanwhile. Its rows now belong to the left range.
         self.delete_replica_data(range).await
     }
@@ -390,13 +390,6 @@ impl Store {
             return Ok(());
         }
         self.close(range, ReplicaId(ALL_REPLICAS_REMOVED)).await
-    }
-
-    async fn destroy_log(&self, range: u64) -> Result<(), Error> {
-        let destroyed = self.host.destroy_group(GroupId(range)).await;
-        destroyed.map_err(|error| Error::Storage {
-            message: error.to_string(),
-        })
     }
 
     /// Whether this node has recorded that the range was merged away.
@@ -450,7 +443,7 @@ impl Store {
             held.state().invalidate_reads(true);
         }
         self.router.ranges.remove(range);
-        self.destroy_log(range).await?;
+        destroy_log(&self.host, range).await?;
         self.delete_replica_data(range).await?;
         tracing::debug!(range, %replica, "holds a replica no more");
         Ok(())
@@ -485,7 +478,7 @@ impl Store {
     /// has split off since is not among them, though it is not open yet.
     pub(crate) async fn clear_closed(&self, left: &[u64]) -> Result<(), Error> {
         for range in left {
-            self.destroy_log(*range).await?;
+            destroy_log(&self.host, *range).await?;
             self.delete_replica_data(*range).await?;
         }
         Ok(())
