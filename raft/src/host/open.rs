@@ -193,8 +193,7 @@ impl Host {
 
     /// The replica whose log of a group is stored here, whether or not the group is open.
     pub fn log_owner(&self, group: GroupId) -> Option<ReplicaId> {
-        let mut logs = self.inner.host_context.log.groups().into_iter();
-        logs.find_map(|(id, replica)| (id == group).then_some(replica))
+        self.inner.host_context.log.owner(group)
     }
 
     /// Event counts since the host was opened.

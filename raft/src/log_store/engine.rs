@@ -29,6 +29,9 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Groups that have a log, in order, with the replica each belongs to.
     fn groups(&self) -> Vec<(GroupId, ReplicaId)>;
 
+    /// The replica that a group's log belongs to, if there is a log.
+    fn owner(&self, group: GroupId) -> Option<ReplicaId>;
+
     /// Removes a group and its whole log. The caller must have shut the group down.
     fn remove_group(&self, group: GroupId, done: Done);
 

@@ -408,6 +408,11 @@ impl LogEngine for RaftLog {
             .collect()
     }
 
+    fn owner(&self, group: GroupId) -> Option<ReplicaId> {
+        let groups = self.shared.groups.read();
+        Some(groups.get(&group)?.index.lock().meta.replica)
+    }
+
     fn remove_group(&self, group: GroupId, done: Done) {
         let Some(removed) = self.shared.groups.read().get(&group).cloned() else {
             return done(Ok(()));
