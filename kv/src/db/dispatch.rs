@@ -1,5 +1,6 @@
 //! Passes each request from another node to the component that handles it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -53,7 +54,9 @@ impl Node {
                 self.coordinator.receive_report(report).map(Answer::View)
             }
             Call::Open(request) => {
-                let opened = self.store.open_member(&request).await?;
+                let store = Arc::clone(&self.store);
+                let open = async move { store.open_member(&request).await };
+                let opened = self.router.runtime.run_to_completion(open).await?;
                 Ok(opened.map_or(Answer::Closed, Answer::Opened))
             }
             Call::Close {
@@ -61,7 +64,9 @@ impl Node {
                 replica,
                 membership,
             } => {
-                self.store.close_member(range, replica, membership).await?;
+                let store = Arc::clone(&self.store);
+                let close = async move { store.close_member(range, replica, membership).await };
+                self.router.runtime.run_to_completion(close).await?;
                 Ok(Answer::Done)
             }
             Call::Change(change) => Box::pin(self.store.change(change))

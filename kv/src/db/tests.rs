@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
 use pontoon_raft::{GroupId, ReplicaId};
 
 use super::*;
-use crate::cluster::OpenReplica;
+use crate::cluster::{Call, OpenReplica};
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::keys::{self, Key};
@@ -249,10 +250,11 @@ async fn a_directory_in_use_is_refused_with_the_owner() {
     db.shutdown().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
-    const RANGE: u64 = 900;
-    let member = |replica| OpenReplica {
+const RANGE: u64 = 900;
+
+/// The request for an empty replica of [`RANGE`].
+fn member(replica: u64) -> OpenReplica {
+    OpenReplica {
         descriptor: Descriptor {
             range: RANGE,
             generation: 1,
@@ -263,7 +265,34 @@ async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
             frozen: None,
         },
         replica: ReplicaId(replica),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_request_still_opens_or_closes_its_replica() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = open(directory.path()).await.unwrap();
+    let (node, replica) = (db.node(), ReplicaId(354));
+    let close = Call::Close {
+        range: RANGE,
+        replica,
+        membership: None,
     };
+    for (call, owner) in [
+        (Call::Open(member(replica.0)), Some(replica)),
+        (close, None),
+    ] {
+        // Polls the request once, which takes the mutex, and drops it.
+        node.answer(call).now_or_never();
+        let _guard = node.store.replica_mutex.lock().await;
+        assert_eq!(node.store.host.log_owner(GroupId(RANGE)), owner);
+        assert_eq!(node.router.ranges.of(RANGE).is_some(), owner.is_some());
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
     let directory = tempfile::tempdir().unwrap();
     let db = open(directory.path()).await.unwrap();
     let store = &db.node().store;

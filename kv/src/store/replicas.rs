@@ -3,6 +3,8 @@
 //!
 //! Invariant: a closed replica id is never reopened on this node: its tombstone is durable before
 //! any of the replica's data is removed.
+//!
+//! Opening and closing take several steps and are not cancel safe: a request runs them to completion.
 
 use std::sync::Arc;
 #[cfg(test)]
