@@ -244,6 +244,8 @@ fn a_dropped_table_gives_a_full_disk_its_room_back() {
                  FROM generate_series(0, 3231) i GROUP BY 1";
     client.query(noise).unwrap();
     client.query(create).unwrap();
+    // AS OF SYSTEM TIME rounds down to a millisecond.
+    client.query("SELECT pg_sleep(0.002)").unwrap();
     let before = client.scalar("SELECT now()").unwrap().unwrap();
     let (mut batch, mut first) = (0, None);
     for round in 0..rounds {

@@ -4,7 +4,7 @@ use std::thread;
 
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
-use super::Cluster;
+use super::{Cluster, wait_for};
 
 fn connect(cluster: &Cluster, node: usize, database: &str) -> Result<Client, WireError> {
     Client::connect(&Address {
@@ -128,7 +128,10 @@ fn an_enum_is_changed_on_one_node_and_used_on_the_others() {
         "m"
     );
     reader.simple("COMMIT").unwrap();
-    let before = answer(admin, "SELECT clock_timestamp() FROM pg_sleep(0.01)");
+    // After an election in range 1, commit timestamps are ahead of the clock for a few seconds.
+    let present = "SELECT v FROM t AS OF SYSTEM TIME now() WHERE id = 1";
+    wait_for("m", || answer(admin, present));
+    let before = answer(admin, "SELECT now()");
     admin
         .simple("SELECT pg_sleep(0.01); ALTER TYPE size RENAME VALUE 'l' TO 'xl'")
         .unwrap();
