@@ -26,15 +26,15 @@ pub(crate) enum Fault {
     EarlyLockTakeover,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
-    /// A spilled transaction takes its commit timestamp without clearing its open mark.
+    /// A spilled transaction takes its commit timestamp while its primary intent still lets readers pass.
     KeepsOpenMark,
     /// A leader closes a timestamp without waiting for commits in flight.
     ClosesEarly,
     /// Async commit recovery checks only the primary intent.
     SkipsProbes,
-    /// The commit of a child does not validate that its parent was not removed.
+    /// Foreign keys: the commit of a child row does not validate that its parent was not removed.
     IgnoresRemovals,
-    /// The commit that removes a parent does not validate that it has no new children.
+    /// Foreign keys: the commit that removes a parent row does not validate that it has no new children.
     IgnoresChildren,
     /// A change of the bounds does not wait for another one.
     OverlapsSplits,
@@ -78,7 +78,7 @@ pub(crate) struct Planted {
     /// Not a bug: a delay between taking the commit timestamp and writing the record, as on a busy node.
     #[cfg(test)]
     pub(crate) decides_late_ms: AtomicU64,
-    /// Not a bug: a delay before a merged range is closed.
+    /// Not a bug: a delay before the replica of a merged range is shut down.
     #[cfg(test)]
     pub(crate) closes_late_ms: AtomicU64,
 }

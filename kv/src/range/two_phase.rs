@@ -63,7 +63,7 @@ pub enum DecidedBy {
     AllIntents {
         /// All keys that it writes but the primary one.
         others: Arc<[Bytes]>,
-        /// As [`super::CommitRequest::catalog_at`].
+        /// When the catalog was read. The prewrite fails if it may have changed since.
         catalog_at: Option<Timestamp>,
     },
 }
@@ -182,6 +182,7 @@ impl Replica {
             Some(timestamps) => timestamps.next().await?,
             None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
         };
+        // The epoch changes when a snapshot replaces the rows or the replica is removed.
         let epoch = self.rows_epoch();
         // Check leadership under the latches: the state read below is from this term or later.
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {

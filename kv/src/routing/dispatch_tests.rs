@@ -15,12 +15,12 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
     let node = start_in_memory(DbConfig::default(), None).await.unwrap();
     let first = keys::user_span().start;
     let key = |name: &str| Bytes::from([&*first, name.as_bytes()].concat());
-    let (before, cut, behind) = (key("a"), key("m"), key("x"));
-    let is_held = |key: &Bytes| matches!(node.router.route(key), Ok(Route::Local(_)));
-    assert!(is_held(&before) && is_held(&behind));
+    let (left_key, split_key, right_key) = (key("a"), key("m"), key("x"));
+    let routes_locally = |key: &Bytes| matches!(node.router.route(key), Ok(Route::Local(_)));
+    assert!(routes_locally(&left_key) && routes_locally(&right_key));
 
-    let mut right = node.router.ranges.at(&cut).unwrap().state().descriptor();
-    right.span.start = cut.clone();
+    let mut right = node.router.ranges.at(&split_key).unwrap().state().descriptor();
+    right.span.start = split_key.clone();
     let address = |generation| Address {
         descriptor: crate::range::Descriptor {
             range: right.range + 100,
@@ -32,15 +32,15 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
     };
     // An address that is not newer changes nothing.
     node.router.learn_address(address(right.generation));
-    assert!(is_held(&before) && is_held(&behind));
+    assert!(routes_locally(&left_key) && routes_locally(&right_key));
     node.router.learn_address(address(right.generation + 1));
-    assert!(is_held(&before) && !is_held(&behind));
+    assert!(routes_locally(&left_key) && !routes_locally(&right_key));
 
     // The local replica applies the split, and the new range is opened.
-    let replica = node.router.ranges.at(&before).unwrap();
-    replica.split(&cut, right.range + 100).await.unwrap();
-    while !is_held(&behind) {
+    let replica = node.router.ranges.at(&left_key).unwrap();
+    replica.split(&split_key, right.range + 100).await.unwrap();
+    while !routes_locally(&right_key) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert!(is_held(&before));
+    assert!(routes_locally(&left_key));
 }

@@ -40,6 +40,7 @@ pub struct Gateway {
     pub(crate) lease: Mutex<NodeLease>,
     /// Commit latencies of write transactions.
     pub(crate) commit_times: Histogram,
+    /// Temporary files for writes that spill from memory.
     pub(crate) scratch: Arc<dyn Scratch>,
     /// Large transactions wait for its compaction.
     pub(crate) engine: Arc<dyn Engine>,

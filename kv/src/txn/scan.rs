@@ -38,6 +38,7 @@ pub struct Scan {
     held: Option<(Bytes, Bytes)>,
     saw_newer_version: bool,
     done: bool,
+    /// The span holds rows that only this session sees, such as those of a temporary table.
     is_private: bool,
 }
 

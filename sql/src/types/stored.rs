@@ -7,7 +7,7 @@ use super::oid::Oid;
 pub enum StoredObject {
     /// The rows of a table, or the entries of one of its indexes.
     Index {
-        /// The table's storage.
+        /// The table's id in keys, like PostgreSQL's relfilenode.
         storage: u32,
         /// The index within it.
         id: u32,

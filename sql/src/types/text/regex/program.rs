@@ -1,7 +1,7 @@
 //! The nondeterministic automaton of a pattern.
 //!
-//! Every part of a pattern whose bounds matter later is a fragment of one graph, with an entry and
-//! an exit of its own.
+//! Every part of a pattern whose start and end positions matter later is a fragment of one graph, with an
+//! entry and an exit of its own.
 //!
 //! Invariant: within a fragment no edge leads to its entry and none leaves its exit, so that a
 //! fragment can be run alone, in both directions, by stopping there.
@@ -13,7 +13,7 @@ use super::parser::{Condition, Node, Pattern};
 /// Maximum number of NFA states. PostgreSQL's limit is on memory and allows about as many.
 const STATES_MAX: u32 = 60_000;
 
-/// Maximum number of pattern nodes visited while expanding bounds.
+/// Maximum number of pattern nodes visited while expanding repetition counts.
 pub(super) const VISITS_MAX: u32 = 1_000_000;
 
 /// Maximum number of distinct conditions in a pattern: the bits of a mask.
@@ -206,7 +206,7 @@ impl<'p> Builder<'p> {
         from: State,
     ) -> Result<State, PatternError> {
         match self.groups.get(group).copied().flatten() {
-            Some(node) => self.add_repeat(node, min, max, from, false),
+            Some(node) => self.expand_repeat(node, min, max, from, false),
             None => self.state(),
         }
     }
@@ -218,7 +218,7 @@ impl<'p> Builder<'p> {
         (min, max): (u32, Option<u32>),
         from: State,
     ) -> Result<State, PatternError> {
-        self.add_repeat(node, min, max, from, true)
+        self.expand_repeat(node, min, max, from, true)
     }
 
     fn add_node(
@@ -255,12 +255,12 @@ impl<'p> Builder<'p> {
                 None => self.state(),
             },
             Node::Repeat(node, repeat) => {
-                self.add_repeat(node, repeat.min, repeat.max, from, conditions)
+                self.expand_repeat(node, repeat.min, repeat.max, from, conditions)
             }
         }
     }
 
-    fn add_repeat(
+    fn expand_repeat(
         &mut self,
         node: &'p Node,
         min: u32,
