@@ -32,7 +32,7 @@ pub enum TransactionStatus {
 /// Some rows of a result.
 #[derive(Clone, Debug)]
 pub enum RowBatch {
-    /// Rows of single values, from the point path.
+    /// Rows of single values, from statements that bypass DataFusion.
     Rows(Vec<Vec<Datum>>),
     /// Columns, from DataFusion; all have `rows` values.
     Columns {

@@ -42,6 +42,7 @@ struct State {
     move_requested: bool,
     /// When this poll last handed its Tokio worker to another thread.
     handed_off_at: Option<Instant>,
+    /// When this poll began.
     began: Option<Instant>,
 }
 
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_goes_on_only_where_it_wants_to_be() {
+    fn a_session_resumes_only_at_the_requested_place() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut session = pin!(async {
             yield_if_long().await;
@@ -206,10 +207,10 @@ mod tests {
     #[test]
     fn outside_of_a_session_nothing_waits() {
         let mut cx = Context::from_waker(Waker::noop());
-        let mut nowhere = pin!(async {
+        let mut sessionless = pin!(async {
             move_to_pool().await;
             return_to_session_thread().await;
         });
-        assert_eq!(nowhere.as_mut().poll(&mut cx), Poll::Ready(()));
+        assert_eq!(sessionless.as_mut().poll(&mut cx), Poll::Ready(()));
     }
 }

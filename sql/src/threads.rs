@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_that_never_give_way_hold_up_no_other() {
+    fn tasks_that_never_yield_block_no_other_task() {
         let threads = LongThreads::start().unwrap();
         let count = std::thread::available_parallelism().unwrap().get() * 4;
         // Every task blocks its thread until all of them have one.
@@ -171,34 +171,34 @@ mod tests {
     }
 
     #[test]
-    fn wakes_from_everywhere_lose_nothing_and_poll_once_at_a_time() {
+    fn concurrent_wakes_are_not_lost() {
         const ROUNDS: usize = 5_000;
         let threads = LongThreads::start().unwrap();
         let (done, ended) = std::sync::mpsc::channel();
-        let (ask, mut asked) = mpsc::channel::<usize>(1);
+        let (sender, mut receiver) = mpsc::channel::<usize>(1);
         let sum = Arc::new(AtomicUsize::new(0));
         let summed = Arc::clone(&sum);
         threads.spawn(async move {
-            while let Some(number) = asked.recv().await {
+            while let Some(number) = receiver.recv().await {
                 summed.fetch_add(number, Ordering::Relaxed);
             }
             done.send(()).unwrap();
         });
         for _ in 0..4 {
-            let ask = ask.clone();
+            let sender = sender.clone();
             threads.spawn(async move {
                 for number in 0..ROUNDS {
-                    ask.send(number).await.unwrap();
+                    sender.send(number).await.unwrap();
                 }
             });
         }
-        drop(ask);
+        drop(sender);
         ended.recv_timeout(Duration::from_secs(60)).unwrap();
         assert_eq!(sum.load(Ordering::Relaxed), 4 * ROUNDS * (ROUNDS - 1) / 2);
     }
 
     #[test]
-    fn timers_go_on_and_a_panic_ends_one_task_only() {
+    fn timers_fire_and_a_panic_ends_one_task_only() {
         let threads = LongThreads::start().unwrap();
         let (done, ended) = std::sync::mpsc::channel();
         threads.spawn(async { panic!("on purpose") });

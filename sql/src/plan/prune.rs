@@ -155,17 +155,18 @@ pub fn prune(plan: &mut Plan, needed: &Needed) {
     with_stack(|| pruned(plan, needed));
 }
 
+/// The body of [`prune`], which provides the stack for the recursion.
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn pruned(plan: &mut Plan, needed: &Needed) {
-    let mut below = needed.clone();
-    for_each_expr(plan, &mut |e| below.append(&mut free::of_expr(e)));
+    let mut input_needs = needed.clone();
+    for_each_expr(plan, &mut |e| input_needs.append(&mut free::of_expr(e)));
     let Plan { op, columns, .. } = plan;
     match op {
         Op::Unit | Op::Empty | Op::Values(_) | Op::Function { .. } | Op::ExchangeInput(_) => {}
         Op::Virtual { positions, .. } | Op::CteRef { positions, .. } => {
             keep(columns, positions, needed);
         }
-        Op::Scan(scan) => keep(columns, &mut scan.positions, &below),
+        Op::Scan(scan) => keep(columns, &mut scan.positions, &input_needs),
         Op::Project { input, exprs } => {
             let mut kept: Vec<bool> = columns.iter().map(|c| needed.contains(&c.id)).collect();
             // A volatile expression is evaluated even if its result is unused.
@@ -182,7 +183,7 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
         }
         Op::ProjectSet { input, .. } | Op::Window { input, .. } => {
             let own = columns.split_off(input.columns.len());
-            prune(input, &below);
+            prune(input, &input_needs);
             columns.clone_from(&input.columns);
             columns.extend(own);
         }
@@ -190,14 +191,14 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
         | Op::Sort { input, .. }
         | Op::Limit { input, .. }
         | Op::Lock { input, .. } => {
-            prune(input, &below);
+            prune(input, &input_needs);
             columns.clone_from(&input.columns);
         }
         Op::Distinct { input, on } => {
             if on.is_empty() {
-                below.extend(input.columns.iter().map(|c| c.id));
+                input_needs.extend(input.columns.iter().map(|c| c.id));
             }
-            prune(input, &below);
+            prune(input, &input_needs);
             columns.clone_from(&input.columns);
         }
         Op::Join {
@@ -210,10 +211,10 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
             if *lateral {
                 let (mut used, mut produced) = (Needed::new(), Needed::new());
                 outer_of(right, &mut used, &mut produced);
-                below.append(&mut (&used - &produced));
+                input_needs.append(&mut (&used - &produced));
             }
-            prune(left, &below);
-            prune(right, &below);
+            prune(left, &input_needs);
+            prune(right, &input_needs);
             columns.clone_from(&left.columns);
             if !matches!(
                 kind,
@@ -274,6 +275,7 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
     }
 }
 
+/// Retains the `needed` columns and their entries in `positions`.
 fn keep(columns: &mut Vec<crate::bind::tree::Column>, positions: &mut Vec<usize>, needed: &Needed) {
     let kept: Vec<bool> = columns.iter().map(|c| needed.contains(&c.id)).collect();
     let mut flags = kept.iter();

@@ -81,12 +81,12 @@ fn decorrelate(
 ) -> Option<Rel> {
     let exists = matches!(query.kind, SubqueryKind::Exists);
     let mut rel = &query.rel;
-    let mut kept = Vec::new();
+    let mut uncorrelated = Vec::new();
     loop {
         match rel {
             Rel::Project { input, exprs } => {
                 // Inline the projection's expressions into the conditions.
-                for condition in conditions.iter_mut().chain(&mut kept) {
+                for condition in conditions.iter_mut().chain(&mut uncorrelated) {
                     let by = |id| {
                         exprs
                             .iter()
@@ -113,7 +113,7 @@ fn decorrelate(
             } if exists
                 && n.as_i64().is_some_and(|n| n > 0)
                 && conditions.is_empty()
-                && kept.is_empty() =>
+                && uncorrelated.is_empty() =>
             {
                 // Only a LIMIT with no conditions above it can be dropped: they must see only its rows.
                 rel = input;
@@ -123,7 +123,7 @@ fn decorrelate(
                 free::conjuncts(predicate, &mut found);
                 for condition in found {
                     if free::of_expr(&condition).is_disjoint(outer) {
-                        kept.push(condition);
+                        uncorrelated.push(condition);
                     } else if condition.has_subquery() || free::is_volatile(&condition) {
                         return None;
                     } else {
@@ -139,12 +139,12 @@ fn decorrelate(
         return None;
     }
     let core = rel.clone();
-    Some(if kept.is_empty() {
+    Some(if uncorrelated.is_empty() {
         core
     } else {
         Rel::Filter {
             input: Box::new(core),
-            predicate: Expr::And(kept),
+            predicate: Expr::And(uncorrelated),
         }
     })
 }

@@ -130,7 +130,7 @@ impl Session {
 }
 
 impl Session {
-    /// Notes which statement begins. As in PostgreSQL, EXECUTE counts as the statement that it runs.
+    /// Sets the key for `pg_stat_statements`. As in PostgreSQL, EXECUTE counts as the statement that it runs.
     pub(super) fn start_counting(&mut self, parsed: &Parsed) {
         let counted = match &parsed.statement {
             Statement::Empty | Statement::Prepare(_) | Statement::Deallocate(_) => None,

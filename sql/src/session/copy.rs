@@ -12,7 +12,7 @@ use crate::session::{Session, StatementToRun, read_only_error};
 
 impl Session {
     /// COPY.
-    pub(crate) async fn copy(&mut self, copy: &Copy, alone: bool) -> Result<Outcome, SqlError> {
+    pub(crate) async fn copy(&mut self, copy: &Copy, is_whole_txn: bool) -> Result<Outcome, SqlError> {
         if copy.file.is_some() {
             return Err(
                 SqlError::unsupported("COPY with a file of the server").with_hint(
@@ -22,7 +22,7 @@ impl Session {
         }
         let options = CopyOptions::read(&copy.options, copy.from)?;
         match &copy.subject {
-            CopySubject::Query(statement) => self.copy_out(statement, options, alone).await,
+            CopySubject::Query(statement) => self.copy_out(statement, options, is_whole_txn).await,
             CopySubject::Table(name, columns) if copy.from => {
                 self.copy_in(name, columns, options, copy.filter.as_ref())
                     .await
@@ -45,7 +45,7 @@ impl Session {
                 let Some(parsed) = parsed.pop() else {
                     return Err(SqlError::internal("empty internal statement"));
                 };
-                self.copy_out(&parsed.statement, options, alone).await
+                self.copy_out(&parsed.statement, options, is_whole_txn).await
             }
         }
     }
@@ -54,10 +54,10 @@ impl Session {
         &mut self,
         statement: &Statement,
         options: CopyOptions,
-        alone: bool,
+        is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let outcome = self
-            .run_bound(&StatementToRun::Unprepared(statement), Arc::from([]), alone)
+            .run_bound(&StatementToRun::Unprepared(statement), Arc::from([]), is_whole_txn)
             .await?;
         let Outcome::Rows {
             columns, source, ..

@@ -16,7 +16,7 @@ use crate::types::Datum;
 pub(crate) struct Cursor {
     pub(crate) columns: Arc<[OutputColumn]>,
     /// WITH HOLD: outlives its transaction, if that commits.
-    held: bool,
+    with_hold: bool,
     /// How many savepoints its transaction had set before it; `None` once that has committed.
     savepoints_before: Option<u64>,
     scroll: bool,
@@ -37,7 +37,7 @@ impl Cursor {
 
     /// Detaches a WITH HOLD cursor from its committed transaction.
     pub(super) fn commit(&mut self) {
-        self.savepoints_before.take_if(|_| self.held);
+        self.savepoints_before.take_if(|_| self.with_hold);
     }
 
     /// Reads until row `number` is there (from 1) or the source ends.
@@ -54,6 +54,7 @@ impl Cursor {
         Ok(())
     }
 
+    /// Number of rows read from the source so far.
     fn count(&self) -> i64 {
         self.start + i64::try_from(self.rows.len()).unwrap_or(i64::MAX)
     }
@@ -176,7 +177,7 @@ impl Session {
         };
         let mut cursor = Cursor {
             columns,
-            held: declare.hold,
+            with_hold: declare.hold,
             savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
             scroll: declare.scroll != Some(false),
             source: Some(source),
@@ -194,7 +195,7 @@ impl Session {
 
     /// Materializes WITH HOLD cursors before the transaction commits.
     pub(crate) async fn prepare_held_cursors(&mut self) -> Result<(), SqlError> {
-        for cursor in self.cursors.values_mut().filter(|c| c.held) {
+        for cursor in self.cursors.values_mut().filter(|c| c.with_hold) {
             cursor.read_to(i64::MAX).await?;
         }
         Ok(())

@@ -73,9 +73,9 @@ impl Engine {
     pub(super) async fn connectable(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
         let newest = async { self.catalogs.databases(&self.begin_reading().await?).await };
         let database = match self.catalogs.latest_databases().named(name) {
-            Ok(known) => match timeout(DATABASE_REFRESH_TIMEOUT, newest).await {
+            Ok(cached) => match timeout(DATABASE_REFRESH_TIMEOUT, newest).await {
                 Ok(Ok(newest)) => newest.named(name)?,
-                _ => known,
+                _ => cached,
             },
             Err(_) => newest.await?.named(name)?,
         };
@@ -117,23 +117,23 @@ impl Session {
         let Ok(database) = catalog.databases.named(used) else {
             return Ok(());
         };
-        let is_own = database.oid == catalog.database;
+        let is_current = database.oid == catalog.database;
         let is_refused = match command {
             DatabaseCommand::Create(_) => catalog.databases.named(name).is_ok(),
-            DatabaseCommand::Drop { .. } => is_own || database.is_template,
-            _ => is_own,
+            DatabaseCommand::Drop { .. } => is_current || database.is_template,
+            _ => is_current,
         };
         if is_refused {
             return Ok(());
         }
-        let asked = SessionsRequest {
+        let request = SessionsRequest {
             database: database.oid,
             terminates,
         };
         let until = Instant::now() + SESSIONS_EXIT_TIMEOUT;
         let detail = loop {
-            let count = runner.shared.engine.count_everywhere(asked).await;
-            match count.saturating_sub(usize::from(is_own)) {
+            let count = runner.shared.engine.count_everywhere(request).await;
+            match count.saturating_sub(usize::from(is_current)) {
                 0 => return Ok(()),
                 _ if Instant::now() < until => sleep(COUNT_EVERY).await,
                 1 => break "There is 1 other session using the database.".to_owned(),

@@ -110,6 +110,7 @@ impl Session {
         Ok(Prepared::utility(parsed, output, inner))
     }
 
+    /// Resolves names and types for the first time. Part of Parse, not of the Bind message.
     async fn bind_first(
         &mut self,
         parsed: Arc<Parsed>,

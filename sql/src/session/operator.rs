@@ -1,5 +1,5 @@
-//! Operator requests that reach the SQL layer through the inter-node address: formatting keys and setting
-//! split points.
+//! Administrative requests that reach the SQL layer through the inter-node address: formatting keys and
+//! setting split points.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -31,19 +31,19 @@ impl Session {
         portal: &str,
         next: impl Iterator<Item = (&'a str, Vec<WireValue>)>,
     ) {
-        let mut ahead = Vec::new();
+        let mut following = Vec::new();
         for (name, parameters) in next {
             let known = self.statements.get(name).cloned();
             let known = known.filter(|known| is_bindable(&known.parsed.statement));
             let Some(prepared) = known else { break };
             match self.decode_parameters(&prepared, &parameters) {
-                Ok(params) => ahead.push((prepared, params)),
+                Ok(params) => following.push((prepared, params)),
                 Err(_) => break,
             }
         }
-        if let Some(first) = self.portals.get(portal).filter(|_| !ahead.is_empty()) {
+        if let Some(first) = self.portals.get(portal).filter(|_| !following.is_empty()) {
             self.pipelined.push_back(first.to_pipelined());
-            self.pipelined.extend(ahead);
+            self.pipelined.extend(following);
         }
     }
 
@@ -63,9 +63,9 @@ impl Session {
         cx: &ExecContext,
         runner: &'a Runner,
     ) -> Option<BoxFuture<'a, ()>> {
-        let own = exec::rows_to_prefetch(statement, cx)?;
+        let current_rows = exec::rows_to_prefetch(statement, cx)?;
         // A plain read of one row takes one round trip anyway.
-        if self.pipelined.is_empty() && !own.iter().any(|row| row.locks() || row.through.is_some())
+        if self.pipelined.is_empty() && !current_rows.iter().any(|row| row.locks() || row.through.is_some())
         {
             return None;
         }
@@ -74,6 +74,6 @@ impl Session {
             let cx = runner.context(&cx.catalog, Arc::clone(params));
             exec::rows_to_prefetch(&bound.statement, &cx)
         });
-        runner.txn.prefetch(own.into_iter().chain(next.flatten()))
+        runner.txn.prefetch(current_rows.into_iter().chain(next.flatten()))
     }
 }

@@ -14,6 +14,7 @@ use crate::types::Oid;
 
 /// The result of binding.
 struct Cached {
+    /// Versions of the shared catalog and of the session's temporary objects.
     versions: (u64, u64),
     search_path: Arc<[String]>,
     bound: BoundExecutable,

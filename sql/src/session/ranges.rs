@@ -55,11 +55,11 @@ impl Session {
         let work = apply_split_points(&runner, &catalog, &target, &split.points, &db);
         let merge_failures = interrupts.run(Box::pin(work)).await?;
         if let Some(reason) = merge_failures.first() {
-            let left = merge_failures.len();
+            let unmerged = merge_failures.len();
             let notice = SqlError::notice(
                 Severity::Notice,
                 SqlState::SUCCESSFUL_COMPLETION,
-                format!("{left} ranges stay for now"),
+                format!("{unmerged} ranges stay for now"),
             );
             let hint =
                 "They become parts of their neighbors when they are small and nothing is moved.";
@@ -214,7 +214,7 @@ async fn points(
     let context = runner.context(catalog, Arc::from([]));
     let bound = exec::Executable::from(BoundStatement::Query(bound));
     let Outcome::Rows {
-        columns: shown,
+        columns: output_columns,
         mut source,
         ..
     } = exec::execute(&bound, context).await?
@@ -223,7 +223,7 @@ async fn points(
     };
     let mut found = BTreeSet::new();
     while let Some(batch) = source.next().await? {
-        for values in rows_of(batch, &shown) {
+        for values in rows_of(batch, &output_columns) {
             found.insert(target.key(&values)?);
         }
         if found.len() > POINTS_MAX {

@@ -196,9 +196,9 @@ impl Session {
             return outcome;
         };
         // A query outside a block usually ends its transaction, so it is not logged.
-        let kept = tx.block || matches!(outcome, Outcome::Done(_));
+        let is_loggable = tx.block || matches!(outcome, Outcome::Done(_));
         let full = |log: &ReplayLog| log.steps.len() >= STEPS_MAX;
-        let Some(log) = tx.replay_log.as_mut().filter(|log| kept && !full(log)) else {
+        let Some(log) = tx.replay_log.as_mut().filter(|log| is_loggable && !full(log)) else {
             tx.replay_log = None;
             return outcome;
         };
@@ -259,16 +259,16 @@ impl Session {
             let Some(log) = tx.replay_log.take().filter(whole) else {
                 return Err(conflict);
             };
-            let mut last = None;
+            let mut last_conflict = None;
             for attempt in attempt..REPLAYS_MAX {
-                self.restart_work(last.as_ref().unwrap_or(&conflict));
+                self.restart_work(last_conflict.as_ref().unwrap_or(&conflict));
                 self.back_off(attempt).await?;
                 match self.repeat(&log).await {
                     Ok(true) => {
                         self.transaction().replay_log = Some(log);
                         return Ok(());
                     }
-                    Err(error) if is_conflict(&error) => last = Some(error),
+                    Err(error) if is_conflict(&error) => last_conflict = Some(error),
                     // The statement was cancelled or timed out.
                     Err(error) if self.interrupts().check().is_err() => return Err(error),
                     Ok(false) | Err(_) => return Err(conflict),
@@ -287,7 +287,7 @@ impl Session {
         for step in &log.steps {
             same = match step {
                 Step::Savepoint(number) => self.restore_savepoint(*number).await.map(|()| true),
-                Step::Statement(done) => self.repeat_one(done).await,
+                Step::Statement(logged) => self.repeat_one(logged).await,
             };
             if !matches!(same, Ok(true)) {
                 break;
@@ -299,15 +299,15 @@ impl Session {
         same
     }
 
-    async fn repeat_one(&mut self, done: &ReplayStatement) -> Result<bool, SqlError> {
-        let result_digest = done.result_digest.0.lock().clone();
+    async fn repeat_one(&mut self, logged: &ReplayStatement) -> Result<bool, SqlError> {
+        let result_digest = logged.result_digest.0.lock().clone();
         if !result_digest.ended {
             return Ok(false);
         }
-        self.replayed_settings = Some(Arc::clone(&done.settings));
-        self.statement_time = done.time;
-        let params = Arc::clone(&done.params);
-        let outcome = match &done.what {
+        self.replayed_settings = Some(Arc::clone(&logged.settings));
+        self.statement_time = logged.time;
+        let params = Arc::clone(&logged.params);
+        let outcome = match &logged.what {
             ReplaySource::Prepared(prepared) => {
                 let work = StatementToRun::Prepared(Arc::clone(prepared));
                 self.run_with_retries(&work, params, false).await?
@@ -342,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_knows_rows_and_not_their_order() {
+    fn a_digest_depends_on_rows_but_not_on_their_order() {
         let row = |n: i64, text: &str| vec![Datum::Int8(n), Datum::text(text)];
         let digest_of = |rows: &[Vec<Datum>]| {
             let mut digest = Digest::default();

@@ -56,7 +56,7 @@ pub(crate) enum StatementToRun<'a> {
 }
 
 impl StatementToRun<'_> {
-    /// The work for `statement`, nested in this DECLARE or EXPLAIN.
+    /// The `statement` nested in this DECLARE or EXPLAIN, in its prepared form if it has one.
     pub(super) fn inner<'s>(&self, statement: &'s Statement) -> StatementToRun<'s> {
         let prepared = match self {
             Self::Unprepared(_) => None,
@@ -95,9 +95,11 @@ pub struct Session {
     pub(super) has_open_readers: bool,
     /// The last statement's catalog, if it has user-defined types: results can be formatted after the commit.
     pub(super) result_catalog: Option<Arc<CatalogSnapshot>>,
+    /// Start of the current statement, in microseconds since 1970.
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
     pub(super) source_as_of: Option<Timestamp>,
+    /// When `statement_timeout` expires.
     deadline: Option<Instant>,
     /// The running statement and its `log_min_duration_statement`, if enabled.
     pub(super) duration_log: Option<(Arc<str>, Duration)>,

@@ -1,4 +1,6 @@
 //! Carries a session's temporary objects into and out of its transactions.
+//!
+//! They are stored as the KV transaction's *private rows*, which no other session sees.
 
 use pontoon_kv::PrivateRows;
 

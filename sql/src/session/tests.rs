@@ -49,7 +49,7 @@ fn shown(error: &SqlError) -> String {
 }
 
 impl Client {
-    async fn drain(&mut self, outcome: Outcome, copied: &str) -> Result<Vec<String>, SqlError> {
+    async fn drain(&mut self, outcome: Outcome, copy_data: &str) -> Result<Vec<String>, SqlError> {
         let mut out = Vec::new();
         match outcome {
             Outcome::Rows {
@@ -86,7 +86,7 @@ impl Client {
             Outcome::Done(tag) => out.push(tag),
             Outcome::Empty => {}
             Outcome::CopyIn(mut sink) => {
-                for piece in copied.as_bytes().chunks(7) {
+                for piece in copy_data.as_bytes().chunks(7) {
                     sink.data(piece).await?;
                 }
                 out.push(sink.done().await?);
@@ -104,21 +104,21 @@ impl Client {
         Ok(out)
     }
 
-    async fn try_sql(&mut self, sql: &str, copied: &str) -> Result<Vec<String>, SqlError> {
+    async fn try_sql(&mut self, sql: &str, copy_data: &str) -> Result<Vec<String>, SqlError> {
         let parsed = self.0.split(sql)?;
         let count = parsed.len();
         let mut out = Vec::new();
         for (i, statement) in parsed.iter().enumerate() {
             let outcome = self.0.run(statement, i + 1 == count).await?;
-            out.extend(self.drain(outcome, copied).await?);
+            out.extend(self.drain(outcome, copy_data).await?);
         }
         self.0.finish().await?;
         Ok(out)
     }
 
-    async fn copy(&mut self, sql: &str, copied: &str) -> String {
+    async fn copy(&mut self, sql: &str, copy_data: &str) -> String {
         let mut lines = Vec::new();
-        match self.try_sql(sql, copied).await {
+        match self.try_sql(sql, copy_data).await {
             Ok(out) => lines.extend(out),
             Err(error) => {
                 self.0.fail();
@@ -351,7 +351,7 @@ async fn prepared_statements_and_cursors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_savepoint_leads_back_into_a_transaction_that_is_over() {
+async fn rollback_to_a_savepoint_fails_after_a_serialization_failure() {
     let engine = engine().await;
     let (mut one, mut other) = (connect(&engine), connect(&engine));
     one.sql("CREATE TABLE t (a int PRIMARY KEY, b int)").await;
@@ -377,7 +377,7 @@ async fn no_savepoint_leads_back_into_a_transaction_that_is_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_than_fits_into_memory_is_one_transaction_yet() {
+async fn a_transaction_larger_than_its_memory_limit_stays_atomic() {
     let config = DbConfig {
         txn_bytes_max: 20_000,
         ..DbConfig::default()

@@ -29,6 +29,7 @@ pub(crate) struct SavepointEntry {
     settings: SavedSettings,
     /// Number of transaction-level advisory locks acquired before the savepoint.
     advisory: usize,
+    /// The state of the deferred constraint checks at the savepoint.
     deferred: DeferredMark,
 }
 
@@ -54,13 +55,14 @@ pub(crate) struct Transaction {
     snapshot: Option<Timestamp>,
     /// Microseconds since 1970 at its start.
     pub(crate) start_time: i64,
-    /// Statements that have run in it.
+    /// Number of statements that have run in it.
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
-    /// Savepoints that were set in it.
+    /// Number of savepoints ever set in it, including released ones.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
+    /// The variables at its start, which a rollback restores.
     settings: SavedSettings,
 }
 
@@ -82,6 +84,7 @@ fn not_in_block(what: &str) -> SqlError {
     )
 }
 
+/// `25001`, for a command that must precede the transaction's first query.
 pub(super) fn before_any_query(what: &'static str) -> SqlError {
     SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, what)
 }
@@ -398,6 +401,7 @@ impl Session {
         Ok("ROLLBACK".to_owned())
     }
 
+    /// Validates COMMIT or ROLLBACK. Returns the modes for AND CHAIN, and whether the block has failed.
     fn end_of_block(
         &mut self,
         what: &str,

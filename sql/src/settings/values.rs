@@ -253,7 +253,7 @@ impl Settings {
         let Some(variable) = variables::find(name) else {
             return self.assign_custom(name, value, local);
         };
-        let fixed = |what: &str| {
+        let cannot_be = |what: &str| {
             SqlError::new(
                 SqlState::CANT_CHANGE_RUNTIME_PARAM,
                 format!("parameter \"{}\" cannot be {what}", variable.name),
@@ -262,12 +262,12 @@ impl Settings {
         match variable.changeable {
             Changeable::User => {}
             Changeable::Start if starting => {}
-            Changeable::Start => return Err(fixed("set after connection start")),
-            Changeable::Internal => return Err(fixed("changed")),
+            Changeable::Start => return Err(cannot_be("set after connection start")),
+            Changeable::Internal => return Err(cannot_be("changed")),
             Changeable::Restart => {
-                return Err(fixed("changed without restarting the server"));
+                return Err(cannot_be("changed without restarting the server"));
             }
-            Changeable::Reload => return Err(fixed("changed now")),
+            Changeable::Reload => return Err(cannot_be("changed now")),
         }
         let canonical = match value {
             Some(value) => variables::canonicalize(variable, value)?,
@@ -301,13 +301,13 @@ impl Settings {
         local: bool,
     ) -> Result<(), SqlError> {
         let folded = name.to_ascii_lowercase();
-        let word = |part: &str| {
+        let is_identifier = |part: &str| {
             part.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
                 && part
                     .chars()
                     .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '$')
         };
-        if !folded.contains('.') || !folded.split('.').all(word) {
+        if !folded.contains('.') || !folded.split('.').all(is_identifier) {
             return Err(variables::unrecognized(name));
         }
         self.start.custom_names.lock().insert(folded.clone());

@@ -111,10 +111,12 @@ fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     std::str::from_utf8(bytes).map_err(|_| damaged())
 }
 
+/// One column of a batch of encoded rows.
 struct Source<'a> {
     layout: &'a Layout,
     rows: &'a [RowView<'a>],
     slot: usize,
+    /// The encoded value for rows that are older than the column; `None` is NULL.
     missing: Option<&'a [u8]>,
 }
 

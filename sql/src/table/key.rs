@@ -4,6 +4,9 @@
 //! NULL. An index key is the index prefix followed, per column, by a NULL-ordering marker and the sort key
 //! (inverted for DESC). In a non-deferrable unique index, a key that must be unique ends there; any other key
 //! has the row key appended. The value of an entry is the row key without its prefix.
+//!
+//! `storage` is the id of a table in keys; TRUNCATE assigns a new one. The *storage key* is the primary key
+//! that orders the rows, or else a hidden row id.
 
 use std::sync::Arc;
 
@@ -21,6 +24,7 @@ pub const PRIMARY: u32 = 1;
 pub const MARKERS: u32 = 0;
 /// Length of a [`prefix`].
 pub const PREFIX_LEN: usize = 9;
+/// First byte of every row key and index key.
 const TABLE: u8 = 0x20;
 
 const NULL_FIRST: u8 = 0x00;

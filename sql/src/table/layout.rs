@@ -46,6 +46,7 @@ pub struct Layout {
     sections: Vec<(usize, usize)>,
     /// For each position in the descriptor its slot; `None` for the hidden row id.
     positions: Vec<Option<usize>>,
+    /// Position of the hidden row id in the descriptor, if the table has one.
     row_id: Option<usize>,
 }
 
@@ -295,6 +296,7 @@ pub(super) enum Field<'a> {
 pub struct RowView<'a> {
     bytes: &'a [u8],
     slots: usize,
+    /// This and the next three fields are the starts of the sections in `bytes`.
     bitmap: usize,
     fixed: usize,
     offsets: usize,

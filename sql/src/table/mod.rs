@@ -3,6 +3,8 @@
 //! A table's rows are in its primary storage, `table/<storage>/1/<key columns>`; index entries are under
 //! `table/<storage>/<index id>/`. [`layout`] defines the row format, [`columns`] decodes rows into Arrow, and
 //! [`key`] encodes keys. Nothing here reads or writes the store.
+//!
+//! `<storage>` is the id of a table in keys; TRUNCATE assigns a new one.
 
 pub mod columns;
 #[cfg(test)]

@@ -30,6 +30,7 @@ struct Parser<'a> {
     items: Vec<Datum>,
     steps: InterruptCounter,
     growth: GrowthCheck,
+    /// The length of each dimension, known once its first pair of braces closes.
     lengths: Vec<Option<i32>>,
     /// Nesting depth of the elements.
     leaf: Option<usize>,
@@ -249,7 +250,7 @@ impl Parser<'_> {
             };
             self.at += end;
         } else {
-            let mut keep = 0;
+            let mut trimmed_len = 0;
             let mut chars = self.text.get(self.at..).unwrap_or("").char_indices();
             let end = loop {
                 match chars.next() {
@@ -263,19 +264,19 @@ impl Parser<'_> {
                     Some((_, '\\')) => {
                         quoted = true;
                         value.extend(chars.next().map(|(_, c)| c));
-                        keep = value.len();
+                        trimmed_len = value.len();
                     }
                     Some((_, c)) => {
                         value.push(c);
                         if !c.is_ascii_whitespace() {
-                            keep = value.len();
+                            trimmed_len = value.len();
                         }
                     }
                     None => return Err(malformed(self.text, "Unexpected end of input.")),
                 }
             };
             self.at += end;
-            value.truncate(keep);
+            value.truncate(trimmed_len);
             if value.is_empty() && !quoted {
                 return Err(malformed(self.text, "Unexpected \"}\" character."));
             }
@@ -346,12 +347,12 @@ fn write_level(
 /// Quotes the output from `start` on, if the array syntax requires it.
 fn quote_from(start: usize, out: &mut String) {
     let text = out.get(start..).unwrap_or("");
-    let needs = text.is_empty()
+    let needs_quotes = text.is_empty()
         || text.eq_ignore_ascii_case("null")
         || text.bytes().any(|b| {
             matches!(b, b'{' | b'}' | b',' | b'"' | b'\\') || b.is_ascii_whitespace() || b == 0x0b
         });
-    if needs {
+    if needs_quotes {
         let mut escaped = String::with_capacity(text.len());
         let escape = |c| matches!(c, '\\' | '"').then_some('\\');
         push_escaped(text, escape, &mut escaped);
@@ -408,11 +409,11 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
         let start = out.len();
         io::output(value, PgType::new(*ty), cx, out);
         let text = out.get(start..).unwrap_or("");
-        let needs = text.is_empty()
+        let needs_quotes = text.is_empty()
             || text
                 .bytes()
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
-        if needs {
+        if needs_quotes {
             // Each level of nesting doubles the quotes.
             let _reservation = memory_limit::reserve(text.len() * 4).map_err(interrupt::unwind);
             let mut escaped = String::with_capacity(text.len());

@@ -68,7 +68,7 @@ pub fn invalid_utf8(bytes: &[u8], at: usize) -> SqlError {
 
 /// Reads a value in binary form.
 pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
-    let shifted = |v: i64| {
+    let since_1970 = |v: i64| {
         if v == INFINITY || v == NEG_INFINITY {
             return Ok(v);
         }
@@ -134,8 +134,8 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
                 -i32::from_be_bytes(fixed(zone)?),
             )
         }
-        Oid::TIMESTAMP => Datum::Timestamp(shifted(i64::from_be_bytes(fixed(bytes)?))?),
-        Oid::TIMESTAMPTZ => Datum::Timestamptz(shifted(i64::from_be_bytes(fixed(bytes)?))?),
+        Oid::TIMESTAMP => Datum::Timestamp(since_1970(i64::from_be_bytes(fixed(bytes)?))?),
+        Oid::TIMESTAMPTZ => Datum::Timestamptz(since_1970(i64::from_be_bytes(fixed(bytes)?))?),
         Oid::INTERVAL => {
             let all: [u8; 16] = fixed(bytes)?;
             let (micros, rest) = all.split_at(8);

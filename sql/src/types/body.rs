@@ -12,11 +12,11 @@ use super::oid::Oid;
 use super::registry::{ScalarFn, SetFn, VectorFn};
 use crate::error::SqlError;
 
-/// Body of a routine of that `prosrc`.
+/// A scalar function's name in `pg_proc.prosrc` and its implementation (its *body*).
 pub(super) type Scalar = (&'static str, ScalarFn);
 /// Body of a set-returning routine, with the columns of its result.
 pub(super) type Set = (&'static str, SetFn, &'static [(&'static str, Oid)]);
-/// Kernel of a routine.
+/// A function's `prosrc` and its kernel: an implementation on whole Arrow columns.
 pub(super) type Vector = (&'static str, VectorFn);
 
 /// What a body returns.

@@ -11,7 +11,7 @@ use crate::memory_limit::{self, Reservation};
 /// the result.
 ///
 /// # Errors
-/// Those of the function, of [`catch_interrupt`] and of [`memory_limit::take`].
+/// Those of the function, of [`catch_interrupt`] and of [`memory_limit::reserve`].
 pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     if function.strict && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);

@@ -39,7 +39,7 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
     /// Appends a value, or NULL.
     ///
     /// # Errors
-    /// `53200` when the column gets too large for Arrow; those of [`memory_limit::take`].
+    /// `53200` when the column gets too large for Arrow; those of [`memory_limit::reserve`].
     #[inline]
     pub(crate) fn push(&mut self, value: Option<&T::Native>) -> Result<(), SqlError> {
         let Some(value) = value else {

@@ -24,7 +24,7 @@
 //!
 //! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric with equal value and
 //! other scale, interval, arrays, jsonb) are compared, grouped, joined and sorted through their
-//! *sort key*: a function to Binary that the lowering puts around the expression.
+//! *sort key*: a function to Binary that wraps the expression in the DataFusion plan.
 
 use std::sync::Arc;
 

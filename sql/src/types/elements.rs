@@ -68,13 +68,13 @@ impl ElementSetCache {
         }
         let mut cached = self.0.lock();
         // The cache keeps its array alive, so the address cannot be reused.
-        let is_same = |known: &Arc<ElementSet>| {
-            let held = known.array.as_ref();
-            held.is_some_and(|held| Arc::ptr_eq(held, array))
+        let is_same = |set: &Arc<ElementSet>| {
+            let source = set.array.as_ref();
+            source.is_some_and(|source| Arc::ptr_eq(source, array))
         };
         if !cached.as_ref().is_some_and(is_same) {
-            let held = Some(Arc::clone(array));
-            *cached = Some(Arc::new(ElementSet::new(held, ty, array.items.iter())?));
+            let source = Some(Arc::clone(array));
+            *cached = Some(Arc::new(ElementSet::new(source, ty, array.items.iter())?));
         }
         Ok(cached.clone())
     }
@@ -98,7 +98,7 @@ impl ElementSet {
         items: impl Iterator<Item = &'a Datum>,
     ) -> Result<Self, SqlError> {
         let mut steps = InterruptCounter::default();
-        let mut known = Self {
+        let mut set = Self {
             array,
             ty,
             keys: HashSet::with_capacity(items.size_hint().0),
@@ -107,12 +107,12 @@ impl ElementSet {
         for item in items {
             steps.step()?;
             if item.is_null() {
-                known.has_null = true;
+                set.has_null = true;
             } else {
-                known.keys.insert(known.key(item));
+                set.keys.insert(set.key(item));
             }
         }
-        Ok(known)
+        Ok(set)
     }
 
     fn key(&self, value: &Datum) -> Vec<u8> {

@@ -146,11 +146,12 @@ pub(super) fn label<'a>(value: &OtherValue, types: &'a dyn UserTypes) -> Option<
     Some(&values.get(found.ok()?)?.label)
 }
 
-/// The enum that a function is called for; see [`super::registry::Function::has_type_argument`].
+/// The enum type of a call. The binder appends its OID, since the first argument may be NULL.
 fn type_argument(args: &[Datum]) -> Result<Oid, SqlError> {
     args.oid(args.len().saturating_sub(1))
 }
 
+/// `enum_first` or `enum_last`, according to `pick`.
 fn end(
     cx: &dyn EvalContext,
     args: &[Datum],

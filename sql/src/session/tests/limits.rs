@@ -9,8 +9,8 @@ use tokio::runtime::Handle;
 use super::{Client, connect, engine};
 use crate::engine::{Engine, EngineConfig};
 
-async fn refused(c: &mut Client, sql: &str, copied: &str, index: &str) {
-    let output = c.copy(sql, copied).await;
+async fn assert_key_too_long(c: &mut Client, sql: &str, copy_data: &str, index: &str) {
+    let output = c.copy(sql, copy_data).await;
     let expected = format!("exceeds maximum 65471 for index \"{index}\" / Index row references");
     assert!(
         output.starts_with("54000 index row size ") && output.contains(&expected),
@@ -21,7 +21,7 @@ async fn refused(c: &mut Client, sql: &str, copied: &str, index: &str) {
 
 /// As in PostgreSQL, dropped columns count, and the number is checked before the names.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_has_1600_columns_at_most_from_every_way_in() {
+async fn no_statement_gives_a_table_more_than_1600_columns() {
     let engine = engine().await;
     let mut c = connect(&engine);
     let columns: Vec<_> = (1..=1_600).map(|i| format!("c{i} int")).collect();
@@ -41,7 +41,7 @@ async fn a_table_has_1600_columns_at_most_from_every_way_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_are_too_long_for_an_index_are_refused_from_every_way_in() {
+async fn every_write_refuses_values_too_long_for_an_index() {
     let engine = engine().await;
     let mut c = connect(&engine);
     c.sql("CREATE TABLE t (k text PRIMARY KEY, v text); CREATE INDEX ON t (v)")
@@ -50,7 +50,7 @@ async fn values_that_are_too_long_for_an_index_are_refused_from_every_way_in() {
     let long = "repeat('x', 70000)";
     let bulk = format!("SELECT {long} || i, 'c' FROM generate_series(1, 40) i");
     let key = format!("{}\tc\n", "x".repeat(70_000));
-    for (sql, copied, index) in [
+    for (sql, copy_data, index) in [
         (format!("INSERT INTO t VALUES ({long}, 'c')"), "", "t_pkey"),
         (format!("INSERT INTO t VALUES ('c', {long})"), "", "t_v_idx"),
         (format!("INSERT INTO t {bulk}"), "", "t_pkey"),
@@ -68,19 +68,19 @@ async fn values_that_are_too_long_for_an_index_are_refused_from_every_way_in() {
         (format!("UPDATE t SET v = {long}"), "", "t_v_idx"),
         ("COPY t FROM STDIN".into(), key.as_str(), "t_pkey"),
     ] {
-        refused(&mut c, &sql, copied, index).await;
+        assert_key_too_long(&mut c, &sql, copy_data, index).await;
     }
     c.check("SELECT * FROM t", "a|b\nSELECT 1").await;
     c.sql(&format!("CREATE TABLE u AS SELECT {long} AS v"))
         .await;
-    refused(&mut c, "CREATE INDEX w ON u (v)", "", "w").await;
-    refused(&mut c, "CREATE UNIQUE INDEX w ON u (v DESC)", "", "w").await;
-    refused(&mut c, "ALTER TABLE u ADD PRIMARY KEY (v)", "", "u_pkey").await;
+    assert_key_too_long(&mut c, "CREATE INDEX w ON u (v)", "", "w").await;
+    assert_key_too_long(&mut c, "CREATE UNIQUE INDEX w ON u (v DESC)", "", "w").await;
+    assert_key_too_long(&mut c, "ALTER TABLE u ADD PRIMARY KEY (v)", "", "u_pkey").await;
     c.check("SELECT length(v) FROM u", "70000\nSELECT 1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_are_too_long_for_an_index_are_looked_for_and_not_found() {
+async fn lookups_accept_values_too_long_for_an_index() {
     let engine = engine().await;
     let mut c = connect(&engine);
     c.sql("CREATE TABLE t (k text PRIMARY KEY, v text); CREATE INDEX ON t (v)")

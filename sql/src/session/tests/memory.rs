@@ -31,7 +31,7 @@ async fn three_tables(db: &Db) {
 
 /// Non-equi joins and their row counts. Between `l` and `r`, 44,850 pairs match; 301 rows of `l` and 9,701 of
 /// `r` are unmatched.
-const LOOPS: &[(&str, u32)] = &[
+const NON_EQUI_JOINS: &[(&str, u32)] = &[
     ("l JOIN r ON l.v > r.w", 44_850),
     ("l LEFT JOIN r ON l.v > r.w", 45_151),
     ("l RIGHT JOIN r ON l.v > r.w", 54_551),
@@ -47,20 +47,20 @@ const LOOPS: &[(&str, u32)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn joins_without_an_equality_are_right_or_refused() {
+async fn non_equi_joins_are_correct_or_run_out_of_memory() {
     let db = Db::in_memory();
     three_tables(&db).await;
     let mut refused = 0;
-    for (join, rows) in LOOPS {
+    for (join, rows) in NON_EQUI_JOINS {
         let sql = format!("SELECT count(*), max(length(r.pad)) FROM {join}");
-        let right = format!("{rows}|300\nSELECT 1");
+        let correct = format!("{rows}|300\nSELECT 1");
         let mut client = connect(&with_memory(&db, 512 * MIB).await);
-        client.check(&sql, &right).await;
+        client.check(&sql, &correct).await;
         let mut client = connect(&with_memory(&db, 2 * MIB).await);
         let found = client.sql(&sql).await;
         refused += usize::from(found.starts_with("53200 out of memory"));
-        let is_right = found == right || found.starts_with("53200 out of memory");
-        assert!(is_right, "{sql}\n{found}");
+        let is_acceptable = found == correct || found.starts_with("53200 out of memory");
+        assert!(is_acceptable, "{sql}\n{found}");
     }
     assert!(refused > 0, "memory was never short");
 }

@@ -131,7 +131,7 @@ async fn nothing_is_written_as_of_the_past() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_handed_on() {
+async fn an_exported_snapshot_can_be_imported() {
     let engine = engine().await;
     let (mut one, mut other) = (connect(&engine), connect(&engine));
     one.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -171,7 +171,7 @@ async fn a_snapshot_is_handed_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_comes_back_into_its_renamed_schema() {
+async fn undrop_restores_a_table_into_its_renamed_schema() {
     let engine = engine().await;
     let mut client = connect(&engine);
     client
@@ -188,7 +188,7 @@ async fn a_table_comes_back_into_its_renamed_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_table_comes_back_whole() {
+async fn undrop_restores_rows_indexes_and_constraints() {
     let engine = engine().await;
     let mut client = connect(&engine);
     client
@@ -208,8 +208,8 @@ async fn a_dropped_table_comes_back_whole() {
         "{none}"
     );
     client.sql("BEGIN; UNDROP TABLE goods; ROLLBACK").await;
-    let gone = client.sql("SELECT * FROM goods").await;
-    assert!(gone.starts_with("42P01"), "{gone}");
+    let after_rollback = client.sql("SELECT * FROM goods").await;
+    assert!(after_rollback.starts_with("42P01"), "{after_rollback}");
     client
         .check("UNDROP TABLE public.goods", "UNDROP TABLE")
         .await;
@@ -244,15 +244,15 @@ async fn a_dropped_table_comes_back_whole() {
         .check("SELECT count(*) FROM goods", "3\nSELECT 1")
         .await;
     client.sql("ALTER TABLE goods RENAME TO wares").await;
-    let back = client.sql("UNDROP TABLE goods").await;
+    let after_rename = client.sql("UNDROP TABLE goods").await;
     assert!(
-        back.starts_with("42P01 table \"goods\" does not exist"),
-        "{back}"
+        after_rename.starts_with("42P01 table \"goods\" does not exist"),
+        "{after_rename}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_difference_between_two_moments() {
+async fn pontoon_diff_lists_changes_between_two_timestamps() {
     let engine = engine().await;
     let mut client = connect(&engine);
     client

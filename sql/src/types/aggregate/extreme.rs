@@ -13,6 +13,7 @@ use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 /// Of equal values the last one stays (1.5 after 1.50), as in PostgreSQL.
 struct Extreme {
     value: Datum,
+    /// `Less` for min, `Greater` for max.
     wanted: Ordering,
 }
 
@@ -59,7 +60,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         "max" => (max, "max"),
         _ => return None,
     };
-    macro_rules! own {
+    macro_rules! argument_type {
         ($($oid:ident)*) => {
             match args {
                 $([Oid::$oid] => &[Oid::$oid],)*
@@ -68,7 +69,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
             }
         };
     }
-    let partial: &'static [Oid] = own!(
+    let partial: &'static [Oid] = argument_type!(
         INT2 INT4 INT8 OID FLOAT4 FLOAT8 NUMERIC TEXT BPCHAR DATE TIME TIMETZ TIMESTAMP
         TIMESTAMPTZ INTERVAL ANYARRAY ANYENUM
     );

@@ -14,7 +14,7 @@ use super::registry::{AggregateImpl, AggregateState};
 /// A boxed state.
 pub(super) type State = Box<dyn AggregateState>;
 
-/// The body of an aggregate of that name on these argument types.
+/// The implementation of an aggregate of that name on these argument types.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     count::body(name, args)
         .or_else(|| sums::body(name, args))

@@ -12,7 +12,7 @@ use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 #[derive(Clone, Copy)]
 struct Variance {
     sample: bool,
-    root: bool,
+    is_stddev: bool,
 }
 
 /// Exact sums of values and squares, for integers and numeric.
@@ -75,7 +75,7 @@ impl AggregateState for NumericVariance {
         } else {
             n.mul(&n)?
         };
-        Ok(Datum::Numeric(if self.kind.root {
+        Ok(Datum::Numeric(if self.kind.is_stddev {
             numerator.root_of_quotient(&denominator)?
         } else {
             numerator.div(&denominator)?
@@ -236,12 +236,12 @@ impl AggregateState for FloatStatistics {
         }
         match self.wanted {
             Statistic::Count => Ok(Datum::Int8(m.n as i64)),
-            Statistic::Variance(Variance { sample, root }) => {
+            Statistic::Variance(Variance { sample, is_stddev }) => {
                 if sample && m.n <= 1.0 {
                     return Ok(Datum::Null);
                 }
                 let variance = m.sxx / if sample { m.n - 1.0 } else { m.n };
-                some(if root { variance.sqrt() } else { variance })
+                some(if is_stddev { variance.sqrt() } else { variance })
             }
             Statistic::Sxx => some(m.sxx),
             Statistic::Syy => some(m.syy),
@@ -267,11 +267,11 @@ impl AggregateState for FloatStatistics {
     }
 }
 
-fn exact(sample: bool, root: bool) -> State {
+fn exact(sample: bool, is_stddev: bool) -> State {
     Box::new(NumericVariance {
         sum: NumericSum::default(),
         squares: NumericSum::default(),
-        kind: Variance { sample, root },
+        kind: Variance { sample, is_stddev },
     })
 }
 fn float(wanted: Statistic) -> State {
@@ -300,20 +300,20 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
             native: None,
         }
     };
-    macro_rules! kinds {
-        ($sample:literal, $root:literal) => {
+    macro_rules! one_variable {
+        ($sample:literal, $is_stddev:literal) => {
             Some(variance(
-                |_| exact($sample, $root),
+                |_| exact($sample, $is_stddev),
                 |_| {
                     float(Statistic::Variance(Variance {
                         sample: $sample,
-                        root: $root,
+                        is_stddev: $is_stddev,
                     }))
                 },
             ))
         };
     }
-    macro_rules! two {
+    macro_rules! two_variable {
         ($wanted:ident) => {
             Some(AggregateImpl {
                 start: |_| float(Statistic::$wanted),
@@ -324,22 +324,22 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         };
     }
     match (name, args.len()) {
-        ("variance" | "var_samp", 1) => kinds!(true, false),
-        ("var_pop", 1) => kinds!(false, false),
-        ("stddev" | "stddev_samp", 1) => kinds!(true, true),
-        ("stddev_pop", 1) => kinds!(false, true),
-        ("regr_count", 2) => two!(Count),
-        ("regr_sxx", 2) => two!(Sxx),
-        ("regr_syy", 2) => two!(Syy),
-        ("regr_sxy", 2) => two!(Sxy),
-        ("regr_avgx", 2) => two!(AvgX),
-        ("regr_avgy", 2) => two!(AvgY),
-        ("covar_pop", 2) => two!(CovarPop),
-        ("covar_samp", 2) => two!(CovarSamp),
-        ("corr", 2) => two!(Corr),
-        ("regr_r2", 2) => two!(R2),
-        ("regr_slope", 2) => two!(Slope),
-        ("regr_intercept", 2) => two!(Intercept),
+        ("variance" | "var_samp", 1) => one_variable!(true, false),
+        ("var_pop", 1) => one_variable!(false, false),
+        ("stddev" | "stddev_samp", 1) => one_variable!(true, true),
+        ("stddev_pop", 1) => one_variable!(false, true),
+        ("regr_count", 2) => two_variable!(Count),
+        ("regr_sxx", 2) => two_variable!(Sxx),
+        ("regr_syy", 2) => two_variable!(Syy),
+        ("regr_sxy", 2) => two_variable!(Sxy),
+        ("regr_avgx", 2) => two_variable!(AvgX),
+        ("regr_avgy", 2) => two_variable!(AvgY),
+        ("covar_pop", 2) => two_variable!(CovarPop),
+        ("covar_samp", 2) => two_variable!(CovarSamp),
+        ("corr", 2) => two_variable!(Corr),
+        ("regr_r2", 2) => two_variable!(R2),
+        ("regr_slope", 2) => two_variable!(Slope),
+        ("regr_intercept", 2) => two_variable!(Intercept),
         _ => None,
     }
 }

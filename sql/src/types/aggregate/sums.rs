@@ -104,19 +104,19 @@ impl AggregateState for ExactSum {
 struct FloatSum {
     count: i64,
     total: f64,
-    infinite: bool,
+    has_infinite_input: bool,
     average: bool,
     is_float4: bool,
 }
 
 impl FloatSum {
     fn add(&mut self, v: f64) -> Result<(), SqlError> {
-        self.infinite |= v.is_infinite();
+        self.has_infinite_input |= v.is_infinite();
         self.total += v;
         if self.is_float4 && !self.average {
             self.total = f64::from(self.total as f32);
         }
-        if self.total.is_infinite() && !self.infinite {
+        if self.total.is_infinite() && !self.has_infinite_input {
             return Err(float_overflow());
         }
         Ok(())
@@ -225,7 +225,7 @@ fn float_sum(args: &[PgType]) -> State {
     Box::new(FloatSum {
         count: 0,
         total: 0.0,
-        infinite: false,
+        has_infinite_input: false,
         average: false,
         is_float4: single,
     })
@@ -235,7 +235,7 @@ fn float_avg(args: &[PgType]) -> State {
     Box::new(FloatSum {
         count: 0,
         total: 0.0,
-        infinite: false,
+        has_infinite_input: false,
         average: true,
         is_float4: single,
     })
@@ -255,8 +255,8 @@ fn interval_avg(_: &[PgType]) -> State {
     })
 }
 
-const EXACT: &[Oid] = &[Oid::NUMERIC, Oid::INT8];
-const FLOAT: &[Oid] = &[Oid::FLOAT8, Oid::INT8];
+const EXACT_PARTIAL: &[Oid] = &[Oid::NUMERIC, Oid::INT8];
+const FLOAT_PARTIAL: &[Oid] = &[Oid::FLOAT8, Oid::INT8];
 const INTERVAL_PARTIAL: &[Oid] = &[Oid::INTERVAL, Oid::INT8];
 
 /// The aggregates of this file.
@@ -276,12 +276,12 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
                 native: Some("sum"),
             });
         }
-        ("sum", Oid::INT8 | Oid::NUMERIC) => (exact_sum, EXACT, Some("sum")),
+        ("sum", Oid::INT8 | Oid::NUMERIC) => (exact_sum, EXACT_PARTIAL, Some("sum")),
         ("avg", Oid::INT2 | Oid::INT4 | Oid::INT8 | Oid::NUMERIC) => {
-            (exact_avg, EXACT, Some("avg"))
+            (exact_avg, EXACT_PARTIAL, Some("avg"))
         }
-        ("sum", Oid::FLOAT4 | Oid::FLOAT8) => (float_sum, FLOAT, None),
-        ("avg", Oid::FLOAT4 | Oid::FLOAT8) => (float_avg, FLOAT, None),
+        ("sum", Oid::FLOAT4 | Oid::FLOAT8) => (float_sum, FLOAT_PARTIAL, None),
+        ("avg", Oid::FLOAT4 | Oid::FLOAT8) => (float_avg, FLOAT_PARTIAL, None),
         ("sum", Oid::INTERVAL) => (interval_sum, INTERVAL_PARTIAL, None),
         ("avg", Oid::INTERVAL) => (interval_avg, INTERVAL_PARTIAL, None),
         _ => return None,

@@ -19,7 +19,7 @@ fn seconds(micros: i64) -> Numeric {
     Numeric::new(i128::from(micros), 6)
 }
 
-/// Years counted in groups of `size`, without a year 0.
+/// The century or millennium (`size` 100 or 1000) of a year; neither has a number 0.
 fn group(year: i64, size: i64) -> i64 {
     if year > 0 {
         (year + size - 1) / size
@@ -123,18 +123,18 @@ fn extract_infinite(
     positive: bool,
     ty: &str,
 ) -> Result<Option<Numeric>, SqlError> {
-    let rising = matches!(lower, "epoch" | "julian" | "isoyear")
+    let is_monotonic = matches!(lower, "epoch" | "julian" | "isoyear")
         || matches!(
             unit(lower),
             Some(Unit::Year | Unit::Decade | Unit::Century | Unit::Millennium)
         );
-    let known = rising
+    let known = is_monotonic
         || unit(lower).is_some()
         || matches!(
             lower,
             "dow" | "isodow" | "doy" | "timezone" | "timezone_hour" | "timezone_minute"
         );
-    match (known, rising) {
+    match (known, is_monotonic) {
         (false, _) => Err(unknown_unit(word, ty)),
         (true, false) => Ok(None),
         (true, true) => Ok(Some(if positive {
@@ -242,9 +242,9 @@ pub fn extract_interval(word: &str, span: Interval) -> Result<Numeric, SqlError>
     let months = i64::from(span.months);
     if lower == "epoch" {
         // a year counts 365.25 days
-        let days = i128::from(months / 12) * 36_525 * 864
+        let whole_seconds = i128::from(months / 12) * 36_525 * 864
             + (i128::from(months % 12) * 30 + i128::from(span.days)) * 86_400;
-        return Ok(Numeric::new(days * 1_000_000 + i128::from(span.micros), 6));
+        return Ok(Numeric::new(whole_seconds * 1_000_000 + i128::from(span.micros), 6));
     }
     let Some(unit) = unit(&lower) else {
         return Err(if is_calendar_word(&lower) {

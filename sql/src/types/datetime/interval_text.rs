@@ -298,6 +298,7 @@ fn positional(
     Some(())
 }
 
+/// Adds ISO 8601 pairs of number and unit letter; `time` means that they follow the `T`.
 fn pairs(mut text: &str, sum: &mut Sum, time: bool) -> Option<()> {
     while !text.is_empty() {
         let end = text.find(|c: char| c.is_ascii_alphabetic())?;

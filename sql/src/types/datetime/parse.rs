@@ -51,6 +51,7 @@ struct ParsedFields {
     year: Option<i64>,
     two_digit_year: bool,
     month: Option<i64>,
+    /// The month was given by name.
     text_month: bool,
     day: Option<i64>,
     day_of_year: Option<i64>,
@@ -60,6 +61,7 @@ struct ParsedFields {
     special: Option<Special>,
     bc: bool,
     pm: Option<bool>,
+    /// A time is expected, as after `T`, so two digits alone are an hour.
     iso_time: bool,
 }
 

@@ -157,7 +157,7 @@ pub(super) struct Field<'a> {
     pub(super) fill_mode: bool,
     /// TM: names of the locale, which are the English ones, without padding.
     pub(super) translated: bool,
-    /// TH (in capitals) or th.
+    /// The ordinal suffix: `Some(true)` for `TH`, `Some(false)` for `th`.
     pub(super) ordinal: Option<bool>,
 }
 

@@ -11,8 +11,9 @@ use crate::error::{SqlError, SqlState};
 
 /// Day number of 1970-01-01, counted from 4714-11-24 BC.
 const JULIAN_1970: i64 = 2_440_588;
-/// The greatest hour and minute of an offset from UTC.
+/// The greatest hour of an offset from UTC.
 const ZONE_HOURS_MAX: i64 = 15;
+/// Minutes of an hour, and seconds of a minute.
 const SIXTY: i64 = 60;
 
 /// The date convention of a field; a template may not mix the two.
@@ -260,13 +261,13 @@ impl Fields {
     fn date(&mut self, text: &str) -> Result<i64, SqlError> {
         let named_year = self.astronomical_year();
         let mut year = named_year.unwrap_or(0);
-        let weeks = self.calendar == Some(Calendar::IsoWeek);
+        let is_iso_week = self.calendar == Some(Calendar::IsoWeek);
         let mut start = None;
         if self.julian.known() {
             start = Some(self.julian.0 - JULIAN_1970);
         }
         if self.week.known() {
-            if weeks {
+            if is_iso_week {
                 start = Some(iso_week_start(year, self.week.0) + days_after_monday(self.weekday.0));
             } else {
                 self.day_of_year.0 = (self.week.0 - 1) * 7 + 1;
@@ -293,7 +294,7 @@ impl Fields {
                     "cannot calculate day of year without year information",
                 ));
             }
-            if weeks {
+            if is_iso_week {
                 return Ok(iso_week_start(year, 1) + of_year - 1);
             }
             let (of_month, within) = month_of(year, of_year);

@@ -46,8 +46,8 @@ pub fn parse_with_template(text: &str, template: &str) -> Result<ParsedDateTime,
         if reader.rest.is_empty() {
             break;
         }
-        let begins = matches!(piece, Piece::Field(f) if f.key != Key::Exact);
-        if !reader.exact && (begins || i == 0) {
+        let is_value_field = matches!(piece, Piece::Field(f) if f.key != Key::Exact);
+        if !reader.exact && (is_value_field || i == 0) {
             reader.spaces();
         }
         match piece {

@@ -57,7 +57,7 @@ fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
 fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let kind = a.text(0)?;
     // The privileges of PUBLIC and of the owner.
-    let (public, own) = match kind {
+    let (public, owner_privileges) = match kind {
         "c" => ("", ""),
         "r" => ("", "arwdDxt"),
         "s" => ("", "rwU"),
@@ -81,8 +81,8 @@ fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if !public.is_empty() {
         items.push(Datum::text(format!("={public}/{owner}")));
     }
-    if !own.is_empty() {
-        items.push(Datum::text(format!("{owner}={own}/{owner}")));
+    if !owner_privileges.is_empty() {
+        items.push(Datum::text(format!("{owner}={owner_privileges}/{owner}")));
     }
     Ok(Datum::Array(ArrayValue::vector(Oid::ACLITEM, items).into()))
 }
@@ -105,14 +105,14 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
             name => role_oid(name, cx)?,
         };
         for (letter, name) in PRIVILEGES {
-            let Some((_, behind)) = rights.split_once(*letter) else {
+            let Some((_, after_letter)) = rights.split_once(*letter) else {
                 continue;
             };
             rows.push(vec![
                 Datum::Oid(grantor),
                 Datum::Oid(grantee),
                 Datum::text(*name),
-                Datum::Bool(behind.starts_with('*')),
+                Datum::Bool(after_letter.starts_with('*')),
             ]);
         }
     }

@@ -82,7 +82,7 @@ fn cat(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (m, n) = (x.dims.len(), y.dims.len());
     let mut items = x.items.clone();
     items.extend(y.items.iter().cloned());
-    let tail_equal =
+    let same_lengths =
         |a: &[(i32, i32)], b: &[(i32, i32)]| a.iter().map(|d| d.0).eq(b.iter().map(|d| d.0));
     let grown = |dims: &[(i32, i32)], by: i32| {
         let mut dims = dims.to_vec();
@@ -92,7 +92,7 @@ fn cat(_: &dyn EvalContext, a: &[Datum]) -> Value {
         dims
     };
     let dims = if m == n {
-        if !tail_equal(
+        if !same_lengths(
             x.dims.get(1..).unwrap_or(&[]),
             y.dims.get(1..).unwrap_or(&[]),
         ) {
@@ -102,9 +102,9 @@ fn cat(_: &dyn EvalContext, a: &[Datum]) -> Value {
             ));
         }
         grown(&x.dims, y.dims.first().map_or(0, |d| d.0))
-    } else if m == n + 1 && tail_equal(x.dims.get(1..).unwrap_or(&[]), &y.dims) {
+    } else if m == n + 1 && same_lengths(x.dims.get(1..).unwrap_or(&[]), &y.dims) {
         grown(&x.dims, 1)
-    } else if n == m + 1 && tail_equal(y.dims.get(1..).unwrap_or(&[]), &x.dims) {
+    } else if n == m + 1 && same_lengths(y.dims.get(1..).unwrap_or(&[]), &x.dims) {
         grown(&y.dims, 1)
     } else {
         return Err(incompatible(format!(
@@ -319,7 +319,7 @@ fn trim(_: &dyn EvalContext, a: &[Datum]) -> Value {
         ));
     }
     let kept = length - n as i32;
-    let per = if length == 0 {
+    let items_per_slice = if length == 0 {
         0
     } else {
         array.items.len() / length as usize
@@ -327,7 +327,7 @@ fn trim(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let items = array
         .items
         .iter()
-        .take(per * kept as usize)
+        .take(items_per_slice * kept as usize)
         .cloned()
         .collect();
     let mut dims = array.dims.clone();

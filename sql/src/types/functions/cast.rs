@@ -150,6 +150,7 @@ fn to_name(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     Ok(Datum::text(text.get(..end).unwrap_or("")))
 }
+/// The cast to the one-byte type `"char"`, not the formatting function.
 fn to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(
         a.text(0)?

@@ -22,8 +22,8 @@ const DIFF: Columns = &[
 ];
 
 /// The body of a routine, with the columns of its result.
-pub(in crate::types) fn cluster(source: &str) -> Option<(SetBody, Columns)> {
-    let (call, columns) = match source {
+pub(in crate::types) fn cluster(prosrc: &str) -> Option<(SetBody, Columns)> {
+    let (call, columns) = match prosrc {
         "pontoon_watch" => (ClusterCall::Watch, WATCH),
         "pontoon_revision" => (ClusterCall::Revision, &[("revision", Oid::INT8)] as Columns),
         "pontoon_diff" => (ClusterCall::Diff, DIFF),

@@ -303,10 +303,10 @@ fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(match a.datum(1) {
         Datum::Timestamp(v) => Datum::Timestamptz(zone.to_utc(*v)?),
         Datum::Timestamptz(v) => Datum::Timestamp(zone.to_local(*v)),
-        Datum::TimeTz(v, own) => {
+        Datum::TimeTz(v, old_offset) => {
             // a time of day has the offset that is valid now
             let offset = zone.offset_at(cx.transaction_time());
-            let shift = i64::from(offset - own) * 1_000_000;
+            let shift = i64::from(offset - old_offset) * 1_000_000;
             Datum::TimeTz((v + shift).rem_euclid(DAY), offset)
         }
         _ => return Err(wrong_argument("timezone")),
@@ -315,20 +315,20 @@ fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 
 fn make_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (year, month, day) = (a.int(0)?, a.int(1)?, a.int(2)?);
-    let real = if year < 0 { year + 1 } else { year };
+    let astronomical_year = if year < 0 { year + 1 } else { year };
     let bad = || {
         SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
-            format!("date field value out of range: {real}-{month:02}-{day:02}"),
+            format!("date field value out of range: {astronomical_year}-{month:02}-{day:02}"),
         )
     };
     if year == 0
         || !(1..=12).contains(&month)
-        || !(1..=civil::days_in_month(real, month)).contains(&day)
+        || !(1..=civil::days_in_month(astronomical_year, month)).contains(&day)
     {
         return Err(bad());
     }
-    civil::check_date(civil::days_from_civil(real, month, day))
+    civil::check_date(civil::days_from_civil(astronomical_year, month, day))
         .map(Datum::Date)
         .map_err(|_| {
             SqlError::new(

@@ -1,4 +1,4 @@
-//! to_char, to_date, to_timestamp, date_bin, OVERLAPS.
+//! to_char (also of numbers), to_number, to_date, to_timestamp, date_bin, OVERLAPS.
 
 use crate::error::{SqlError, SqlState};
 use crate::types::body::{Args, Scalar, Value};

@@ -254,6 +254,7 @@ fn cos_to_60(x: f64) -> f64 {
     let less = 1.0 - (x * RADIANS_PER_DEGREE).cos();
     1.0 - less / (1.0 - (60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
 }
+/// Sine in the first quadrant, in degrees; likewise the other `_first` functions.
 fn sin_first(x: f64) -> f64 {
     if x <= 30.0 {
         sin_to_30(x)

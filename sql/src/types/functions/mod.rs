@@ -1,4 +1,5 @@
-//! The bodies of scalar and set-returning functions, by the name of PostgreSQL's routine.
+//! The implementations (*bodies*) of scalar and set-returning functions, keyed by PostgreSQL's
+//! `pg_proc.prosrc`. A function that PostgreSQL defines in SQL has the key `sql_<oid>`.
 
 mod access;
 mod advisory;
@@ -54,8 +55,8 @@ pub(super) fn sets() -> Vec<Set> {
 }
 
 /// DataFusion's name for a window function.
-pub(super) fn window(source: &str) -> Option<&'static str> {
-    Some(match source {
+pub(super) fn window(prosrc: &str) -> Option<&'static str> {
+    Some(match prosrc {
         "window_row_number" => "row_number",
         "window_rank" => "rank",
         "window_dense_rank" => "dense_rank",
@@ -72,6 +73,6 @@ pub(super) fn window(source: &str) -> Option<&'static str> {
 }
 
 /// The shared body of routines that are recognized by a name pattern.
-pub(super) fn by_name_pattern(source: &str) -> Option<super::registry::ScalarFn> {
-    system_catalog::asks_privilege(source).then_some(system_catalog::privilege)
+pub(super) fn by_name_pattern(prosrc: &str) -> Option<super::registry::ScalarFn> {
+    system_catalog::asks_privilege(prosrc).then_some(system_catalog::privilege)
 }

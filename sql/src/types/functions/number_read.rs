@@ -24,8 +24,8 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
         at: 0,
         sign: ' ',
         digits: String::new(),
-        before: 0,
-        after: 0,
+        digits_before_point: 0,
+        digits_after_point: 0,
         point: false,
     };
     for pattern in &template.patterns {
@@ -37,14 +37,14 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
     let Reader {
         sign,
         digits,
-        after,
+        digits_after_point,
         ..
     } = reader;
     let number = format!("{sign}{}", digits.strip_suffix('.').unwrap_or(&digits));
-    let precision = template.integer_digits + template.shift + after;
+    let precision = template.integer_digits + template.shift + digits_after_point;
     let ty = PgType::with_typmod(
         Oid::NUMERIC,
-        typmod::numeric(precision as i32, after as i32),
+        typmod::numeric(precision as i32, digits_after_point as i32),
     );
     match typmod::apply(Datum::Numeric(Numeric::parse(&number)?), ty, true)? {
         Datum::Numeric(v) if template.shift > 0 => {
@@ -65,9 +65,8 @@ struct Reader<'a> {
     at: usize,
     sign: char,
     digits: String,
-    /// Digits read before and after the decimal point.
-    before: usize,
-    after: usize,
+    digits_before_point: usize,
+    digits_after_point: usize,
     point: bool,
 }
 
@@ -131,21 +130,21 @@ impl Reader<'_> {
     /// Consumes a digit or the decimal point, and a leading or trailing sign.
     fn number(&mut self, digit: bool) {
         self.skip_if(' ');
-        let begun = self.before + self.after > 0;
+        let begun = self.digits_before_point + self.digits_after_point > 0;
         if self.sign == ' ' && digit && !begun {
             self.opening_sign();
         }
         let Some(c) = self.peek() else { return };
         let mut read = false;
         if c.is_ascii_digit() {
-            if self.point && self.after == self.template.fraction_digits {
+            if self.point && self.digits_after_point == self.template.fraction_digits {
                 return self.skip();
             }
             self.digits.push(c);
             if self.point {
-                self.after += 1;
+                self.digits_after_point += 1;
             } else {
-                self.before += 1;
+                self.digits_before_point += 1;
             }
             read = true;
         } else if self.template.point && !self.point && c == '.' {
@@ -153,7 +152,7 @@ impl Reader<'_> {
             self.point = true;
             read = true;
         }
-        if self.sign == ' ' && self.before + self.after > 0 {
+        if self.sign == ' ' && self.digits_before_point + self.digits_after_point > 0 {
             self.closing_sign(read);
         }
         // any character at a digit position is consumed

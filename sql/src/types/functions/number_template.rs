@@ -71,6 +71,7 @@ pub(super) struct Template {
     pub(super) roman: bool,
     /// `EEEE`
     pub(super) scientific: bool,
+    /// `B`
     blank: bool,
 }
 

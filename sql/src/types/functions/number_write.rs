@@ -154,7 +154,7 @@ struct Writer<'a> {
 impl<'a> Writer<'a> {
     fn new(template: &'a Template, digits: &'a [u8], negative: bool, pad: usize) -> Self {
         let has_explicit_sign = template.plus || template.minus;
-        let signed = if has_explicit_sign {
+        let sign_done = if has_explicit_sign {
             template.minus
         } else {
             !negative && template.fill_mode && template.sign.is_none()
@@ -172,10 +172,10 @@ impl<'a> Writer<'a> {
             last: last_digit(template, digits, pad),
             anchor,
             has_angle_brackets: template.has_angle_brackets && (negative || !template.fill_mode),
-            sign_done: signed,
+            sign_done,
             count: (template.integer_digits
                 + template.fraction_digits
-                + usize::from(!signed && pad == 0))
+                + usize::from(!sign_done && pad == 0))
             .saturating_sub(1),
             place: 0,
             next: 0,
@@ -317,9 +317,9 @@ fn last_digit(template: &Template, digits: &[u8], pad: usize) -> Option<usize> {
         return None;
     }
     let point = digits.iter().position(|b| *b == b'.')?;
-    let counting = digits.iter().rposition(|b| *b != b'0').unwrap_or(point);
+    let last_nonzero = digits.iter().rposition(|b| *b != b'0').unwrap_or(point);
     let kept = template.zeros_to.saturating_sub(pad).min(digits.len() - 1);
-    Some(counting.max(kept))
+    Some(last_nonzero.max(kept))
 }
 
 /// The integer value to print as a Roman numeral.
@@ -419,8 +419,8 @@ fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
 
 /// The placeholder for NaN and the infinities, with positions for the sign, point and exponent.
 fn non_finite_placeholder(template: &Template) -> String {
-    let behind = "#".repeat(template.fraction_digits + 4);
-    format!(" {}.{behind}", "#".repeat(template.integer_digits))
+    let after_point = "#".repeat(template.fraction_digits + 4);
+    format!(" {}.{after_point}", "#".repeat(template.integer_digits))
 }
 
 /// A numeric as significand and exponent.

@@ -85,14 +85,14 @@ fn numeric(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
             cx.check_cancelled()?;
         }
         let value = Datum::Numeric(at.clone());
-        let owned = value.memory();
-        memory_limit::push(&mut out, vec![value], owned)?;
+        let value_bytes = value.memory();
+        memory_limit::push(&mut out, vec![value], value_bytes)?;
         at = at.add(&step)?;
     }
     Ok(out)
 }
 
-fn moments(
+fn timestamp_series(
     cx: &dyn EvalContext,
     a: &[Datum],
     make: fn(i64) -> Datum,
@@ -122,11 +122,11 @@ fn moments(
 }
 
 fn timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
-    moments(cx, a, Datum::Timestamp, &arith::add_interval)
+    timestamp_series(cx, a, Datum::Timestamp, &arith::add_interval)
 }
 fn timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     let zone = cx.time_zone();
-    moments(cx, a, Datum::Timestamptz, &|t, step| {
+    timestamp_series(cx, a, Datum::Timestamptz, &|t, step| {
         arith::add_interval_tz(t, step, zone)
     })
 }

@@ -13,7 +13,7 @@ use crate::types::regclass;
 use crate::types::registry::EvalContext;
 use crate::types::statistics::StatementFilter;
 
-macro_rules! described {
+macro_rules! delegate_to_catalog {
     ($($body:ident $name:literal;)*) => {$(
         fn $body(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             cx.catalog().describe($name, a)
@@ -21,7 +21,7 @@ macro_rules! described {
     )*};
 }
 
-described! {
+delegate_to_catalog! {
     constraintdef "pg_get_constraintdef";
     expr "pg_get_expr";
     viewdef "pg_get_viewdef";
@@ -144,7 +144,7 @@ fn is_visible(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Bool(true))
 }
 
-macro_rules! named {
+macro_rules! lookup_by_name {
     ($($body:ident $ty:ident;)*) => {$(
         fn $body(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             Ok(regclass::lookup(a.text(0)?, Oid::$ty, cx)?.map_or(Datum::Null, Datum::Oid))
@@ -152,7 +152,7 @@ macro_rules! named {
     )*};
 }
 
-named! {
+lookup_by_name! {
     to_regclass REGCLASS;
     to_regtype REGTYPE;
     to_regnamespace REGNAMESPACE;
@@ -266,9 +266,9 @@ pub(super) const SCALARS: &[Scalar] = &[
 ];
 
 /// Whether a routine is a privilege check; the single role has all privileges.
-pub(super) fn asks_privilege(source: &str) -> bool {
-    (source.starts_with("has_") && source.contains("_privilege_"))
-        || source.starts_with("pg_has_role_")
+pub(super) fn asks_privilege(prosrc: &str) -> bool {
+    (prosrc.starts_with("has_") && prosrc.contains("_privilege_"))
+        || prosrc.starts_with("pg_has_role_")
 }
 
 /// Body of the routines of [`asks_privilege`].
