@@ -185,18 +185,18 @@ impl<S: Stream> Connection<S> {
         mut running: Box<ResultStream>,
         rows_max: usize,
     ) -> Result<u64, SqlError> {
-        let (sent, all) = self.send_rows(&mut running, rows_max).await?;
-        if !all {
+        let (sent, is_exhausted) = self.send_rows(&mut running, rows_max).await?;
+        if !is_exhausted {
             self.write_notices_and_parameters();
             self.put_portal(name, Portal::Suspended(running));
             self.io.out.extend_from_slice(out::PORTAL_SUSPENDED);
             return Ok(sent as u64);
         }
-        let again = match running.tag {
+        let repeatable_verb = match running.tag {
             RowsTag::Counted(verb) if verb == "SELECT" || verb == "FETCH" => Some(verb),
             _ => None,
         };
-        self.put_portal(name, Portal::Finished(again));
+        self.put_portal(name, Portal::Finished(repeatable_verb));
         self.complete(&rows_tag(&running.tag, sent)).await?;
         Ok(sent as u64)
     }

@@ -139,7 +139,7 @@ pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {
     while found.len() < LOOKAHEAD_BINDS_MAX
         && let Ok(Some(n)) = frame_bytes(rest)
         && n <= LOOKAHEAD_FRAME_BYTES_MAX
-        && let Some((frame, behind)) = rest.split_at_checked(n)
+        && let Some((frame, after_frame)) = rest.split_at_checked(n)
     {
         match frame.first() {
             Some(b'B') => found.push(Frame {
@@ -149,7 +149,7 @@ pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {
             Some(b'C' | b'D' | b'E' | b'H') => {}
             _ => break,
         }
-        rest = behind;
+        rest = after_frame;
     }
     found
 }
@@ -345,7 +345,7 @@ mod tests {
         b
     }
 
-    fn refused(kind: u8, body: &[u8]) -> String {
+    fn error_code(kind: u8, body: &[u8]) -> String {
         let frame = take(&mut frame(kind, body)).unwrap().unwrap();
         frame
             .read()
@@ -420,21 +420,21 @@ mod tests {
 
     #[test]
     fn malformed_bodies() {
-        assert_eq!(refused(b'Q', b"SELECT 1"), "08P01");
-        assert_eq!(refused(b'Q', b"SELECT 1\0x"), "08P01");
-        assert_eq!(refused(b'Q', b"SELECT '\xff'\0"), "22021");
-        assert_eq!(refused(b'P', b"\0SELECT 1\0\xff\xff\0\0"), "08P01");
-        assert_eq!(refused(b'B', b"\0\0\0\x01\0\x07\0\0\0\0"), "22023");
-        assert_eq!(refused(b'B', b"\0\0\0\0\xff\xff\0\0\0\x01a"), "08P01");
+        assert_eq!(error_code(b'Q', b"SELECT 1"), "08P01");
+        assert_eq!(error_code(b'Q', b"SELECT 1\0x"), "08P01");
+        assert_eq!(error_code(b'Q', b"SELECT '\xff'\0"), "22021");
+        assert_eq!(error_code(b'P', b"\0SELECT 1\0\xff\xff\0\0"), "08P01");
+        assert_eq!(error_code(b'B', b"\0\0\0\x01\0\x07\0\0\0\0"), "22023");
+        assert_eq!(error_code(b'B', b"\0\0\0\0\xff\xff\0\0\0\x01a"), "08P01");
         assert_eq!(
-            refused(b'B', b"\0\0\0\0\0\x01\x7f\xff\xff\xffa\0\0"),
+            error_code(b'B', b"\0\0\0\0\0\x01\x7f\xff\xff\xffa\0\0"),
             "08P01"
         );
         assert_eq!(
-            refused(b'B', b"\0\0\0\x02\0\0\0\0\0\x01\xff\xff\xff\xff\0\0"),
+            error_code(b'B', b"\0\0\0\x02\0\0\0\0\0\x01\xff\xff\xff\xff\0\0"),
             "08P01"
         );
-        assert_eq!(refused(b'D', b"Xname\0"), "08P01");
+        assert_eq!(error_code(b'D', b"Xname\0"), "08P01");
     }
 
     #[test]

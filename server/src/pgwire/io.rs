@@ -43,7 +43,7 @@ pub(crate) enum Woken {
 /// Socket and buffers.
 pub(crate) struct Io<S> {
     socket: S,
-    /// Received and not yet read.
+    /// Bytes received and not yet decoded.
     pub(crate) input: BytesMut,
     /// To be sent.
     pub(crate) out: Vec<u8>,
@@ -145,7 +145,7 @@ impl<S: Stream> Io<S> {
         if let std::task::Poll::Ready(done) = futures::poll!(work.as_mut()) {
             return done;
         }
-        let mut stopped = false;
+        let mut saw_shutdown = false;
         loop {
             let may_read = !self.closed && self.input.len() < READ_AHEAD_BYTES_MAX;
             if may_read && self.input.capacity() == self.input.len() {
@@ -160,8 +160,8 @@ impl<S: Stream> Io<S> {
                         cancel.cancel();
                     }
                 }
-                () = self.shutdown.begun(), if !stopped => {
-                    stopped = true;
+                () = self.shutdown.begun(), if !saw_shutdown => {
+                    saw_shutdown = true;
                     cancel.cancel();
                 }
             }

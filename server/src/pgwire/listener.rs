@@ -27,7 +27,7 @@ pub(crate) struct SqlListener {
     pub(crate) engine: Arc<Engine>,
     /// The sessions that can be cancelled.
     pub(crate) cancels: CancelRegistry,
-    /// The session threads.
+    /// The threads, one per processor, that run connections and their short statements.
     pub(crate) session_threads: Arc<SessionThreads>,
     /// Counters.
     pub(crate) metrics: Arc<Metrics>,
@@ -58,7 +58,8 @@ pub(crate) fn start(
     Ok(())
 }
 
-/// Accepts until shutdown. Every connection holds a clone of `alive`.
+/// Accepts until shutdown. Every connection holds a clone of `alive`, so that channel closes when the last
+/// connection has ended.
 async fn serve(listener: TcpListener, sql_listener: Arc<SqlListener>, alive: mpsc::Sender<()>) {
     let mut shutdown = sql_listener.shutdown.clone();
     loop {
@@ -82,11 +83,11 @@ async fn serve(listener: TcpListener, sql_listener: Arc<SqlListener>, alive: mps
             _ = shutdown.wait_for(|down| *down) => return,
         };
         let Some(slot) = slot else { return };
-        let (alive, admitted) = (alive.clone(), Arc::clone(&sql_listener));
+        let (alive, shared) = (alive.clone(), Arc::clone(&sql_listener));
         sql_listener
             .session_threads
             .assign(socket, |socket| async move {
-                startup::serve(Socket::new(socket), slot, &admitted).await;
+                startup::serve(Socket::new(socket), slot, &shared).await;
                 drop(alive);
             });
     }

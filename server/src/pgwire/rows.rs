@@ -142,6 +142,7 @@ impl RowEncoder {
         Ok(written)
     }
 
+    /// Starts a DataRow; returns the offset of its length field, which [`end`] fills in.
     fn begin(&self, out: &mut Vec<u8>) -> usize {
         out.push(b'D');
         let at = out.len();
@@ -226,6 +227,7 @@ fn bool_text(b: bool) -> &'static [u8] {
     if b { b"t" } else { b"f" }
 }
 
+/// Appends a column value with its length prefix.
 fn value(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), SqlError> {
     let length = i32::try_from(bytes.len()).map_err(|_| too_large())?;
     out.extend_from_slice(&length.to_be_bytes());
@@ -245,7 +247,7 @@ fn reserve(out: &mut Vec<u8>, bytes: usize) -> Result<(), SqlError> {
         return Err(too_large());
     }
     if needed > out.capacity() {
-        let _room = memory_limit::reserve(needed)?;
+        let _reservation = memory_limit::reserve(needed)?;
         out.reserve(bytes);
     }
     Ok(())

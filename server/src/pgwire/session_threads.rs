@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Allowed imbalance: a thread may exceed the lowest session count by a quarter plus this.
-const UNEVEN_MAX: usize = 2;
+const IMBALANCE_MAX: usize = 2;
 
 /// The session threads of a node.
 pub(crate) struct SessionThreads {
@@ -138,12 +138,12 @@ fn incoming_cpu(_: &TcpStream) -> Option<usize> {
 /// Chooses the thread for a new session.
 fn choose(sessions: &[usize], processor: Option<usize>) -> usize {
     let least = sessions.iter().copied().min().unwrap_or(0);
-    let near = processor.map(|processor| processor % sessions.len().max(1));
-    let near = near.filter(|near| {
-        let there = sessions.get(*near).copied().unwrap_or(0);
-        there <= least + least / 4 + UNEVEN_MAX
+    let preferred = processor.map(|processor| processor % sessions.len().max(1));
+    let preferred = preferred.filter(|preferred| {
+        let count = sessions.get(*preferred).copied().unwrap_or(0);
+        count <= least + least / 4 + IMBALANCE_MAX
     });
-    near.unwrap_or_else(|| sessions.iter().position(|n| *n == least).unwrap_or(0))
+    preferred.unwrap_or_else(|| sessions.iter().position(|n| *n == least).unwrap_or(0))
 }
 
 /// A session's slot on its thread, released on drop.
@@ -195,16 +195,16 @@ impl Future for SessionTask {
         let Some((_, session)) = &mut self.slot_and_session else {
             return Poll::Ready(());
         };
-        let (polled, moves) = scheduling::poll(here, || session.as_mut().poll(cx));
-        if polled.is_pending() && moves {
+        let (polled, migrates) = scheduling::poll(here, || session.as_mut().poll(cx));
+        if polled.is_pending() && migrates {
             let place = match here {
                 Place::SessionThread => Place::Pool,
                 Place::Pool => Place::SessionThread,
             };
-            let thread_slot = self.slot_and_session.take();
+            let slot_and_session = self.slot_and_session.take();
             Self {
                 place,
-                slot_and_session: thread_slot,
+                slot_and_session,
             }
             .run();
             return Poll::Ready(());
@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_are_near_their_clients_unless_that_is_uneven() {
+    fn a_session_gets_the_thread_of_its_incoming_cpu_unless_it_is_overloaded() {
         assert_eq!(choose(&[0, 0], Some(1)), 1);
         assert_eq!(choose(&[0, 0], Some(3)), 1, "more processors than homes");
         assert_eq!(choose(&[0, 2], Some(1)), 1);
@@ -251,7 +251,7 @@ mod tests {
 
     /// Sessions on several threads migrate back and forth, with and without pending input.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_session_that_moves_loses_nothing() {
+    async fn a_migrating_session_loses_no_input() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let session_threads =
@@ -280,13 +280,13 @@ mod tests {
         for client in clients {
             client.await.unwrap();
         }
-        let all_gone = async {
+        let all_ended = async {
             while Arc::strong_count(&session_threads) > 1 {
                 tokio::task::yield_now().await;
             }
         };
-        let gone = tokio::time::timeout(std::time::Duration::from_secs(30), all_gone);
-        gone.await.expect("every session ends");
+        let ended = tokio::time::timeout(std::time::Duration::from_secs(30), all_ended);
+        ended.await.expect("every session ends");
         assert!(
             session_threads
                 .session_threads

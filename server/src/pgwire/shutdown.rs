@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_seen_by_old_and_new_connections_again_and_again() {
+    fn shutdown_stays_visible_to_old_and_new_connections() {
         let (sender, mut channel) = watch::channel(false);
         let mut old = Shutdown::new(channel.clone());
         assert!(!old.has_begun() && old.begun().now_or_never().is_none());

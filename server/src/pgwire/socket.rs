@@ -60,8 +60,8 @@ impl DisconnectProbe {
         };
         let socket = socket.lock();
         // Completes at once if the reactor has recorded an event.
-        let known = socket.ready(Interest::READABLE).now_or_never();
-        known.is_some_and(|ready| ready.is_ok_and(|ready| ready.is_read_closed()))
+        let readiness = socket.ready(Interest::READABLE).now_or_never();
+        readiness.is_some_and(|ready| ready.is_ok_and(|ready| ready.is_read_closed()))
     }
 }
 
@@ -115,18 +115,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_has_hung_up_is_noticed_behind_its_last_words() {
+    async fn a_disconnect_is_detected_despite_unread_input() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(address).await.unwrap();
         let mut socket = Socket::new(listener.accept().await.unwrap().0);
-        let line = socket.disconnect_probe();
+        let probe = socket.disconnect_probe();
         client.write_all(b"words").await.unwrap();
         assert_eq!(socket.read_u8().await.unwrap(), b'w');
-        assert!(!line.is_hung_up());
+        assert!(!probe.is_hung_up());
         drop(client);
         let noticed = async {
-            while !line.is_hung_up() {
+            while !probe.is_hung_up() {
                 tokio::task::yield_now().await;
             }
         };
@@ -136,6 +136,6 @@ mod tests {
         socket.read_to_end(&mut rest).await.unwrap();
         assert_eq!(rest, b"ords");
         drop(socket);
-        assert!(line.is_hung_up());
+        assert!(probe.is_hung_up());
     }
 }

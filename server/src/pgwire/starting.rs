@@ -14,25 +14,25 @@ use super::socket::Socket;
 use super::startup;
 
 /// Clients first wait this long in the listen backlog: most starts finish by then.
-const QUIET_TIME: Duration = Duration::from_secs(3);
+const REFUSAL_DELAY: Duration = Duration::from_secs(3);
 /// How long a client may take to send its start-up packet.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum clients being refused concurrently.
-const ANSWERED_MAX: usize = 32;
+const REFUSALS_MAX: usize = 32;
 
-/// Refuses every client until it is dropped. Clients that could get a session also get `detail`.
+/// Refuses every client until the future is dropped. Only local clients get `detail`, unless `insecure`.
 pub(crate) async fn refuse_all(
     listener: &TcpListener,
     tls: Option<&TlsAcceptor>,
     insecure: bool,
     detail: impl Fn() -> String,
 ) -> Infallible {
-    tokio::time::sleep(QUIET_TIME).await;
-    let mut answers = FuturesUnordered::new();
+    tokio::time::sleep(REFUSAL_DELAY).await;
+    let mut refusals = FuturesUnordered::new();
     loop {
         let accepted = tokio::select! {
-            accepted = listener.accept(), if answers.len() < ANSWERED_MAX => accepted,
-            Some(_) = answers.next() => continue,
+            accepted = listener.accept(), if refusals.len() < REFUSALS_MAX => accepted,
+            Some(_) = refusals.next() => continue,
         };
         let Ok((socket, peer)) = accepted else {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -45,6 +45,6 @@ pub(crate) async fn refuse_all(
         }
         error.0.severity = Severity::Fatal;
         let refusal = startup::refuse(Socket::new(socket), tls, error);
-        answers.push(tokio::time::timeout(ANSWER_TIME_MAX, refusal));
+        refusals.push(tokio::time::timeout(REFUSAL_TIME_MAX, refusal));
     }
 }

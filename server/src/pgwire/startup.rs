@@ -26,6 +26,7 @@ use super::{out, tls};
 
 /// Longest start-up packet, PostgreSQL's number.
 const PACKET_BYTES_MAX: usize = 10_000;
+// The request codes that a packet may carry in place of a protocol version.
 const CANCEL: u32 = 80_877_102;
 const SSL: u32 = 80_877_103;
 const GSSENC: u32 = 80_877_104;
@@ -108,6 +109,7 @@ enum ConnectionOpening {
 }
 
 struct Packet {
+    /// The protocol version, or a request code such as [`CANCEL`].
     code: u32,
     body: Bytes,
 }
@@ -189,18 +191,20 @@ struct Startup {
     minor: u32,
     /// Whether to send NegotiateProtocolVersion.
     negotiate: bool,
+    /// The protocol options (`_pq_.*`) that the client requests; none is supported.
     unknown: Vec<String>,
     user: String,
     database: String,
     settings: Vec<(String, String)>,
 }
 
+/// Handles a cancel request, or opens a session and serves it to its end.
 async fn session<S: Stream>(
     socket: S,
     input: BytesMut,
     packet: Packet,
     client: Client,
-    starting: StartupSlot,
+    startup_slot: StartupSlot,
     sql_listener: &SqlListener,
 ) {
     let Client {
@@ -226,7 +230,7 @@ async fn session<S: Stream>(
     };
     match opened {
         Ok((session, secret, slot)) => {
-            drop(starting);
+            drop(startup_slot);
             sql_listener.metrics.sessions_started.add();
             let connection = Connection::new(io, session, slot, Arc::clone(&sql_listener.metrics));
             let hung_up = Box::new(move || disconnect_probe.is_hung_up());

@@ -23,7 +23,7 @@ fn read(message: &impl Message) -> frames::Frame {
 }
 
 #[test]
-fn frontend_messages_of_the_reference() {
+fn frontend_messages_of_the_pgwire_crate_are_decoded() {
     let some = |s: &str| Some(s.to_owned());
     let frame = read(&Parse::new(some("s"), "SELECT $1".to_owned(), vec![23, 0]));
     let Frontend::Parse { name, sql, types } = frame.read().unwrap() else {
@@ -84,7 +84,7 @@ fn decoded<M: Message>(out: &[u8]) -> M {
 }
 
 #[test]
-fn backend_messages_for_the_reference() {
+fn the_pgwire_crate_decodes_backend_messages() {
     let mut buffer = Vec::new();
     let columns = [
         OutputColumn {

@@ -1,4 +1,4 @@
-//! The client side of one stream: matches responses to pending calls.
+//! The client side of one gRPC stream to another node: matches responses to pending calls.
 //!
 //! Every call completes, with its response or when the stream breaks. A call that had not been handed to the
 //! stream by then was certainly not delivered; the outcome of the others is unknown.
@@ -39,16 +39,16 @@ pub(super) enum Rejected {
     Down(Arc<str>),
 }
 
-/// One stream, from before it is opened until it has ended.
+/// One stream of the gRPC method `Exchange`, from before it is opened until it has ended.
 pub(super) struct Exchange {
     outbox: Arc<Outbox<u64>>,
-    waiting: Mutex<Waiting>,
+    pending: Mutex<PendingCalls>,
     ended: Notify,
     counters: Arc<Counters>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingCalls {
     calls: HashMap<u64, Call>,
     /// Why new calls are rejected, if they are.
     down: Option<Arc<str>>,
@@ -67,7 +67,7 @@ impl Exchange {
     pub(super) fn new(counters: Arc<Counters>) -> Arc<Self> {
         Arc::new(Self {
             outbox: Outbox::new(false),
-            waiting: Mutex::default(),
+            pending: Mutex::default(),
             ended: Notify::new(),
             counters,
         })
@@ -76,11 +76,11 @@ impl Exchange {
     /// Registers and queues a call.
     pub(super) fn enqueue(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, Rejected> {
         let (sender, answer) = oneshot::channel();
-        let mut waiting = self.waiting.lock();
-        if let Some(reason) = &waiting.down {
+        let mut pending = self.pending.lock();
+        if let Some(reason) = &pending.down {
             return Err(Rejected::Down(Arc::clone(reason)));
         }
-        if waiting.calls.len() >= UNANSWERED_MAX {
+        if pending.calls.len() >= UNANSWERED_MAX {
             return Err(Rejected::Full);
         }
         // Under the lock, so that a message never reaches the stream before its call is noted.
@@ -93,8 +93,8 @@ impl Exchange {
             sent: false,
             answer: sender,
         };
-        waiting.calls.insert(id, call);
-        drop(waiting);
+        pending.calls.insert(id, call);
+        drop(pending);
         Ok(Ticket {
             exchange: Arc::clone(self),
             id,
@@ -115,14 +115,14 @@ impl Exchange {
     /// Marks a batch as sent and builds its frame, omitting cancelled calls.
     fn take_frame(&self, batch: Vec<Tagged<u64>>) -> Option<Frame> {
         let mut messages = Vec::with_capacity(batch.len());
-        let mut waiting = self.waiting.lock();
+        let mut pending = self.pending.lock();
         for (id, message) in batch {
-            if let Some(call) = waiting.calls.get_mut(&id) {
+            if let Some(call) = pending.calls.get_mut(&id) {
                 call.sent = true;
                 messages.push(message);
             }
         }
-        drop(waiting);
+        drop(pending);
         let bytes = messages.iter().map(Bytes::len).sum();
         self.counters.sent(messages.len(), bytes);
         (!messages.is_empty()).then_some(Frame(messages))
@@ -136,10 +136,10 @@ impl Exchange {
             answers.push(answer);
         }
         self.counters.received(answers.len(), bytes);
-        let mut waiting = self.waiting.lock();
+        let mut pending = self.pending.lock();
         for (id, answer) in answers {
             // The call may have been cancelled.
-            if let Some(call) = waiting.calls.remove(&id) {
+            if let Some(call) = pending.calls.remove(&id) {
                 let _ = call.answer.send(Ok(answer));
             }
         }
@@ -148,11 +148,11 @@ impl Exchange {
 
     /// The other side has accepted the stream.
     pub(super) fn open(&self) {
-        let mut waiting = self.waiting.lock();
-        if !waiting.ended {
-            waiting.down = None;
+        let mut pending = self.pending.lock();
+        if !pending.ended {
+            pending.down = None;
         }
-        drop(waiting);
+        drop(pending);
         self.outbox.open();
     }
 
@@ -169,11 +169,11 @@ impl Exchange {
     }
 
     fn fail(&self, reason: Arc<str>, ended: bool) {
-        let mut waiting = self.waiting.lock();
-        waiting.ended |= ended;
-        waiting.down.get_or_insert_with(|| Arc::clone(&reason));
-        let calls = std::mem::take(&mut waiting.calls);
-        drop(waiting);
+        let mut pending = self.pending.lock();
+        pending.ended |= ended;
+        pending.down.get_or_insert_with(|| Arc::clone(&reason));
+        let calls = std::mem::take(&mut pending.calls);
+        drop(pending);
         for call in calls.into_values() {
             let reason = Arc::clone(&reason);
             let _ = call.answer.send(Err(if call.sent {
@@ -191,16 +191,16 @@ impl Exchange {
 
     /// Why new calls are rejected, if they are.
     pub(super) fn down_reason(&self) -> Option<Arc<str>> {
-        self.waiting.lock().down.clone()
+        self.pending.lock().down.clone()
     }
 
     /// Whether no call is pending.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.lock().calls.is_empty()
+        self.pending.lock().calls.is_empty()
     }
 
     fn forget(&self, id: u64) {
-        self.waiting.lock().calls.remove(&id);
+        self.pending.lock().calls.remove(&id);
     }
 }
 

@@ -157,8 +157,8 @@ impl Hello {
     ///
     /// # Errors
     /// A status that describes the mismatch.
-    pub(super) fn check(&self, here: &Identity) -> Result<(), Status> {
-        let (cluster, node) = (here.cluster(), here.node());
+    pub(super) fn check(&self, local: &Identity) -> Result<(), Status> {
+        let (cluster, node) = (local.cluster(), local.node());
         if self.cluster != 0 && cluster != 0 && self.cluster != cluster {
             return Err(
                 PermanentFailure::Foreign.mark(Status::failed_precondition(format!(
@@ -188,10 +188,10 @@ impl Hello {
 pub(super) fn check_proof(
     hello: &Hello,
     proof: PeerAuthentication,
-    here: &Identity,
+    local: &Identity,
     view_cache: &ViewCache,
 ) -> Result<AccessLevel, Status> {
-    if let Credentials::Insecure = here.credentials() {
+    if let Credentials::Insecure = local.credentials() {
         return Ok(AccessLevel::Member);
     }
     let name = match proof {
@@ -214,7 +214,7 @@ pub(super) fn check_proof(
             )));
         }
     };
-    if name.cluster != here.cluster() {
+    if name.cluster != local.cluster() {
         return Err(Status::permission_denied(
             "the certificate of the caller is one of another cluster",
         ));

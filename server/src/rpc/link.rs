@@ -1,8 +1,8 @@
-//! The connection to one node for one message class: at most one [`Exchange`] at a time, opened on demand and
-//! reopened with backoff after a failure.
+//! The connection to one node for one message class: at most one stream ([`Exchange`]) at a time, opened on
+//! demand and reopened with backoff after a failure.
 //!
 //! ```text
-//! Idle --call--> Live --broken--> Down --call after the pause--> Live
+//! Idle --call--> Live --broken--> Down --call after the backoff--> Live
 //!  ^---unused for long---'
 //! ```
 //!
@@ -33,9 +33,9 @@ use super::permanent_failure::{NotConnected, PermanentFailure};
 use super::socket;
 
 /// The initial reconnect backoff; it doubles with each failure.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The maximum backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The maximum backoff exponent.
 const DOUBLINGS_MAX: u32 = 5;
 /// Timeout for opening the stream once connected.
@@ -98,7 +98,7 @@ pub(super) struct Link {
 
 struct State {
     stage: Stage,
-    used: Instant,
+    last_used: Instant,
     /// Relaying through other nodes is suspended until then, after a failed attempt.
     relaying_suspended_until: Instant,
     /// Why the last attempt to open a stream failed, if the cause is permanent.
@@ -135,7 +135,7 @@ impl Link {
             failures: AtomicU32::new(0),
             state: Mutex::new(State {
                 stage: Stage::Idle,
-                used: Instant::now(),
+                last_used: Instant::now(),
                 relaying_suspended_until: Instant::now(),
                 permanent_failure: None,
             }),
@@ -168,14 +168,14 @@ impl Link {
 
     /// Suspends relaying after a relay could not reach the node either.
     pub(super) fn suspend_relaying(&self) {
-        self.state.lock().relaying_suspended_until = Instant::now() + PAUSE_MAX;
+        self.state.lock().relaying_suspended_until = Instant::now() + BACKOFF_MAX;
     }
 
     /// Queues an encoded request without waiting.
     pub(super) fn send(self: &Arc<Self>, id: u64, message: Bytes) -> Result<Ticket, DeliveryError> {
         let mut state = self.state.lock();
         let now = Instant::now();
-        state.used = now;
+        state.last_used = now;
         let exchange = match &state.stage {
             Stage::Live(exchange) => exchange,
             Stage::Down { until, reason } if now < *until => {
@@ -185,17 +185,17 @@ impl Link {
                 let exchange = Exchange::new(Arc::clone(&self.counters));
                 state.stage = Stage::Live(Arc::clone(&exchange));
                 // Queue the call before the connection task can fail.
-                let taken = exchange.enqueue(id, message);
+                let queued = exchange.enqueue(id, message);
                 let run = Arc::clone(self).run(exchange);
                 match &self.context.runtime {
                     Some(runtime) => drop(runtime.spawn(run)),
                     None => drop(tokio::spawn(run)),
                 }
-                return taken.map_err(|error| self.unsent(error));
+                return queued.map_err(|error| self.unsent(error));
             }
         };
-        let taken = exchange.enqueue(id, message);
-        taken.map_err(|error| self.unsent(error))
+        let queued = exchange.enqueue(id, message);
+        queued.map_err(|error| self.unsent(error))
     }
 
     fn unsent(&self, error: Rejected) -> DeliveryError {
@@ -230,7 +230,7 @@ impl Link {
             End::Broken(reason) => format!("{}: {reason}", self.target).into(),
         };
         let failures = self.failures.fetch_add(1, Ordering::Relaxed);
-        let pause = PAUSE_MIN.saturating_mul(1 << failures.min(DOUBLINGS_MAX));
+        let backoff = BACKOFF_MIN.saturating_mul(1 << failures.min(DOUBLINGS_MAX));
         if failures == 0 {
             tracing::debug!(class = %self.class, %reason, "a stream has broken");
         }
@@ -238,7 +238,7 @@ impl Link {
         // The link may have been closed meanwhile.
         if matches!(&state.stage, Stage::Live(live) if Arc::ptr_eq(live, &exchange)) {
             state.stage = Stage::Down {
-                until: Instant::now() + pause.min(PAUSE_MAX),
+                until: Instant::now() + backoff.min(BACKOFF_MAX),
                 reason: Arc::clone(&reason),
             };
         }
@@ -261,7 +261,7 @@ impl Link {
             let answer = tokio::select! {
                 answer = answers.next() => answer,
                 _ = idle_check.tick() => {
-                    if self.end_unused(exchange) {
+                    if self.end_if_idle(exchange) {
                         return End::Idle;
                     }
                     continue;
@@ -284,9 +284,9 @@ impl Link {
     }
 
     /// Ends an exchange after the idle timeout. Holds the lock, so that no call races with it.
-    fn end_unused(&self, exchange: &Arc<Exchange>) -> bool {
+    fn end_if_idle(&self, exchange: &Arc<Exchange>) -> bool {
         let mut state = self.state.lock();
-        if state.used.elapsed() < self.context.idle_after || !exchange.is_idle() {
+        if state.last_used.elapsed() < self.context.idle_after || !exchange.is_idle() {
             return false;
         }
         state.stage = Stage::Idle;

@@ -35,7 +35,7 @@ struct Inner {
     link_context: LinkContext,
     links: RwLock<HashMap<(Target, Class), Arc<Link>>>,
     /// The next request id.
-    next: AtomicU64,
+    next_id: AtomicU64,
     counters: [(Class, Arc<Counters>); Class::ALL.len()],
 }
 
@@ -43,11 +43,11 @@ impl Network {
     /// A client that identifies as `identity` and resolves nodes through `view_cache`. Its connections run on the
     /// current runtime.
     pub(crate) fn new(view_cache: Arc<ViewCache>, identity: Arc<Identity>) -> Self {
-        Self::closing_after(view_cache, identity, IDLE_TIME_MAX)
+        Self::with_idle_timeout(view_cache, identity, IDLE_TIME_MAX)
     }
 
     /// [`Self::new`] with a custom idle timeout.
-    pub(super) fn closing_after(
+    pub(super) fn with_idle_timeout(
         view_cache: Arc<ViewCache>,
         identity: Arc<Identity>,
         idle_after: Duration,
@@ -61,7 +61,7 @@ impl Network {
                     runtime: Handle::try_current().ok(),
                 },
                 links: RwLock::default(),
-                next: AtomicU64::new(0),
+                next_id: AtomicU64::new(0),
                 counters: Class::ALL.map(|class| (class, Arc::default())),
             }),
         }
@@ -77,10 +77,10 @@ impl Network {
         operation: Operation,
     ) -> Result<OperationResult, String> {
         let (target, class) = (Target::Address(address), Class::Data);
-        let asked = self
+        let request = self
             .inner
             .ask(target, class, RpcRequest::Operate(operation));
-        let reason = match asked.await {
+        let reason = match request.await {
             Ok(Answer::Operate(answer)) => return answer,
             Ok(_) => "it could not answer".to_owned(),
             Err(DeliveryError::Unsent(reason) | DeliveryError::Lost(reason)) => reason.to_string(),
@@ -163,8 +163,8 @@ impl Inner {
         let mut links = self.links.write();
         let target = key.0.clone();
         Arc::clone(links.entry(key).or_insert_with(|| {
-            let (here, counters) = (self.link_context.clone(), self.counters(class));
-            Arc::new(Link::new(target, class, here, counters))
+            let (context, counters) = (self.link_context.clone(), self.counters(class));
+            Arc::new(Link::new(target, class, context, counters))
         }))
     }
 
@@ -183,8 +183,8 @@ impl Inner {
         let link = self.link(target, class);
         match (link.check(), target_node) {
             (Err(down), Some(node)) if link.may_relay() => {
-                let asked = self.send_via_relay(node, &link, class, rpc_request).await;
-                asked.unwrap_or(Err(down))
+                let relayed = self.send_via_relay(node, &link, class, rpc_request).await;
+                relayed.unwrap_or(Err(down))
             }
             (Err(down), _) => Err(down),
             (Ok(()), _) => self.send_direct(&link, rpc_request).await,
@@ -199,13 +199,13 @@ impl Inner {
         class: Class,
         rpc_request: RpcRequest,
     ) -> Option<Result<Answer, DeliveryError>> {
-        let here = self.link_context.identity.node();
+        let local = self.link_context.identity.node();
         let others = self.link_context.view_cache.alive().into_iter();
-        let others = others.filter(|node| *node != to && *node != here);
+        let others = others.filter(|node| *node != to && *node != local);
         let relays = others.map(|node| self.link(Target::Node(node), class));
         let relays: Vec<_> = relays.filter(|relay| relay.check().is_ok()).collect();
         // Rotate among the relays: some may be partitioned from the target too.
-        let turn = usize::try_from(self.next.load(Ordering::Relaxed)).unwrap_or_default();
+        let turn = usize::try_from(self.next_id.load(Ordering::Relaxed)).unwrap_or_default();
         let relay = relays.get(turn.checked_rem(relays.len())?)?;
         let rpc_request = Box::new(rpc_request);
         match self
@@ -230,7 +230,7 @@ impl Inner {
         link: &Arc<Link>,
         rpc_request: RpcRequest,
     ) -> Result<Answer, DeliveryError> {
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let message = rpc_request
             .encode(id)
             .map_err(|error| DeliveryError::Unsent(error.to_string().into()))?;
@@ -257,8 +257,8 @@ impl Transport for Network {
         async move {
             let class = Class::of_envelope(&envelope);
             let node = envelope.to.place.node;
-            let asking = inner.ask(Target::Node(node), class, RpcRequest::Raft(envelope));
-            let error = match tokio::time::timeout(timeout, asking).await {
+            let request = inner.ask(Target::Node(node), class, RpcRequest::Raft(envelope));
+            let error = match tokio::time::timeout(timeout, request).await {
                 Ok(Ok(Answer::Raft(answer))) => return answer.map_err(TransportError::Refused),
                 Ok(Ok(_)) => unreachable(&format!("{node} could not answer")),
                 Ok(Err(DeliveryError::Unsent(reason) | DeliveryError::Lost(reason))) => {
@@ -304,8 +304,8 @@ impl SqlTransport for Network {
         let inner = Arc::clone(&self.inner);
         async move {
             let class = Class::Bulk;
-            let asking = inner.ask(Target::Node(node), class, RpcRequest::Sql(rpc_request));
-            let reason = match asking.await {
+            let request = inner.ask(Target::Node(node), class, RpcRequest::Sql(rpc_request));
+            let reason = match request.await {
                 Ok(Answer::Sql(answer)) => return answer,
                 Ok(_) => format!("{node} could not answer"),
                 Err(DeliveryError::Unsent(reason) | DeliveryError::Lost(reason)) => {

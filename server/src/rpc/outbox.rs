@@ -45,7 +45,7 @@ struct State<T> {
     open: bool,
     queue: VecDeque<Tagged<T>>,
     bytes: usize,
-    /// Nothing is sent any more; the status tells the other side why.
+    /// Nothing is sent any more; `status` tells the other side why.
     ended: bool,
     status: Option<Status>,
     /// Wakes the stream when there is something to send.

@@ -13,9 +13,9 @@ use tonic::metadata::MetadataValue;
 
 use crate::certs::explain;
 
-const KEY: &str = "pontoon-obstacle";
+const METADATA_KEY: &str = "pontoon-obstacle";
 /// Timeout for probing which protocol a port speaks.
-const PORT_TIME_MAX: Duration = Duration::from_millis(500);
+const PROBE_TIME_MAX: Duration = Duration::from_millis(500);
 /// PostgreSQL's request for TLS, which a server answers with one letter.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
@@ -44,13 +44,13 @@ impl PermanentFailure {
     /// The refusal, marked with this failure.
     pub(super) fn mark(self, mut status: Status) -> Status {
         let name = MetadataValue::from_static(self.name());
-        status.metadata_mut().insert(KEY, name);
+        status.metadata_mut().insert(METADATA_KEY, name);
         status
     }
 
     /// The failure that a refusal is marked with.
     pub(super) fn of(status: &Status) -> Option<Self> {
-        let name = status.metadata().get(KEY)?;
+        let name = status.metadata().get(METADATA_KEY)?;
         Self::ALL.into_iter().find(|known| name == known.name())
     }
 }
@@ -120,11 +120,11 @@ pub(crate) async fn wrong_address(address: &str) -> Option<&'static str> {
 
 /// Sends `request` and returns the first bytes received in time; `None` if the connection fails.
 async fn first_answer(address: &str, request: &[u8]) -> Option<Vec<u8>> {
-    let connecting = tokio::time::timeout(PORT_TIME_MAX, TcpStream::connect(address));
+    let connecting = tokio::time::timeout(PROBE_TIME_MAX, TcpStream::connect(address));
     let mut socket = connecting.await.ok()?.ok()?;
     socket.write_all(request).await.ok()?;
     let mut answer = Vec::with_capacity(512);
     // A timeout or a disconnect yields an empty response.
-    let _ = tokio::time::timeout(PORT_TIME_MAX, socket.read_buf(&mut answer)).await;
+    let _ = tokio::time::timeout(PROBE_TIME_MAX, socket.read_buf(&mut answer)).await;
     Some(answer)
 }

@@ -11,7 +11,7 @@ const BYTES: u64 = 2;
 /// Wire type of a four-byte value.
 const FIXED32: u64 = 5;
 /// Bits of a tag that hold the wire type.
-const KIND_BITS: u32 = 3;
+const WIRE_TYPE_BITS: u32 = 3;
 
 /// The input is not a valid message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -53,7 +53,7 @@ impl Value {
 /// Appends a varint field, omitting the default 0.
 pub(super) fn put_number(to: &mut Vec<u8>, field: u64, number: u64) {
     if number != 0 {
-        put_varint(to, field << KIND_BITS | VARINT);
+        put_varint(to, field << WIRE_TYPE_BITS | VARINT);
         put_varint(to, number);
     }
 }
@@ -67,7 +67,7 @@ pub(super) fn put_text(to: &mut Vec<u8>, field: u64, text: &str) {
 
 /// Appends a field with bytes, empty ones too.
 pub(super) fn put_message(to: &mut Vec<u8>, field: u64, bytes: &[u8]) {
-    put_varint(to, field << KIND_BITS | BYTES);
+    put_varint(to, field << WIRE_TYPE_BITS | BYTES);
     put_varint(to, bytes.len() as u64);
     to.extend_from_slice(bytes);
 }
@@ -107,7 +107,7 @@ pub(super) fn take_field(from: &mut Bytes) -> Result<Option<(u64, Value)>, Malfo
         return Ok(None);
     }
     let key = take_varint(from)?;
-    let value = match key & ((1 << KIND_BITS) - 1) {
+    let value = match key & ((1 << WIRE_TYPE_BITS) - 1) {
         VARINT => Value::Number(take_varint(from)?),
         FIXED64 => Value::Number(from.try_get_u64_le().map_err(|_| Malformed)?),
         FIXED32 => Value::Number(from.try_get_u32_le().map_err(|_| Malformed)?.into()),
@@ -120,7 +120,7 @@ pub(super) fn take_field(from: &mut Bytes) -> Result<Option<(u64, Value)>, Malfo
         }
         _ => return Err(Malformed),
     };
-    Ok(Some((key >> KIND_BITS, value)))
+    Ok(Some((key >> WIRE_TYPE_BITS, value)))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use super::class::Class;
 use super::handshake::{Hello, Identity};
 use super::message::{self, Answer, RpcRequest};
 use super::tests::{
-    CLUSTER, LONG, ME, NOTICED, PEER, Served, network_of, now, now_at_last, raw_with, reason,
+    CLUSTER, LONG, ME, DETECTION_MAX, PEER, TestNode, network_of, now, retry_now, raw_with, reason,
 };
 use crate::certs::tests::{an_hour_ago, member, member_until};
 use crate::certs::{Authority, CertDir, Credentials, JoinToken, NodeName, Pin, SigningRequest};
@@ -33,9 +33,9 @@ fn identity(credentials: Credentials, node: NodeId) -> Identity {
     identity
 }
 
-/// A node of the cluster of an authority.
-fn serving(authority: &Authority, node: NodeId) -> Served {
-    Served::showing("127.0.0.1:0", identity(member(authority, node), node))
+/// Starts a node whose certificate `authority` has signed.
+fn serving(authority: &Authority, node: NodeId) -> TestNode {
+    TestNode::start_as("127.0.0.1:0", identity(member(authority, node), node))
 }
 
 /// Credentials of a caller that pins the CA but has no certificate.
@@ -57,7 +57,7 @@ fn rpc_request(call: Call) -> Vec<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_talk() {
+async fn members_call_each_other_over_tls() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let me = identity(member(&authority, ME), ME);
@@ -69,7 +69,7 @@ async fn members_talk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
+async fn a_caller_without_a_certificate_may_only_join() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let stranger = stranger(&authority);
@@ -82,8 +82,8 @@ async fn without_a_certificate_one_can_ask_to_join_and_nothing_else() {
         "the caller says that it is n1, and shows no certificate"
     );
 
-    let asked = rpc_request(Call::Now { count: 1 });
-    let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), asked)
+    let frames = rpc_request(Call::Now { count: 1 });
+    let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), frames)
         .await
         .unwrap();
     let status = answers.message().await.unwrap_err();
@@ -132,7 +132,7 @@ async fn a_watch_requires_a_cluster_certificate() {
         assert_eq!(status.code(), Code::Unauthenticated);
     }
     // A decommissioned node gets a specific error.
-    let left = NodeStatus {
+    let decommissioned = NodeStatus {
         row: NodeRow {
             place: Place {
                 node: ME,
@@ -149,7 +149,7 @@ async fn a_watch_requires_a_cluster_certificate() {
     };
     peer.view_cache.learn(View {
         revision: (1, 1),
-        nodes: vec![left],
+        nodes: vec![decommissioned],
         ..View::default()
     });
     let status = watch(member(&authority, ME)).await.unwrap_err();
@@ -179,8 +179,8 @@ async fn a_node_of_another_cluster_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let directory = CertDir::at(folder.path());
         let key = directory.key().unwrap();
-        let asked = SigningRequest::write(&key, b"").unwrap();
-        let public = SigningRequest::check(&asked, b"").unwrap();
+        let request = SigningRequest::write(&key, b"").unwrap();
+        let public = SigningRequest::check(&request, b"").unwrap();
         let certificate = other.certify(ME, &public).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(ours.certificate().clone()).unwrap();
@@ -249,7 +249,7 @@ async fn secure_and_insecure_nodes_tell_each_other_apart() {
         "{error}"
     );
 
-    let insecure = Served::showing("127.0.0.1:0", identity(Credentials::Insecure, PEER));
+    let insecure = TestNode::start_as("127.0.0.1:0", identity(Credentials::Insecure, PEER));
     for credentials in [member(&authority, ME), stranger(&authority)] {
         let me = identity(credentials, ME);
         let error = reason(now(&network_of(&insecure.address, me)).await.unwrap_err());
@@ -264,7 +264,7 @@ async fn secure_and_insecure_nodes_tell_each_other_apart() {
 async fn certificates_that_have_expired_are_refused() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let expired = |node| member_until(&authority, node, an_hour_ago());
-    let peer = Served::showing("127.0.0.1:0", identity(expired(PEER), PEER));
+    let peer = TestNode::start_as("127.0.0.1:0", identity(expired(PEER), PEER));
     let me = identity(member(&authority, ME), ME);
     let error = reason(now(&network_of(&peer.address, me)).await.unwrap_err());
     assert!(
@@ -278,7 +278,7 @@ async fn certificates_that_have_expired_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_ignored() {
+async fn a_decommissioned_node_is_refused() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let me = || identity(member(&authority, ME), ME);
@@ -326,7 +326,7 @@ async fn an_unfinished_handshake_blocks_no_connection() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let peer = serving(&authority, PEER);
     let mut sockets = Vec::new();
-    for begun in [
+    for partial_hello in [
         &[][..],
         &[0x16],
         &[0x16, 3, 1, 0x40, 0],
@@ -334,14 +334,14 @@ async fn an_unfinished_handshake_blocks_no_connection() {
     ] {
         for _ in 0..40 {
             let mut socket = TcpStream::connect(&peer.address).await.unwrap();
-            socket.write_all(begun).await.unwrap();
+            socket.write_all(partial_hello).await.unwrap();
             sockets.push(socket);
         }
     }
     let start = Instant::now();
     let network = network_of(&peer.address, identity(member(&authority, ME), ME));
-    now_at_last(&network).await;
-    assert!(start.elapsed() < Duration::from_secs(2).min(NOTICED));
+    retry_now(&network).await;
+    assert!(start.elapsed() < Duration::from_secs(2).min(DETECTION_MAX));
     // The stalled connections are eventually closed.
     for socket in &mut sockets {
         let mut rest = Vec::new();

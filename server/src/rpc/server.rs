@@ -103,14 +103,14 @@ pub(crate) async fn serve(
         socket::accept(listener, identity),
         wait_for(shutdown.clone()),
     );
-    let too_late = async {
+    let deadline = async {
         wait_for(shutdown).await;
         tokio::time::sleep(SHUTDOWN_WORK_TIMEOUT + SHUTDOWN_FLUSH_TIMEOUT).await;
     };
     tokio::select! {
         served = serving => served,
         // A peer that does not close its connection cannot keep the node from stopping.
-        () = too_late => Ok(()),
+        () = deadline => Ok(()),
     }
 }
 
@@ -148,11 +148,11 @@ impl Service<http::Request<Body>> for NodeService {
 
 impl NodeService {
     fn frame_bytes_max(&self, caller: Option<Caller>) -> usize {
-        let proven =
+        let is_authenticated =
             caller.is_some_and(|caller| matches!(caller.proof, PeerAuthentication::Node(_)));
         match self.0.network.identity().credentials() {
             Credentials::Insecure => FRAME_BYTES_MAX,
-            _ if proven => FRAME_BYTES_MAX,
+            _ if is_authenticated => FRAME_BYTES_MAX,
             _ => UNAUTHENTICATED_FRAME_BYTES_MAX,
         }
     }
@@ -187,8 +187,8 @@ impl NodeService {
             }
         };
         // Record addresses only for this cluster: node ids are per cluster.
-        let known = hello.from.0 != 0 && hello.cluster == self.0.network.identity().cluster();
-        if known && !hello.rpc.is_empty() {
+        let is_member = hello.from.0 != 0 && hello.cluster == self.0.network.identity().cluster();
+        if is_member && !hello.rpc.is_empty() {
             self.0
                 .network
                 .view_cache()
@@ -215,7 +215,7 @@ impl NodeService {
     }
 }
 
-type Answers = Arc<Outbox<InFlight>>;
+type ResponseOutbox = Arc<Outbox<InFlight>>;
 
 /// The permits that count a request as in flight.
 struct InFlight {
@@ -228,10 +228,10 @@ struct AcceptedStream {
     rpc_listener: Arc<RpcListener>,
     hello: Hello,
     access_level: AccessLevel,
-    outbox: Answers,
+    outbox: ResponseOutbox,
     in_flight: Arc<Semaphore>,
     bytes_in_flight: Arc<Semaphore>,
-    /// Dropped with the stream.
+    /// Never set; it is dropped with the stream, which cancels the stream's plan fragments.
     ended: watch::Sender<bool>,
 }
 
@@ -351,7 +351,7 @@ impl AcceptedStream {
 
 /// Guarantees a response: sends `Failed` if it is dropped without one.
 struct ResponseGuard {
-    outbox: Answers,
+    outbox: ResponseOutbox,
     id: u64,
     in_flight: Option<InFlight>,
 }

@@ -177,8 +177,8 @@ pub(super) fn accept(
         (listener, identity, sender, receiver),
         async |(listener, identity, sender, mut receiver)| loop {
             let accepted = tokio::select! {
-                taken = receiver.recv() => {
-                    return Some((Ok(taken?), (listener, identity, sender, receiver)));
+                established = receiver.recv() => {
+                    return Some((Ok(established?), (listener, identity, sender, receiver)));
                 }
                 accepted = listener.accept() => accepted,
             };
@@ -286,9 +286,9 @@ impl Connected for Socket {
             Self::Plain(socket) => (socket, PeerAuthentication::Plain),
             Self::Tls(stream) => {
                 let (socket, session) = stream.get_ref();
-                let shown = session.peer_certificates().and_then(|chain| chain.first());
+                let certificate = session.peer_certificates().and_then(|chain| chain.first());
                 // A certificate without a node name counts as none.
-                let name = shown.and_then(NodeName::of);
+                let name = certificate.and_then(NodeName::of);
                 (
                     socket,
                     name.map_or(PeerAuthentication::NoCertificate, PeerAuthentication::Node),

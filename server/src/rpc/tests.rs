@@ -47,7 +47,7 @@ pub(super) const PEER: NodeId = NodeId(2);
 /// Longer than anything here should take.
 pub(super) const LONG: Duration = Duration::from_secs(60);
 /// Deadline for detecting an unresponsive node, far below [`LONG`]: three seconds plus slack for load.
-pub(super) const NOTICED: Duration = Duration::from_secs(20);
+pub(super) const DETECTION_MAX: Duration = Duration::from_secs(20);
 
 /// A handler that responds to every request except those meant to hang or panic.
 struct Echo;
@@ -139,7 +139,7 @@ const fn close(range: u64) -> Call {
 }
 
 /// A node with a runtime of its own, so that it can die like a process.
-pub(super) struct Served {
+pub(super) struct TestNode {
     pub(super) address: String,
     pub(super) view_cache: Arc<ViewCache>,
     runtime: Option<Runtime>,
@@ -147,13 +147,13 @@ pub(super) struct Served {
     ended: oneshot::Receiver<()>,
 }
 
-impl Served {
+impl TestNode {
     fn start(address: &str, cluster: u64, node: NodeId) -> Self {
-        Self::showing(address, Identity::new(cluster, node))
+        Self::start_as(address, Identity::new(cluster, node))
     }
 
     /// A node with the given identity and credentials.
-    pub(super) fn showing(address: &str, identity: Identity) -> Self {
+    pub(super) fn start_as(address: &str, identity: Identity) -> Self {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.enable_all().worker_threads(2).build().unwrap();
         let listener = std::net::TcpListener::bind(address).unwrap();
@@ -162,10 +162,10 @@ impl Served {
         let (shutdown, down) = watch::channel(false);
         let (end, ended) = oneshot::channel();
         let view_cache = Arc::new(ViewCache::default());
-        let known = Arc::clone(&view_cache);
+        let cache = Arc::clone(&view_cache);
         runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).unwrap();
-            let network = Network::new(known, Arc::new(identity));
+            let network = Network::new(cache, Arc::new(identity));
             serve(listener, Arc::new(Echo), network, down)
                 .await
                 .unwrap();
@@ -197,7 +197,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for TestNode {
     fn drop(&mut self) {
         self.kill();
     }
@@ -255,6 +255,7 @@ fn heartbeat() -> Call {
     })
 }
 
+/// Requests a timestamp from [`PEER`]: the simplest call.
 pub(super) async fn now(network: &Network) -> Result<CallAnswer, PeerError> {
     network
         .call(Recipient::Node(PEER), Call::Now { count: 1 })
@@ -269,21 +270,20 @@ pub(super) fn reason(error: PeerError) -> String {
 }
 
 /// Retries until a request succeeds.
-pub(super) async fn now_at_last(network: &Network) {
-    let asking = async {
+pub(super) async fn retry_now(network: &Network) {
+    let retries = async {
         while now(network).await.is_err() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(LONG, asking).await.unwrap();
+    tokio::time::timeout(LONG, retries).await.unwrap();
 }
 
-/// A request to an unreachable node is relayed through a third.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_question_takes_a_way_around() {
+async fn a_request_to_an_unreachable_node_is_relayed() {
     const THIRD: NodeId = NodeId(3);
-    let mut peer = Served::peer();
-    let third = Served::start("127.0.0.1:0", CLUSTER, THIRD);
+    let mut peer = TestNode::peer();
+    let third = TestNode::start("127.0.0.1:0", CLUSTER, THIRD);
     third.view_cache.set_address(PEER, peer.address.clone());
     let view_cache = ViewCache::default();
     let mut status = NodeStatus {
@@ -304,7 +304,7 @@ async fn a_question_takes_a_way_around() {
     // A closed port.
     view_cache.set_address(PEER, "127.0.0.1:1".into());
     let network = Network::new(Arc::new(view_cache), Arc::new(Identity::new(CLUSTER, ME)));
-    now_at_last(&network).await;
+    retry_now(&network).await;
     let sent = async {
         loop {
             let reply = network.send(append(&["a".into()]), LONG).await;
@@ -318,7 +318,7 @@ async fn a_question_takes_a_way_around() {
     // The relay reports that it cannot reach the target either.
     peer.kill();
     let refused = async { while now(&network).await.is_ok() {} };
-    tokio::time::timeout(NOTICED, refused).await.unwrap();
+    tokio::time::timeout(DETECTION_MAX, refused).await.unwrap();
     // A request is never relayed twice.
     let rpc_request = Box::new(RpcRequest::Call(Call::Now { count: 1 }));
     let rpc_request = RpcRequest::Relay {
@@ -330,8 +330,8 @@ async fn a_question_takes_a_way_around() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn questions_of_both_kinds_are_answered() {
-    let peer = Served::peer();
+async fn kv_calls_and_raft_messages_are_answered() {
+    let peer = TestNode::peer();
     let network = network(&peer.address);
 
     assert!(matches!(
@@ -385,7 +385,7 @@ async fn questions_of_both_kinds_are_answered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_goes_from_page_to_page_and_ends_with_the_node() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let watch = |topics: &[&str], since| {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         let request = super::watch::Request { topics, since };
@@ -417,7 +417,7 @@ async fn a_watch_goes_from_page_to_page_and_ends_with_the_node() {
 }
 
 /// A call that has been handed to its stream and is never answered.
-async fn ask_in_vain(network: &Network) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
+async fn hanging_call(network: &Network) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
     let mut waiting = network.call(Recipient::Node(PEER), NEVER);
     assert!(futures::poll!(&mut waiting).is_pending());
     // The response to a later request proves that the first was sent.
@@ -425,8 +425,8 @@ async fn ask_in_vain(network: &Network) -> BoxFuture<'static, Result<CallAnswer,
     waiting
 }
 
-/// Waits for an answer that must not come.
-async fn is_lost(waiting: BoxFuture<'static, Result<CallAnswer, PeerError>>) {
+/// Asserts that the call fails with an unknown outcome.
+async fn assert_lost(waiting: BoxFuture<'static, Result<CallAnswer, PeerError>>) {
     let answer = tokio::time::timeout(LONG, waiting).await.unwrap();
     assert!(matches!(answer, Err(PeerError::Lost)), "{answer:?}");
 }
@@ -461,8 +461,8 @@ pub(super) async fn raw_with(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_refused_in_plain_words() {
-    let stranger = Served::start("127.0.0.1:0", CLUSTER + 1, PEER);
+async fn a_wrong_cluster_node_or_protocol_is_refused_with_a_reason() {
+    let stranger = TestNode::start("127.0.0.1:0", CLUSTER + 1, PEER);
     let error = reason(now(&network(&stranger.address)).await.unwrap_err());
     assert_eq!(
         error,
@@ -477,7 +477,7 @@ async fn strangers_are_refused_in_plain_words() {
         }
     );
 
-    let other = Served::start("127.0.0.1:0", CLUSTER, NodeId(3));
+    let other = TestNode::start("127.0.0.1:0", CLUSTER, NodeId(3));
     let error = reason(now(&network(&other.address)).await.unwrap_err());
     assert_eq!(error, "n2: this node is n3, the caller wants n2");
     // A call by address accepts any node.
@@ -487,7 +487,7 @@ async fn strangers_are_refused_in_plain_words() {
         .await;
     assert!(answer.is_ok());
 
-    let joining = Served::start("127.0.0.1:0", 0, NodeId(0));
+    let joining = TestNode::start("127.0.0.1:0", 0, NodeId(0));
     let error = reason(now(&network(&joining.address)).await.unwrap_err());
     assert_eq!(
         error,
@@ -505,7 +505,7 @@ async fn strangers_are_refused_in_plain_words() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_connects_and_learns_its_id() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let view_cache = Arc::new(ViewCache::default());
     let identity = Arc::new(Identity::default());
     let network = Network::new(Arc::clone(&view_cache), Arc::clone(&identity));
@@ -521,34 +521,34 @@ async fn a_new_node_connects_and_learns_its_id() {
 
     identity.set(CLUSTER, ME);
     view_cache.set_address(PEER, peer.address.clone());
-    now_at_last(&network).await;
+    retry_now(&network).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_caller_sends_its_address() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let view_cache = Arc::new(ViewCache::default());
     view_cache.set_address(PEER, peer.address.clone());
     // The address of a node that has not joined is not recorded.
-    for (cluster, told) in [(0, None), (CLUSTER, Some("elsewhere:7".to_owned()))] {
+    for (cluster, recorded) in [(0, None), (CLUSTER, Some("elsewhere:7".to_owned()))] {
         let identity = Identity::at("elsewhere:7".to_owned(), Credentials::Insecure);
         identity.set(cluster, ME);
         let network = Network::new(Arc::clone(&view_cache), Arc::new(identity));
         now(&network).await.unwrap();
-        assert_eq!(peer.view_cache.address(ME), told);
+        assert_eq!(peer.view_cache.address(ME), recorded);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pending_request_fails_when_its_node_dies() {
-    let mut peer = Served::peer();
+    let mut peer = TestNode::peer();
     let network = network(&peer.address);
     now(&network).await.unwrap();
     network.send(append(&[]), LONG).await.unwrap();
-    let waiting = ask_in_vain(&network).await;
+    let waiting = hanging_call(&network).await;
     let start = Instant::now();
     peer.kill();
-    is_lost(waiting).await;
+    assert_lost(waiting).await;
     // The port is closed, so calls fail fast.
     let dead = async {
         while !matches!(
@@ -556,40 +556,40 @@ async fn a_pending_request_fails_when_its_node_dies() {
             Err(TransportError::Unreachable { .. })
         ) {}
     };
-    tokio::time::timeout(NOTICED, dead).await.unwrap();
+    tokio::time::timeout(DETECTION_MAX, dead).await.unwrap();
     reason(now(&network).await.unwrap_err());
-    assert!(start.elapsed() < NOTICED);
+    assert!(start.elapsed() < DETECTION_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_panics_leaves_no_one_waiting() {
-    let peer = Served::peer();
+async fn a_panicking_handler_fails_only_its_call() {
+    let peer = TestNode::peer();
     let network = network(&peer.address);
-    is_lost(network.call(Recipient::Node(PEER), PANIC)).await;
+    assert_lost(network.call(Recipient::Node(PEER), PANIC)).await;
     now(&network).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_never_says_anything_is_noticed() {
+async fn a_peer_that_never_responds_is_detected() {
     // The kernel accepts connections into the backlog.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let network = network(&silent.local_addr().unwrap().to_string());
     let start = Instant::now();
     reason(now(&network).await.unwrap_err());
-    assert!(start.elapsed() < NOTICED);
+    assert!(start.elapsed() < DETECTION_MAX);
 
     // A Raft message uses its sender's timeout if that is shorter.
     let start = Instant::now();
     let reply = network.send(append(&[]), Duration::from_millis(100)).await;
     assert_eq!(reply.unwrap_err(), TransportError::Timeout);
-    assert!(start.elapsed() < NOTICED);
+    assert!(start.elapsed() < DETECTION_MAX);
 
     // After one failure, calls fail fast: during the backoff, and shortly into the next attempt.
     let start = Instant::now();
     while reason(now(&network).await.unwrap_err()) != "n2: no connection" {
         tokio::task::yield_now().await;
     }
-    assert!(start.elapsed() < NOTICED);
+    assert!(start.elapsed() < DETECTION_MAX);
 }
 
 /// A proxy that forwards traffic until `silent` is set.
@@ -615,20 +615,20 @@ async fn proxy(to: String, mut silent: watch::Receiver<bool>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_falls_silent_is_noticed() {
-    let peer = Served::peer();
+async fn a_peer_that_stops_responding_is_detected() {
+    let peer = TestNode::peer();
     let (silence, silent) = watch::channel(false);
     let network = network(&proxy(peer.address.clone(), silent).await);
     now(&network).await.unwrap();
-    let waiting = ask_in_vain(&network).await;
+    let waiting = hanging_call(&network).await;
     let start = Instant::now();
     silence.send(true).unwrap();
-    is_lost(waiting).await;
-    assert!(start.elapsed() < NOTICED);
+    assert_lost(waiting).await;
+    assert!(start.elapsed() < DETECTION_MAX);
 }
 
 /// Forwards `bytes_per_s` bytes a second.
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, bytes_per_s: u64) {
+async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, bytes_per_s: u64) {
     let mut piece = vec![0; 16 << 10];
     while let Ok(length @ 1..) = from.read(&mut piece).await {
         let time_us = length as u64 * 1_000_000 / bytes_per_s;
@@ -640,7 +640,7 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, bytes_per_s: u64
 }
 
 /// A proxy with small buffers that limits each direction to `bytes_per_s`.
-async fn slow_line(to: String, bytes_per_s: u64) -> String {
+async fn slow_proxy(to: String, bytes_per_s: u64) -> String {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(32 << 10).unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -650,17 +650,17 @@ async fn slow_line(to: String, bytes_per_s: u64) -> String {
         loop {
             let (near_in, near_out) = listener.accept().await.unwrap().0.into_split();
             let (far_in, far_out) = TcpStream::connect(&to).await.unwrap().into_split();
-            tokio::spawn(carry(near_in, far_out, bytes_per_s));
-            tokio::spawn(carry(far_in, near_out, bytes_per_s));
+            tokio::spawn(throttle(near_in, far_out, bytes_per_s));
+            tokio::spawn(throttle(far_in, near_out, bytes_per_s));
         }
     });
     address
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_message_passes_a_slow_line() {
-    let peer = Served::peer();
-    let network = network(&slow_line(peer.address.clone(), 512 << 10).await);
+async fn a_large_message_passes_a_slow_link() {
+    let peer = TestNode::peer();
+    let network = network(&slow_proxy(peer.address.clone(), 512 << 10).await);
     now(&network).await.unwrap();
     let command = Bytes::from(vec![7; 4 << 20]);
     let sent = network.send(append(&[command]), LONG).await;
@@ -669,7 +669,7 @@ async fn a_large_message_passes_a_slow_line() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_affects_no_other_connection() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let network = network(&peer.address);
     now(&network).await.unwrap();
 
@@ -725,12 +725,12 @@ async fn a_request_without_capacity_fails_immediately() {
     };
     let start = Instant::now();
     full.await;
-    assert!(start.elapsed() < NOTICED);
+    assert!(start.elapsed() < DETECTION_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn many_calls_at_a_time_are_all_answered() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let network = network(&peer.address);
     let answers = join_all((0..20_000).map(|_| now(&network))).await;
     assert!(
@@ -742,7 +742,7 @@ async fn many_calls_at_a_time_are_all_answered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_long_append_does_not_delay_heartbeats() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let network = network(&peer.address);
     let beat = || network.call(Recipient::Node(PEER), heartbeat());
     beat().await.unwrap();
@@ -765,27 +765,27 @@ async fn a_long_append_does_not_delay_heartbeats() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_comes_back_is_found_again() {
-    let peer = Served::peer();
+async fn a_link_reconnects_to_a_restarted_node() {
+    let peer = TestNode::peer();
     let network = network(&peer.address);
     now(&network).await.unwrap();
-    let waiting = ask_in_vain(&network).await;
+    let waiting = hanging_call(&network).await;
     let address = peer.stop().await;
-    is_lost(waiting).await;
-    let _peer = Served::start(&address, CLUSTER, PEER);
+    assert_lost(waiting).await;
+    let _peer = TestNode::start(&address, CLUSTER, PEER);
     let start = Instant::now();
-    now_at_last(&network).await;
-    assert!(start.elapsed() < NOTICED);
+    retry_now(&network).await;
+    assert!(start.elapsed() < DETECTION_MAX);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unused_connections_are_closed() {
-    let peer = Served::peer();
+    let peer = TestNode::peer();
     let view_cache = ViewCache::default();
     view_cache.set_address(PEER, peer.address.clone());
     let identity = Arc::new(Identity::new(CLUSTER, ME));
     let soon = Duration::from_millis(100);
-    let network = Network::closing_after(Arc::new(view_cache), identity, soon);
+    let network = Network::with_idle_timeout(Arc::new(view_cache), identity, soon);
     for _ in 0..2 {
         now(&network).await.unwrap();
         assert_eq!(network.connections(), 1);

@@ -1,4 +1,4 @@
-//! Frames in bodies that are cut anywhere, and tonic's codec as the other side.
+//! Tests that frames are read from HTTP/2 bodies of any chunking. Also has a tonic codec for test clients.
 
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 

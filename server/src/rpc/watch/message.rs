@@ -229,7 +229,7 @@ impl<E: Message, D: Message> Decoder for MessageCodec<E, D> {
 mod tests {
     use super::*;
 
-    fn again<T: Message>(message: &T) -> Result<T, Malformed> {
+    fn round_trip<T: Message>(message: &T) -> Result<T, Malformed> {
         let mut encoded = Vec::new();
         message.put(&mut encoded);
         // A field of a later version.
@@ -243,7 +243,7 @@ mod tests {
             topics: vec!["nodes".to_owned(), "ranges".to_owned()],
             since: u64::MAX,
         };
-        assert_eq!(again(&request), Ok(request));
+        assert_eq!(round_trip(&request), Ok(request));
         let event = Event {
             revision: 7,
             deleted: true,
@@ -258,7 +258,7 @@ mod tests {
                 kind,
                 events: vec![event.clone(), Event::default()],
             };
-            assert_eq!(again(&response), Ok(response));
+            assert_eq!(round_trip(&response), Ok(response));
         }
         // A kind that is not known.
         assert_eq!(

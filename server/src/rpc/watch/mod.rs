@@ -1,7 +1,8 @@
 //! The gRPC service by which tools watch the cluster's metadata: `proto/watch.proto`.
 //!
-//! Any node serves it by fetching pages from the current coordinator. It fetches the next page only when the
-//! client has consumed the last, so a slow client blocks no other and just gets larger pages.
+//! Any node serves it by fetching pages of changes from the coordinator, the node that manages the metadata.
+//! It fetches the next page only when the client has consumed the last, so a slow client blocks no other and
+//! just gets larger pages.
 
 mod client;
 mod message;

@@ -56,7 +56,7 @@ impl Service {
         };
         let topics: Vec<_> = topics.iter().map(topic).collect::<Result<_, _>>()?;
         let watchers = Arc::clone(&self.0.watchers).try_acquire_owned();
-        let counted = watchers.map_err(|error| match error {
+        let permit = watchers.map_err(|error| match error {
             TryAcquireError::NoPermits => {
                 Status::resource_exhausted("too many watch at this node: go to another")
             }
@@ -71,7 +71,7 @@ impl Service {
             },
             since: Timestamp(*since),
             ended: false,
-            _permit: counted,
+            _permit: permit,
         })
     }
 }
@@ -137,8 +137,8 @@ impl ServerStreamingService<Request> for Service {
 
     fn call(&mut self, request: tonic::Request<Request>) -> Self::Future {
         let begun = self.begin(&request);
-        future::ready(begun.map(|page| {
-            let pages = stream::unfold(page, WatchCursor::next);
+        future::ready(begun.map(|cursor| {
+            let pages = stream::unfold(cursor, WatchCursor::next);
             tonic::Response::new(pages.boxed())
         }))
     }
