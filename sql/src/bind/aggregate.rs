@@ -162,6 +162,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
+    /// Binds the arguments and clauses of an aggregate call; also returns the columns that they use.
     fn aggregate_parts(
         &mut self,
         parts: &CallParts<'_>,

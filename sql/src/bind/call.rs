@@ -24,6 +24,7 @@ pub(crate) struct CallParts<'q> {
     pub(crate) args: Vec<&'q Ast>,
     pub(crate) star: bool,
     pub(crate) variadic: bool,
+    /// A named argument has been seen.
     pub(crate) named: bool,
     pub(crate) distinct: bool,
     pub(crate) order: &'q [OrderByExpr],
@@ -151,8 +152,8 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
     Ok(out)
 }
 
-/// Functions that accept named arguments, with the parameter names; omitted arguments are 0.
-const NAMED: &[(&str, &[&str])] = &[
+/// Functions that accept named arguments, with the parameter names. Those omitted in `make_interval` are 0.
+const PARAMETER_NAMES: &[(&str, &[&str])] = &[
     (
         "make_interval",
         &["years", "months", "weeks", "days", "hours", "mins", "secs"],
@@ -186,7 +187,7 @@ fn push_named<'q>(name: &str, e: &'q Ast, out: &mut CallParts<'q>) -> Result<(),
         )
         .at(out.position)
     };
-    let names = NAMED
+    let names = PARAMETER_NAMES
         .iter()
         .find(|(f, _)| *f == out.name)
         .ok_or_else(missing)?
@@ -246,15 +247,15 @@ impl Binder<'_> {
         f: &AstFunction,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let plain = f.name.0.len() == 1;
-        if plain && let FunctionArguments::Subquery(q) = &f.args {
+        let unqualified = f.name.0.len() == 1;
+        if unqualified && let FunctionArguments::Subquery(q) = &f.args {
             return self.array_subquery(q, level);
         }
-        if plain && let Some(done) = self.keyword_function(f, level)? {
+        if unqualified && let Some(done) = self.keyword_function(f, level)? {
             return Ok(done);
         }
         let parts = split(f)?;
-        if plain {
+        if unqualified {
             match parts.name.as_str() {
                 "coalesce" => {
                     let args = self.bind_all(&parts.args, level)?;
@@ -462,8 +463,8 @@ impl Binder<'_> {
         if quoted {
             return Ok(None);
         }
-        let now = self.plain_call(source, Vec::new(), &[], false, position, level)?;
-        let ty = now.ty().oid;
+        let call = self.plain_call(source, Vec::new(), &[], false, position, level)?;
+        let ty = call.ty().oid;
         let precision = match &f.args {
             FunctionArguments::List(list) => match list.args.as_slice() {
                 [FunctionArg::Unnamed(FunctionArgExpr::Expr(Ast::Value(v)))] => {
@@ -477,7 +478,7 @@ impl Binder<'_> {
             _ => None,
         };
         let target = PgType::with_typmod(target.unwrap_or(ty), precision.map_or(-1, |p| p.min(6)));
-        self.coerce(now, target, Context::Explicit, position)
+        self.coerce(call, target, Context::Explicit, position)
             .map(Some)
     }
 

@@ -1,5 +1,5 @@
-//! Binds casts and string literals. For a view, it also notes the edits that replace user-defined types and their
-//! constants by [references](crate::types::reference).
+//! Binds casts and string literals. For a view, it also notes the edits of its text that replace user-defined
+//! types and their constants by [references](crate::types::reference): spellings that no rename changes.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ fn written_name(ty: &DataType) -> Option<&ObjectName> {
     }
 }
 
-/// Whether a cast to this type reads the keys of a stored constant.
+/// Whether a cast to this type is the stored spelling of a user-defined constant, `'\x02'::pg_value."<oid>"`.
 fn is_stored_constant_cast(ty: &DataType) -> bool {
     let first = written_name(ty)
         .filter(|name| name.0.len() > 1)
@@ -77,6 +77,8 @@ impl Binder<'_> {
         )
     }
 
+    /// Resolves the type of a cast. In a view's text, the name of a user-defined type is replaced by its
+    /// reference if `keeps_name`, and else removed.
     fn cast_target(&mut self, ty: &DataType, keeps_name: bool) -> Result<PgType, SqlError> {
         let target = resolve_type(ty, self)?;
         let Some(element) = target.oid.user_element() else {

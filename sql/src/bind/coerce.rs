@@ -171,7 +171,7 @@ impl Binder<'_> {
         let explicit = context == Context::Explicit;
         if target.typmod == KEEPS_BLANKS_TYPMOD && from.oid == target.oid {
             return Ok(match from.blanks() {
-                Some(_) => in_out(e, target),
+                Some(_) => io_cast(e, target),
                 None => e,
             });
         }
@@ -259,7 +259,7 @@ impl Binder<'_> {
             }
             match &kind {
                 // Both types use the same `Datum` variant.
-                CastKind::Binary if same_form(e.ty().oid, to) => {
+                CastKind::Binary if same_variant(e.ty().oid, to) => {
                     return Expr::Const(datum.clone(), ty);
                 }
                 CastKind::Function(f) => {
@@ -453,7 +453,7 @@ impl Binder<'_> {
     }
 }
 
-fn in_out(e: Expr, ty: PgType) -> Expr {
+fn io_cast(e: Expr, ty: PgType) -> Expr {
     Expr::Cast {
         arg: Box::new(e),
         kind: CastKind::InOut,
@@ -462,16 +462,16 @@ fn in_out(e: Expr, ty: PgType) -> Expr {
     }
 }
 
-/// Trims the trailing blanks of a `KEEPS_BLANKS_TYPMOD` expression for comparison.
+/// Trims a `bpchar` value that carries trailing blanks for output (`KEEPS_BLANKS_TYPMOD`), for comparison.
 pub(crate) fn trimmed_for_comparison(e: Expr) -> Expr {
     match e.ty() {
-        ty if ty.typmod == KEEPS_BLANKS_TYPMOD => in_out(e, PgType::new(ty.oid)),
+        ty if ty.typmod == KEEPS_BLANKS_TYPMOD => io_cast(e, PgType::new(ty.oid)),
         _ => e,
     }
 }
 
 /// Whether datums of both types have the same variant.
-fn same_form(a: Oid, b: Oid) -> bool {
+fn same_variant(a: Oid, b: Oid) -> bool {
     let form = |o: Oid| match o {
         Oid::TEXT | Oid::VARCHAR | Oid::NAME => 1,
         Oid::OID

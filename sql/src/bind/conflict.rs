@@ -86,7 +86,7 @@ impl Binder<'_> {
         target: Option<&ConflictTarget>,
         position: usize,
     ) -> Result<Vec<Arc<IndexDesc>>, SqlError> {
-        let none = || {
+        let no_match = || {
             SqlError::new(
                 SqlState::INVALID_COLUMN_REFERENCE,
                 "there is no unique or exclusion constraint matching the ON CONFLICT specification",
@@ -127,7 +127,7 @@ impl Binder<'_> {
                                 positions.push(p);
                             }
                         }
-                        _ => return Err(none().at(position)),
+                        _ => return Err(no_match().at(position)),
                     }
                 }
                 positions.sort_unstable();
@@ -150,7 +150,7 @@ impl Binder<'_> {
                     .map(Arc::clone)
                     .collect();
                 if found.is_empty() {
-                    Err(none())
+                    Err(no_match())
                 } else {
                     Ok(found)
                 }

@@ -80,7 +80,7 @@ pub struct Binder<'a> {
     pub(crate) table_oids: TableOids,
     /// Marker columns that show whether an outer join matched a row.
     pub(crate) presences: Presences,
-    /// Tables and views referenced, directly or indirectly; `None` if one of them exposes the catalog.
+    /// Tables and views referenced, directly or indirectly; `None` if one is a virtual catalog table.
     pub(crate) referenced_tables: RefCell<Option<BTreeSet<Oid>>>,
     /// The indexes of the primary keys that let a column stay out of GROUP BY.
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,

@@ -22,9 +22,11 @@ pub(crate) struct CteEntry {
     id: u32,
     /// Names and types; none while the non-recursive part is being bound.
     columns: Option<Vec<(Arc<str>, PgType)>>,
+    /// References bound so far; those of its second term show that it is recursive.
     uses: usize,
     query: Option<Rel>,
     query_columns: Vec<Column>,
+    /// The recursive term, and whether it follows UNION ALL; `query` is then the non-recursive term.
     recursive: Option<(Rel, bool)>,
     materialized: bool,
 }
@@ -60,7 +62,7 @@ fn named_columns(
 
 impl Binder<'_> {
     /// Binds a reference to the named CTE, if one is in scope.
-    pub(crate) fn cte_use(
+    pub(crate) fn cte_ref(
         &mut self,
         name: &str,
         position: usize,
@@ -174,7 +176,7 @@ impl Binder<'_> {
         if recursive {
             // A self-reference without UNION is an error, not a table of that name.
             self.ctes.push(entry);
-            let bound = self.query_bound(query, parent, true)?;
+            let bound = self.bind_query(query, parent, true)?;
             let columns = named_columns(alias, &bound)?;
             if let Some(e) = self.ctes.last_mut() {
                 e.columns = Some(columns);
@@ -183,7 +185,7 @@ impl Binder<'_> {
             }
             return Ok(());
         }
-        let bound = self.query_bound(query, parent, true)?;
+        let bound = self.bind_query(query, parent, true)?;
         let columns = named_columns(alias, &bound)?;
         self.ctes.push(CteEntry {
             columns: Some(columns),

@@ -22,7 +22,7 @@ impl Binder<'_> {
     pub(crate) fn expr(&mut self, e: &Ast, level: &Level<'_>) -> Result<Expr, SqlError> {
         self.steps.step()?;
         let bound = with_stack(|| self.expr_inner(e, level))?;
-        self.count_bound()?;
+        self.count_expression()?;
         Ok(bound)
     }
 

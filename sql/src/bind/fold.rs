@@ -46,7 +46,7 @@ pub(crate) fn rel(tree: &mut Rel) {
     with_stack(|| {
         let sets = sets_used(tree);
         parts_mut(tree, &mut expr, &mut rel);
-        drop_sets(tree, &sets);
+        drop_unused_set_calls(tree, &sets);
         if let Rel::Filter { input, predicate } = tree
             && constant_bool(predicate) == Some(Some(true))
         {
@@ -68,7 +68,7 @@ fn sets_used(tree: &Rel) -> Vec<ColId> {
 }
 
 /// Removes the set-returning functions whose references were folded away.
-fn drop_sets(tree: &mut Rel, before: &[ColId]) {
+fn drop_unused_set_calls(tree: &mut Rel, before: &[ColId]) {
     if before.is_empty() {
         return;
     }

@@ -47,12 +47,12 @@ pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), Sq
 
 /// The enclosing level that is visible to a non-LATERAL query.
 fn non_lateral_level<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
-    let mut at = level;
-    let query = level.lateral_from_id;
-    while query.is_some() && at.lateral_from_id == query {
-        at = at.parent?;
+    let mut current = level;
+    let from_id = level.lateral_from_id;
+    while from_id.is_some() && current.lateral_from_id == from_id {
+        current = current.parent?;
     }
-    Some(at)
+    Some(current)
 }
 
 impl Binder<'_> {
@@ -63,7 +63,7 @@ impl Binder<'_> {
         parent: Option<&Level<'_>>,
     ) -> Result<BoundFromItem, SqlError> {
         self.last_from_id += 1;
-        self.items_of(self.last_from_id, items, parent)
+        self.join_list(self.last_from_id, items, parent)
     }
 
     /// The other tables of an UPDATE or DELETE, joined.
@@ -76,12 +76,12 @@ impl Binder<'_> {
         let mut level = Level::new(target.clone(), None);
         level.lateral_from_id = Some(self.last_from_id);
         level.forbidden = Some(Forbidden::Target);
-        self.items_of(self.last_from_id, items, Some(&level))
+        self.join_list(self.last_from_id, items, Some(&level))
     }
 
-    fn items_of(
+    fn join_list(
         &mut self,
-        query: u32,
+        from_id: u32,
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
     ) -> Result<BoundFromItem, SqlError> {
@@ -94,7 +94,7 @@ impl Binder<'_> {
                 None => (None, Namespace::default()),
             };
             let mut lateral = Level::new(left_ns.clone(), parent);
-            lateral.lateral_from_id = Some(query);
+            lateral.lateral_from_id = Some(from_id);
             lateral.clause.set(Clause::Plain("functions in FROM"));
             let (rel, ns) = self.joined(item, &lateral)?;
             acc = Some(match left_rel {
@@ -116,6 +116,7 @@ impl Binder<'_> {
         Ok(acc.unwrap_or((Rel::Unit, Namespace::default())))
     }
 
+    /// Binds one item of the FROM list with its JOIN clauses.
     fn joined(
         &mut self,
         item: &TableWithJoins,
@@ -247,12 +248,12 @@ impl Binder<'_> {
             let typmod = Self::common_typmod(&[&l.expr, &r.expr], common);
             let common = PgType::with_typmod(common, typmod);
             tests.push(self.compare("=", l.expr.clone(), r.expr.clone(), at)?);
-            let shown = match common.typmod {
+            let target = match common.typmod {
                 KEEPS_BLANKS_TYPMOD if kind == JoinKind::Full => common,
                 _ => PgType::new(common.oid),
             };
-            let le = self.coerce(l.expr, shown, Context::Implicit, at)?;
-            let re = self.coerce(r.expr, shown, Context::Implicit, at)?;
+            let le = self.coerce(l.expr, target, Context::Implicit, at)?;
+            let re = self.coerce(r.expr, target, Context::Implicit, at)?;
             // In an inner join both sides are equal, so use the one that needs no cast.
             let right_kept = rt == common && lt != common;
             let (expr, origin) = match kind {
@@ -438,7 +439,7 @@ impl Binder<'_> {
         let (schema, table) = name_parts(name)?;
         let at = char_position(table.span.start);
         if schema.is_none()
-            && let Some((rel, columns)) = self.cte_use(&table.value, at)?
+            && let Some((rel, columns)) = self.cte_ref(&table.value, at)?
         {
             return Ok((
                 rel,
@@ -529,10 +530,10 @@ impl Binder<'_> {
     /// A scan of a table, with its hidden row id if wanted.
     pub(crate) fn scan(&mut self, t: &Arc<TableDesc>, with_row_id: bool) -> (Rel, NamedTable) {
         let mut columns = Vec::with_capacity(t.columns.len());
-        let mut shown = Vec::with_capacity(t.columns.len());
+        let mut visible = Vec::with_capacity(t.columns.len());
         for (i, c) in t.live_columns() {
             let column = self.new_column(c.name.as_str(), c.ty);
-            shown.push(NamedColumn {
+            visible.push(NamedColumn {
                 name: Arc::clone(&column.name),
                 expr: Expr::Column(column.id, column.ty),
                 origin: Some((t.oid, c.attnum)),
@@ -553,7 +554,7 @@ impl Binder<'_> {
         let named = NamedTable {
             alias: t.name.clone(),
             schema: Some(t.schema_name.clone()),
-            columns: shown,
+            columns: visible,
             table: Some(Arc::clone(t)),
             keys: vec![(Arc::clone(t), key)],
             scalar: false,

@@ -126,6 +126,7 @@ impl Binder<'_> {
         Ok((rel, ns))
     }
 
+    /// Binds a set-returning function. The flag is whether it returns one column, ordinality aside.
     fn function_scan(
         &mut self,
         name: &str,
@@ -165,7 +166,7 @@ impl Binder<'_> {
                 .collect()
         };
         let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
-        let shown = columns
+        let visible = columns
             .iter()
             .chain(&ordinality)
             .map(|c| NamedColumn {
@@ -180,7 +181,7 @@ impl Binder<'_> {
             columns,
             ordinality,
         };
-        Ok((rel, shown, scalar))
+        Ok((rel, visible, scalar))
     }
 
     /// `unnest(a, b, ...)`: zips the arrays, padding the shorter ones with NULL.
@@ -240,6 +241,7 @@ impl Binder<'_> {
     }
 }
 
+/// Whether this is an SQL value function, which is called without parentheses.
 fn is_keyword(name: &str) -> bool {
     matches!(
         name,

@@ -24,6 +24,7 @@ const SETS_MAX: usize = 4_096;
 #[derive(Default)]
 pub(crate) struct Grouping {
     keys: Vec<(Expr, Column)>,
+    /// The grouping sets, as indexes into `keys`; `None` for a plain GROUP BY.
     sets: Option<Vec<Vec<usize>>>,
     /// With grouping sets: maps an output position to its grouping key. A set without the key yields NULL
     /// there, even for a constant or if an equal column is in the set.
@@ -49,7 +50,7 @@ impl Grouping {
     }
 
     /// The grouping key column for this output position.
-    fn listed_column(&self, item: usize) -> Option<Expr> {
+    fn key_of_output(&self, item: usize) -> Option<Expr> {
         let (_, column) = self.keys.get(*self.key_by_output.get(&item)?)?;
         Some(Expr::Column(column.id, column.ty))
     }
@@ -93,8 +94,8 @@ impl Binder<'_> {
         let has_sets = |e: &Ast| matches!(e, Ast::GroupingSets(_) | Ast::Rollup(_) | Ast::Cube(_));
         out.sets = exprs.iter().any(has_sets).then(Vec::new);
         for e in exprs {
-            let own = self.group_item(e, items, level, &mut out)?;
-            sets = product(sets, &own)?;
+            let item_sets = self.group_item(e, items, level, &mut out)?;
+            sets = product(sets, &item_sets)?;
         }
         out.sets = out.sets.and(Some(sets));
         Ok(out)
@@ -229,7 +230,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<(Expr, Option<usize>), SqlError> {
         let at = position_of(e);
-        let mut listed = |(position, item): (usize, &TargetEntry)| {
+        let mut use_output = |(position, item): (usize, &TargetEntry)| {
             let collected = level.collected.borrow();
             let columns = item.expr.columns();
             let refuse = |what: &str| {
@@ -262,12 +263,12 @@ impl Binder<'_> {
         if let Some(i) = output_position(e, items.len(), "GROUP BY")?
             && let Some(item) = items.get(i)
         {
-            return listed((i, item));
+            return use_output((i, item));
         }
         if let Ast::Identifier(name) = strip_parens(e) {
             // An input column takes precedence over an output name.
-            let own = level.ns.columns.iter().any(|c| *c.name == name.value);
-            if !own {
+            let is_input_column = level.ns.columns.iter().any(|c| *c.name == name.value);
+            if !is_input_column {
                 let mut found: Option<(usize, &TargetEntry)> = None;
                 for (i, item) in items
                     .iter()
@@ -286,7 +287,7 @@ impl Binder<'_> {
                     }
                 }
                 if let Some(item) = found {
-                    return listed(item);
+                    return use_output(item);
                 }
             }
         }
@@ -312,12 +313,12 @@ impl Binder<'_> {
             .chain(&mut *on);
         for e in sorted.filter(|e| matches!(e, Expr::Const(..) | Expr::Param(..))) {
             let item = items.iter().position(|item| same(&item.expr, e));
-            if let Some(column) = item.and_then(|item| grouping.listed_column(item)) {
+            if let Some(column) = item.and_then(|item| grouping.key_of_output(item)) {
                 *e = column;
             }
         }
         for (position, item) in items.iter_mut().enumerate() {
-            if let Some(column) = grouping.listed_column(position) {
+            if let Some(column) = grouping.key_of_output(position) {
                 item.expr = column;
             }
         }
@@ -353,6 +354,8 @@ impl Binder<'_> {
         }
     }
 
+    /// Replaces grouped subexpressions with their key columns. A column that depends on a grouped primary key
+    /// becomes a key itself; any other column of this level is an error.
     fn replace(
         &mut self,
         e: &mut Expr,
@@ -371,7 +374,7 @@ impl Binder<'_> {
             if !level.owns(*id) {
                 return Ok(());
             }
-            if let Some(index) = Self::grouped_key(*id, level, grouping) {
+            if let Some(index) = Self::grouped_primary_key(*id, level, grouping) {
                 if self.view_depth == 0 {
                     self.grouped_primary_keys.insert(index);
                 }
@@ -409,17 +412,17 @@ impl Binder<'_> {
     }
 
     /// The primary key index of the column's table, if every grouping set includes that key.
-    fn grouped_key(id: ColId, level: &Level<'_>, grouping: &Grouping) -> Option<Oid> {
+    fn grouped_primary_key(id: ColId, level: &Level<'_>, grouping: &Grouping) -> Option<Oid> {
         level.ns.tables.iter().find_map(|t| {
             let table = t.table.as_ref()?;
-            let has = t
+            let has_column = t
                 .columns
                 .iter()
                 .any(|c| matches!(&c.expr, Expr::Column(i, _) if *i == id))
                 || t.presence.as_ref().is_some_and(|p| p.id() == id);
             let primary = table
                 .primary_key()
-                .filter(|key| has && key.is_always_unique())?;
+                .filter(|key| has_column && key.is_always_unique())?;
             let is_grouped = primary.columns.iter().all(|k| {
                 let attnum = table.columns.get(k.column).map(|c| c.attnum);
                 t.columns.iter().any(|c| {

@@ -1,4 +1,5 @@
-//! INSERT: builds rows with a value for each live column from VALUES or a query, filling in defaults.
+//! INSERT: builds rows with a value for each live (not dropped) column from VALUES or a query, filling in
+//! defaults.
 
 use std::sync::Arc;
 
@@ -65,7 +66,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Rows with a value for each live column.
+    /// Rows with a value for each live column. `targets` are the positions of the columns that `source`
+    /// supplies; `explicit` is whether the statement lists them.
     fn insert_source(
         &mut self,
         t: &Arc<TableDesc>,
@@ -202,7 +204,7 @@ impl Binder<'_> {
         overriding: Option<Overriding>,
         out: &[(usize, Column)],
     ) -> Result<Rel, SqlError> {
-        let mut bound = self.query_bound(q, None, false)?;
+        let mut bound = self.bind_query(q, None, false)?;
         check_width(bound.columns.len(), targets.len(), explicit, 0)?;
         let mut exprs = Vec::with_capacity(out.len());
         for (n, p) in targets.iter().enumerate() {

@@ -26,7 +26,7 @@ impl Binder<'_> {
         keys: &[KeyColumn<'_>],
     ) -> Result<BoundQuery, SqlError> {
         crate::parse::depth::with_stack(|| {
-            let mut bound = self.query_bound(query, None, false)?;
+            let mut bound = self.bind_query(query, None, false)?;
             if bound.columns.len() > keys.len() {
                 let (given, wanted) = (bound.columns.len(), keys.len());
                 let message = format!("{given} values were given for a key of {wanted} columns");
@@ -45,12 +45,12 @@ impl Binder<'_> {
                 exprs.push((value, self.new_column(key.name, key.ty)));
             }
             let columns: Vec<_> = exprs.iter().map(|(_, column)| column.clone()).collect();
-            let shown = columns.iter().map(|column| OutputColumn {
+            let descriptions = columns.iter().map(|column| OutputColumn {
                 name: Arc::clone(&column.name),
                 ty: column.ty,
                 origin: None,
             });
-            let output = shown.collect();
+            let output = descriptions.collect();
             let mut rel = Rel::Project {
                 input: Box::new(bound.rel),
                 exprs,

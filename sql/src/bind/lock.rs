@@ -116,13 +116,13 @@ impl Binder<'_> {
         items: Vec<&NamedTable>,
         exprs: &mut Vec<(Expr, Column)>,
     ) -> Vec<TableKey> {
-        let mut pass = |inner: &Column| {
+        let mut project = |inner: &Column| {
             let column = self.new_column(Arc::clone(&inner.name), inner.ty);
             exprs.push((Expr::Column(inner.id, inner.ty), column.clone()));
             column
         };
         let keys = items.into_iter().flat_map(|item| &item.keys);
-        keys.map(|(table, key)| (Arc::clone(table), key.iter().map(&mut pass).collect()))
+        keys.map(|(table, key)| (Arc::clone(table), key.iter().map(&mut project).collect()))
             .collect()
     }
 }

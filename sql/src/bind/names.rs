@@ -41,7 +41,7 @@ pub(crate) struct NamedTable {
     pub(crate) scalar: bool,
     /// The `tableoid` column of a stored table or catalog view.
     pub(crate) table_oid: Option<TableOid>,
-    /// Set if the table is on the nullable side of an outer join.
+    /// On the nullable side of an outer join: the marker column that is NULL in unmatched rows.
     pub(crate) presence: Option<Presence>,
 }
 
@@ -115,7 +115,7 @@ impl Namespace {
 pub(crate) enum Clause {
     /// Select list, ORDER BY, DISTINCT ON: aggregates, window and set-returning functions.
     Target,
-    /// HAVING, or FILTER of a window function, with the clause name: aggregates only.
+    /// HAVING, with the clause name: aggregates only.
     Grouped(&'static str),
     /// Within the arguments of an aggregate.
     Aggregate,
@@ -153,16 +153,17 @@ pub(crate) enum Forbidden {
     Target,
 }
 
-/// One query level.
+/// The scope of one query or subquery: its visible names, and the calls collected while it is bound.
 pub(crate) struct Level<'p> {
     pub(crate) ns: Namespace,
+    /// The enclosing level, in which outer references resolve.
     pub(crate) parent: Option<&'p Level<'p>>,
     pub(crate) clause: Cell<Clause>,
     pub(crate) collected: RefCell<CollectedCalls>,
     pub(crate) windows: &'p [NamedWindowDefinition],
     /// The columns of this level's FROM, as opposed to outer references.
-    own: BTreeSet<ColId>,
-    /// The first reference to each column, for error messages.
+    own_columns: BTreeSet<ColId>,
+    /// Column references in binding order: id, name, position. Error messages cite a column's first.
     pub(crate) first_references: RefCell<Vec<(ColId, String, usize)>>,
     /// The first error in a window definition; PostgreSQL checks these after all other clauses.
     pub(crate) window_error: RefCell<Option<SqlError>>,
@@ -176,18 +177,18 @@ pub(crate) struct Level<'p> {
 
 impl<'p> Level<'p> {
     pub(crate) fn new(ns: Namespace, parent: Option<&'p Level<'p>>) -> Self {
-        let mut own = BTreeSet::new();
+        let mut own_columns = BTreeSet::new();
         for c in ns
             .columns
             .iter()
             .chain(ns.tables.iter().flat_map(|t| &t.columns))
         {
-            own.extend(c.expr.columns());
+            own_columns.extend(c.expr.columns());
         }
         for t in ns.tables.iter().filter_map(|t| t.table_oid.as_ref()) {
-            own.extend(t.column.expr.columns());
+            own_columns.extend(t.column.expr.columns());
         }
-        own.extend(
+        own_columns.extend(
             ns.tables
                 .iter()
                 .filter_map(|t| Some(t.presence.as_ref()?.id())),
@@ -198,7 +199,7 @@ impl<'p> Level<'p> {
             clause: Cell::new(Clause::Target),
             collected: RefCell::default(),
             windows: &[],
-            own,
+            own_columns,
             first_references: RefCell::default(),
             window_error: RefCell::default(),
             used: Cell::new(false),
@@ -209,7 +210,7 @@ impl<'p> Level<'p> {
 
     /// Whether this level's FROM produces the column.
     pub(crate) fn owns(&self, id: ColId) -> bool {
-        self.own.contains(&id)
+        self.own_columns.contains(&id)
     }
 
     /// The innermost level that produces one of the columns, or else this one. An aggregate or GROUPING over
@@ -420,7 +421,7 @@ impl<'p> Level<'p> {
         schema: Option<&str>,
         alias: &Ident,
     ) -> Result<Vec<NamedColumn>, SqlError> {
-        let (level, table) = self.starred(schema, alias)?;
+        let (level, table) = self.star_table(schema, alias)?;
         for column in &table.columns {
             let _ = level.use_column(column, char_position(alias.span.start));
         }
@@ -429,11 +430,11 @@ impl<'p> Level<'p> {
 
     /// `alias.*` as one value, which is NULL where an outer join has found no row.
     pub(crate) fn star_row(&self, schema: Option<&str>, alias: &Ident) -> Result<Expr, SqlError> {
-        let (level, table) = self.starred(schema, alias)?;
+        let (level, table) = self.star_table(schema, alias)?;
         Ok(level.whole_row(table, char_position(alias.span.start)))
     }
 
-    fn starred(
+    fn star_table(
         &self,
         schema: Option<&str>,
         alias: &Ident,

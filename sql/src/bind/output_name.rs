@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{AccessExpr, DataType, Expr, Query, SelectItem, SetExpr, UnaryOperator};
 
-use super::tree::Expr as Bound;
+use super::tree::Expr as BoundExpr;
 
 /// The fallback column name.
 const UNNAMED: &str = "?column?";
@@ -17,7 +17,7 @@ pub(crate) fn of(e: &Expr) -> String {
 }
 
 /// The name, once the expression is bound.
-pub(crate) fn after_binding(name: &str, bound: &Bound) -> Arc<str> {
+pub(crate) fn after_binding(name: &str, bound: &BoundExpr) -> Arc<str> {
     match (name, bound_column(bound)) {
         (STAR_PLACEHOLDER, Some(name)) => Arc::clone(name),
         (STAR_PLACEHOLDER, None) => Arc::from(UNNAMED),
@@ -27,10 +27,10 @@ pub(crate) fn after_binding(name: &str, bound: &Bound) -> Arc<str> {
 
 /// The name and its strength (2: from the expression; 1: from a type).
 fn infer_name(e: &Expr) -> Option<(String, u8)> {
-    let own = |s: &str| Some((s.to_owned(), 2));
+    let strong = |s: &str| Some((s.to_owned(), 2));
     match e {
-        Expr::Identifier(i) => own(&i.value),
-        Expr::CompoundIdentifier(parts) => parts.last().and_then(|i| own(&i.value)),
+        Expr::Identifier(i) => strong(&i.value),
+        Expr::CompoundIdentifier(parts) => parts.last().and_then(|i| strong(&i.value)),
         Expr::CompoundFieldAccess { root, access_chain } => {
             let field = access_chain.iter().rev().find_map(|a| match a {
                 AccessExpr::Dot(Expr::Identifier(i)) => Some(i.value.clone()),
@@ -42,7 +42,7 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
             }
         }
         Expr::Function(f) => match f.name.0.last().and_then(|p| p.as_ident()) {
-            Some(i) => own(match i.value.as_str() {
+            Some(i) => strong(match i.value.as_str() {
                 "current_role" => "current_role",
                 other => other,
             }),
@@ -60,9 +60,9 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
             Some((name, 2)) => Some((name, 2)),
             _ => Some(("case".to_owned(), 1)),
         },
-        Expr::Array(_) => own("array"),
-        Expr::Tuple(_) | Expr::Struct { .. } => own("row"),
-        Expr::Exists { .. } => own("exists"),
+        Expr::Array(_) => strong("array"),
+        Expr::Tuple(_) | Expr::Struct { .. } => strong("row"),
+        Expr::Exists { .. } => strong("exists"),
         Expr::Subquery(q) => Some((subquery(q), 2)),
         Expr::UnaryOp {
             op: UnaryOperator::Not,
@@ -91,11 +91,11 @@ fn subquery(q: &Query) -> String {
 }
 
 /// The column name of a bound subquery, looking through casts and ELSE branches.
-fn bound_column(e: &Bound) -> Option<&Arc<str>> {
+fn bound_column(e: &BoundExpr) -> Option<&Arc<str>> {
     match e {
-        Bound::Subquery(s) => s.columns.first().map(|c| &c.name),
-        Bound::Cast { arg, .. } => bound_column(arg),
-        Bound::Case { otherwise, .. } => bound_column(otherwise.as_deref()?),
+        BoundExpr::Subquery(s) => s.columns.first().map(|c| &c.name),
+        BoundExpr::Cast { arg, .. } => bound_column(arg),
+        BoundExpr::Case { otherwise, .. } => bound_column(otherwise.as_deref()?),
         _ => None,
     }
 }

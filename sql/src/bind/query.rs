@@ -57,11 +57,11 @@ impl<'q> QueryTail<'q> {
         if self.offset.is_some() && outer.offset.is_some() {
             return several("OFFSET", outer.offset);
         }
-        let (limited, again) = (
+        let (has_inner_limit, has_outer_limit) = (
             self.limit.is_some() || self.fetches_one_row,
             outer.limit.is_some() || outer.fetches_one_row,
         );
-        if limited && again {
+        if has_inner_limit && has_outer_limit {
             return several("LIMIT", outer.limit);
         }
         if !self.locks.is_empty() && !outer.locks.is_empty() {
@@ -211,7 +211,7 @@ fn tail(q: &Query) -> Result<QueryTail<'_>, SqlError> {
 impl Binder<'_> {
     /// The query of a statement.
     pub(crate) fn top_query(&mut self, q: &Query) -> Result<BoundQuery, SqlError> {
-        let bound = self.query_bound(q, None, true)?;
+        let bound = self.bind_query(q, None, true)?;
         let output: Arc<[OutputColumn]> = bound
             .columns
             .iter()
@@ -237,10 +237,12 @@ impl Binder<'_> {
         level: &Level<'_>,
         resolves_unknown: bool,
     ) -> Result<BoundSubquery, SqlError> {
-        self.query_bound(q, Some(level), resolves_unknown)
+        self.bind_query(q, Some(level), resolves_unknown)
     }
 
-    pub(crate) fn query_bound(
+    /// Binds a query within the enclosing level `parent`. With `resolves_unknown`, output columns of unknown
+    /// type become text; otherwise the caller coerces them.
+    pub(crate) fn bind_query(
         &mut self,
         q: &Query,
         parent: Option<&Level<'_>>,
@@ -297,8 +299,8 @@ impl Binder<'_> {
             let mut bound = match bound {
                 Ok(b) => b,
                 Err(e) => {
-                    let left = self.ctes.len().saturating_sub(count);
-                    self.ctes.truncate(left);
+                    let outer_ctes = self.ctes.len().saturating_sub(count);
+                    self.ctes.truncate(outer_ctes);
                     return Err(e);
                 }
             };

@@ -418,9 +418,9 @@ impl Binder<'_> {
         let Some((targets, result)) =
             self.polymorphic(&found.declared, &actual, found.function.result)
         else {
-            let mut decisive = found.declared.iter().zip(&actual);
+            let mut pairs = found.declared.iter().zip(&actual);
             return Err(
-                if decisive.all(|(d, a)| !is_polymorphic(*d) || *a == Oid::UNKNOWN) {
+                if pairs.all(|(d, a)| !is_polymorphic(*d) || *a == Oid::UNKNOWN) {
                     SqlError::new(
                         SqlState::DATATYPE_MISMATCH,
                         "could not determine polymorphic type because input has type unknown",
@@ -479,7 +479,8 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// `left op right`, or `op right` without a left side.
+    /// `left op right`, or `op right` without a left side. `positions` are those of the operator, the left
+    /// and the right operand in the statement.
     pub(crate) fn apply_operator(
         &mut self,
         name: &str,

@@ -148,15 +148,15 @@ fn same_subquery(a: &Subquery, b: &Subquery) -> bool {
 }
 
 /// For each kind of id in a tree's `Debug` output: the prefix of any occurrence, and of its definition.
-const NUMBERS: [(&str, &str); 3] = [
+const ID_PREFIXES: [(&str, &str); 3] = [
     ("ColId(", "Column { id: ColId("),
     ("SubqueryId(", "SubqueryId("),
     ("cte: ", "With { cte: "),
 ];
 
 /// An id in a tree's `Debug` output.
-struct Printed<'t> {
-    /// Which of [`NUMBERS`] it is.
+struct PrintedId<'t> {
+    /// Which of [`ID_PREFIXES`] it is.
     kind: usize,
     at: usize,
     digits: &'t str,
@@ -165,7 +165,7 @@ struct Printed<'t> {
 }
 
 /// Finds the ids in a tree's `Debug` output, skipping quoted constants and names.
-fn numbers(text: &str) -> Vec<Printed<'_>> {
+fn numbers(text: &str) -> Vec<PrintedId<'_>> {
     let mut out = Vec::new();
     let (mut quoted, mut escaped) = (false, false);
     for (at, c) in text.char_indices() {
@@ -176,13 +176,13 @@ fn numbers(text: &str) -> Vec<Printed<'_>> {
         }
         quoted = c == '"';
         let rest = text.get(at..).unwrap_or("");
-        for (kind, (used, defined)) in NUMBERS.iter().enumerate() {
+        for (kind, (used, defined)) in ID_PREFIXES.iter().enumerate() {
             if let Some(after) = rest.strip_prefix(used) {
                 let end = after
                     .find(|c: char| !c.is_ascii_digit())
                     .unwrap_or(after.len());
                 let at = at + used.len();
-                out.push(Printed {
+                out.push(PrintedId {
                     kind,
                     at,
                     digits: after.get(..end).unwrap_or(""),
@@ -198,16 +198,16 @@ fn numbers(text: &str) -> Vec<Printed<'_>> {
 fn renumbered(query: &Subquery) -> String {
     let text = format!("{query:?}");
     let all = numbers(&text);
-    let mut own: Vec<(usize, &str)> = Vec::new();
+    let mut defined_ids: Vec<(usize, &str)> = Vec::new();
     for n in all.iter().filter(|n| n.defined) {
-        if !own.contains(&(n.kind, n.digits)) {
-            own.push((n.kind, n.digits));
+        if !defined_ids.contains(&(n.kind, n.digits)) {
+            defined_ids.push((n.kind, n.digits));
         }
     }
     let mut out = String::with_capacity(text.len());
     let mut from = 0;
     for n in &all {
-        if let Some(i) = own.iter().position(|o| *o == (n.kind, n.digits)) {
+        if let Some(i) = defined_ids.iter().position(|o| *o == (n.kind, n.digits)) {
             out.push_str(text.get(from..n.at).unwrap_or(""));
             out.push_str(&format!("own {i}"));
             from = n.at + n.digits.len();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn only_numbers_of_the_tree_are_renumbered() {
+    fn ids_within_quoted_text_are_skipped() {
         let found = numbers(r#"Column { id: ColId(7), name: "a\" ColId(8)" } ColId(9)"#);
         let found: Vec<_> = found.iter().map(|n| (n.digits, n.defined)).collect();
         assert_eq!(found, [("7", true), ("9", false)]);

@@ -31,7 +31,9 @@ type SetCall = (&'static Function, Vec<Expr>, Column);
 pub(crate) struct TargetEntry {
     pub(crate) expr: Expr,
     pub(crate) name: Arc<str>,
+    /// The source table column: table OID and attnum.
     pub(crate) origin: Option<(Oid, i16)>,
+    /// Its position in the statement's text, for errors; 0 if unknown.
     pub(crate) position: usize,
 }
 
@@ -123,7 +125,7 @@ fn check_clauses(s: &Select) -> Result<(), SqlError> {
         value_table_mode,
         flavor,
     } = s;
-    let foreign = select_modifiers.is_some()
+    let is_other_dialect = select_modifiers.is_some()
         || top.is_some()
         || exclude.is_some()
         || !lateral_views.is_empty()
@@ -135,7 +137,7 @@ fn check_clauses(s: &Select) -> Result<(), SqlError> {
         || qualify.is_some()
         || value_table_mode.is_some()
         || *flavor != SelectFlavor::Standard;
-    if foreign {
+    if is_other_dialect {
         return Err(SqlError::unsupported("this clause of SELECT"));
     }
     if into.is_some() {
@@ -197,8 +199,8 @@ impl Binder<'_> {
         }
         check_order(&items, &order, is_distinct, &on)?;
         let mut counts = self.limit_and_offset(tail, Some(&level), parent)?;
-        if let Some(fault) = level.window_error.take() {
-            return Err(fault);
+        if let Some(error) = level.window_error.take() {
+            return Err(error);
         }
         let mut collected = level.collected.take();
         let grouped = !grouping.is_empty()
@@ -594,7 +596,7 @@ impl Binder<'_> {
             origins.push(item.origin);
             exprs.push((item.expr, column));
         }
-        let place = |binder: &mut Self, e: Expr, exprs: &mut Vec<(Expr, Column)>| {
+        let project = |binder: &mut Self, e: Expr, exprs: &mut Vec<(Expr, Column)>| {
             if let Some((_, c)) = exprs.iter().find(|(x, _)| same(x, &e)) {
                 return Expr::Column(c.id, c.ty);
             }
@@ -605,10 +607,10 @@ impl Binder<'_> {
         };
         let mut keys = Vec::with_capacity(order.len());
         for (key, _) in order {
-            let expr = place(self, key.expr, &mut exprs);
+            let expr = project(self, key.expr, &mut exprs);
             keys.push(SortKey { expr, ..key });
         }
-        let on: Vec<Expr> = on.into_iter().map(|e| place(self, e, &mut exprs)).collect();
+        let on: Vec<Expr> = on.into_iter().map(|e| project(self, e, &mut exprs)).collect();
         let (locks, table_keys) = self.row_locks(tail, level, &mut exprs)?;
         let mut rel = Rel::Project {
             input: Box::new(rel),

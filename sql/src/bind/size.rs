@@ -23,8 +23,8 @@ const COUNTED_NODES_MIN: usize = 256;
 const EXPANDED_VIEWS_MAX: usize = 10_000;
 /// Levels of operators and expressions of a tree.
 const DEPTH_MAX: usize = 3_000;
-/// Links of all chains in a statement; it bounds the depth while the tree is built.
-const LINKS_MAX: usize = 20_000;
+/// Items after the first in all FROM and WITH lists of a statement; bounds the depth while the tree is built.
+const CHAINED_ITEMS_MAX: usize = 20_000;
 
 /// Size counters for one statement.
 #[derive(Debug, Default)]
@@ -32,9 +32,9 @@ pub(crate) struct TreeSize {
     /// Nodes of counted copies.
     nodes: usize,
     views: usize,
-    links: usize,
+    chained_items: usize,
     /// Expressions that were bound.
-    bound: usize,
+    expressions: usize,
     growth: GrowthCheck,
 }
 
@@ -62,11 +62,11 @@ impl Binder<'_> {
 
     /// Counts an expression that was bound: the definition of a window is bound for each use. Checks for
     /// cancellation, too, since each level above a large copy takes time in proportion to it.
-    pub(crate) fn count_bound(&mut self) -> Result<(), SqlError> {
-        self.size.bound += 1;
+    pub(crate) fn count_expression(&mut self) -> Result<(), SqlError> {
+        self.size.expressions += 1;
         self.size
             .growth
-            .check_size(self.size.bound * size_of::<Expr>())?;
+            .check_size(self.size.expressions * size_of::<Expr>())?;
         self.steps.steps(self.size.nodes)
     }
 
@@ -75,8 +75,8 @@ impl Binder<'_> {
     /// # Errors
     /// `54001` beyond the limits.
     pub(crate) fn count_chain(&mut self, items: usize) -> Result<(), SqlError> {
-        self.size.links += items.saturating_sub(1);
-        if items > DEPTH_MAX || self.size.links > LINKS_MAX {
+        self.size.chained_items += items.saturating_sub(1);
+        if items > DEPTH_MAX || self.size.chained_items > CHAINED_ITEMS_MAX {
             return Err(too_deep());
         }
         Ok(())

@@ -150,7 +150,7 @@ fn immutable(e: &Expr) -> bool {
             kind: super::tree::CastKind::Function(f),
             ..
         } => f.volatility == Volatility::Immutable,
-        // Labels can be renamed.
+        // The labels of an enum can be renamed.
         Expr::Cast { arg, ty, .. } => ty
             .oid
             .user_element()
@@ -225,10 +225,10 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), 
     binder.query(&query)?;
     let mut view_edits = binder.view_edits.take().unwrap_or_default();
     let mut chars: Vec<char> = sql.chars().collect();
-    let mut needed = binder.grouped_primary_keys;
+    let mut dependencies = binder.grouped_primary_keys;
     for (oid, written, position) in binder.regclass_literals {
         if let Some(literal) = qualified_literal(cx.catalog, oid) {
-            needed.insert(oid);
+            dependencies.insert(oid);
             let end = end_of_literal(&chars, &written, position);
             view_edits.extend(end.map(|end| (position, end, literal)));
         }
@@ -241,5 +241,5 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), 
         }
         chars.splice(start - 1..end - 1, text.chars());
     }
-    Ok((needed.into_iter().collect(), chars.into_iter().collect()))
+    Ok((dependencies.into_iter().collect(), chars.into_iter().collect()))
 }

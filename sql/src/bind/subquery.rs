@@ -467,7 +467,7 @@ impl Binder<'_> {
         self.row_compare_bound(name, left, right, at)
     }
 
-    /// The same on bound fields.
+    /// Compares two rows whose fields are already bound.
     pub(crate) fn row_compare_bound(
         &mut self,
         name: &str,

@@ -12,7 +12,7 @@ use super::tree::{ColId, Column, Expr, Rel};
 use super::walk::every_rel_mut;
 use crate::types::{Datum, Oid, PgType};
 
-/// Its name.
+/// The name of the column.
 pub(crate) const TABLEOID: &str = "tableoid";
 /// Its attnum.
 const ATTNUM: i16 = -6;

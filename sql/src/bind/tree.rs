@@ -343,7 +343,7 @@ pub enum Rel {
     },
     /// A catalog view computed from the catalog snapshot (pg_catalog, information_schema).
     Virtual {
-        /// Schema and name.
+        /// The view's definition.
         table: &'static crate::catalog::virtual_tables::VirtualTable,
         /// Position in its columns and the column.
         columns: Vec<(usize, Column)>,
@@ -465,8 +465,8 @@ pub enum Rel {
         /// The columns of the result.
         columns: Vec<Column>,
     },
-    /// A common table expression that is used more than once or is recursive: binds `cte` for
-    /// [`Rel::CteRef`] in `body`.
+    /// A common table expression that is used more than once, recursive, volatile or MATERIALIZED: binds
+    /// `cte` for [`Rel::CteRef`] in `body`.
     With {
         /// Id of the CTE within the statement.
         cte: u32,
@@ -672,7 +672,7 @@ impl Expr {
 }
 
 impl Rel {
-    /// Calls `f` for each column that the operator itself makes.
+    /// Calls `f` for each column that the operator itself defines rather than passes on.
     pub fn for_each_produced(&self, f: &mut dyn FnMut(&Column)) {
         match self {
             Self::Unit
@@ -710,7 +710,7 @@ impl Rel {
         }
     }
 
-    /// The columns that it produces, in order.
+    /// Its output columns, in order, including those that it passes on from its inputs.
     pub fn output(&self) -> Vec<Column> {
         let without_positions =
             |v: &[(usize, Column)]| v.iter().map(|(_, c)| c.clone()).collect::<Vec<_>>();

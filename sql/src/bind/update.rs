@@ -87,7 +87,7 @@ impl Binder<'_> {
             }
             return Ok((position, self.default_of(t, position)?));
         }
-        only_default(c, name)?;
+        check_assignable(c, name)?;
         let at = position_of(e);
         let bound = self.expr(e, level)?;
         Ok((
@@ -116,7 +116,7 @@ impl Binder<'_> {
         for (name, value) in names.iter().zip(row) {
             let position = column_position(t, name)?;
             let c = column(t, position)?;
-            only_default(c, name)?;
+            check_assignable(c, name)?;
             out.push((
                 position,
                 self.coerce_assign(value, c.ty, 0, Assignee::Column(&c.name))?,
@@ -269,7 +269,7 @@ impl Binder<'_> {
     }
 }
 
-fn only_default(c: &ColumnDesc, name: &Ident) -> Result<(), SqlError> {
+fn check_assignable(c: &ColumnDesc, name: &Ident) -> Result<(), SqlError> {
     let at = char_position(name.span.start);
     let message = || format!("column \"{}\" can only be updated to DEFAULT", c.name);
     if c.generated.is_some() {

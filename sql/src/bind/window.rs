@@ -112,10 +112,10 @@ impl Binder<'_> {
                 .at(position));
             }
             let window = match self.window(over, level) {
-                Err(fault)
-                    if fault.state.0.starts_with(b"42") && !is_undefined_window(over, level) =>
+                Err(error)
+                    if error.state.0.starts_with(b"42") && !is_undefined_window(over, level) =>
                 {
-                    level.window_error.borrow_mut().get_or_insert(fault);
+                    level.window_error.borrow_mut().get_or_insert(error);
                     Definition::default()
                 }
                 window => window?,

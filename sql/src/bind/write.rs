@@ -85,6 +85,7 @@ pub(super) fn scope_entry(
 }
 
 impl Binder<'_> {
+    /// Resolves the target table of a write. `what` starts the error for a view, as in "INSERT into".
     pub(super) fn writable(
         &self,
         name: &ObjectName,
@@ -96,10 +97,10 @@ impl Binder<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
             Relation::Table(t) if t.kind == RelationKind::Table => {
-                if let Some(named) = self.referenced_tables.borrow_mut().as_mut()
+                if let Some(referenced) = self.referenced_tables.borrow_mut().as_mut()
                     && t.has_late_checks()
                 {
-                    named.extend(self.cx.catalog.foreign_key_closure(&t));
+                    referenced.extend(self.cx.catalog.foreign_key_closure(&t));
                 }
                 Ok(t)
             }

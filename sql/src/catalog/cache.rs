@@ -82,6 +82,7 @@ pub struct CatalogCache {
     pub database: Oid,
     databases: Arc<NewestDatabases>,
     current: RwLock<Arc<CatalogSnapshot>>,
+    /// A snapshot with the timestamps at which it is known to be valid; a hit saves reading the version row.
     valid_snapshot: CatalogCacheEntry<CatalogSnapshot>,
 }
 

@@ -1,4 +1,6 @@
 //! Descriptors of catalog objects, and the snapshot of them that a transaction sees.
+//!
+//! Fields marked `stored_only` are kept in the catalog but left out of plan fragments sent to other nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,7 +69,8 @@ pub struct ColumnDesc {
     pub sequence: Option<Oid>,
     /// Dropped: no statement sees it, old rows may still hold it.
     pub dropped: bool,
-    /// The value of rows written before the column was added, as [`crate::types::reference::value_text`].
+    /// The value of rows written before the column was added (attmissingval), in the text form of
+    /// [`crate::types::reference::value_text`].
     pub missing: Option<String>,
     /// COMMENT.
     pub comment: Option<String>,

@@ -1,7 +1,7 @@
 //! Descriptors of foreign keys, and the tables that they connect.
 //!
-//! A foreign key is part of its child table's descriptor. The parent's descriptor lists its children, so a
-//! new foreign key conflicts with concurrent writers of either table.
+//! A foreign key is part of the descriptor of its child (referencing) table. The parent (referenced) table
+//! lists its children, so a new foreign key conflicts with concurrent writers of either table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,13 +60,13 @@ impl CatalogSnapshot {
     /// The tables that a write of `table` may read or write for foreign keys, and that table.
     pub fn foreign_key_closure(&self, table: &TableDesc) -> BTreeSet<Oid> {
         let mut written = BTreeSet::from([table.oid]);
-        let (mut related, mut left) = (written.clone(), vec![table]);
-        while let Some(table) = left.pop() {
+        let (mut related, mut pending) = (written.clone(), vec![table]);
+        while let Some(table) = pending.pop() {
             related.extend(table.foreign_keys.iter().map(|key| key.parent));
             for (child, key) in self.references_to(table) {
                 related.insert(child.oid);
                 if (key.on_delete.writes() || key.on_update.writes()) && written.insert(child.oid) {
-                    left.push(child);
+                    pending.push(child);
                 }
             }
         }

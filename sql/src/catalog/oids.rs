@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
 /// OIDs per reserved block.
-const BLOCK: u32 = 64;
+const BLOCK_SIZE: u32 = 64;
 /// Maximum attempts to reserve a block under contention from other nodes.
 const ATTEMPTS_MAX: u32 = 20;
 
@@ -46,7 +46,7 @@ async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
             None => FIRST_USER_OID,
         };
         let end = start
-            .checked_add(BLOCK)
+            .checked_add(BLOCK_SIZE)
             .filter(|end| *end < PRIVATE_TABLES)
             .ok_or_else(|| {
                 SqlError::new(

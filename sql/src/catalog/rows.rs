@@ -15,6 +15,10 @@
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   a dropped table or index that may still have old versions
 //! ```
 //!
+//! `catalog`, `state` and `jobs` are key prefixes. `storage` is the id under which a table's rows or a
+//! sequence's counter are stored; unlike the OID, it changes with TRUNCATE or RESTART. A removal marker
+//! records that the data of a dropped object has yet to be deleted.
+//!
 //! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`,
 //! `'s'` and `'y'` of the catalog, and `database (4)` follows the key of a dropped table. An object that exists
 //! without a row is dropped by a row that holds `null`.

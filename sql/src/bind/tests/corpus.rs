@@ -8,7 +8,7 @@ use super::fixture::Fixture;
 
 struct Record {
     sql: String,
-    /// None: must work.
+    /// The expected SQLSTATE; `None` if the statement must succeed.
     error: Option<String>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) const FIXED_CONTEXT: FixedContext = FixedContext {
 pub(crate) struct Fixture {
     pub(crate) catalog: CatalogSnapshot,
     path: Vec<String>,
-    next: u32,
+    last_oid: u32,
 }
 
 fn last(name: &Name) -> String {
@@ -55,7 +55,7 @@ impl Fixture {
         let mut out = Self {
             catalog,
             path: vec!["public".to_owned()],
-            next: 16_384,
+            last_oid: 16_384,
         };
         for statement in crate::parse::split(ddl).expect("fixture parses") {
             out.run(&statement.statement).expect("fixture binds");
@@ -93,8 +93,8 @@ impl Fixture {
     }
 
     fn oid(&mut self) -> Oid {
-        self.next += 1;
-        Oid(self.next)
+        self.last_oid += 1;
+        Oid(self.last_oid)
     }
 
     /// Binds a query or DML statement; applies DDL.

@@ -24,20 +24,20 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
 }
 
 #[test]
-fn constants_are_computed_no_longer_than_their_statement_may_run() {
+fn a_cancelled_statement_leaves_a_long_call_unfolded() {
     let sql = "select lpad('x', 3000000)";
     assert_eq!(bound(sql, Place::Pool), (false, false));
-    let over = Interrupts {
+    let interrupts = Interrupts {
         cancel: CancelHandle::default(),
         deadline: None,
     };
-    over.cancel.cancel();
-    let left = over.sync_scope(|| bound(sql, Place::Pool));
-    assert_eq!(left, (true, true), "the call ends the statement");
+    interrupts.cancel.cancel();
+    let flags = interrupts.sync_scope(|| bound(sql, Place::Pool));
+    assert_eq!(flags, (true, true), "the call ends the statement");
 }
 
 #[test]
-fn long_constants_are_not_computed_at_home() {
+fn long_calls_are_not_folded_on_a_session_thread() {
     for sql in [
         "select repeat('x', 10)",
         "select replace('aa', 'a', 'b')",

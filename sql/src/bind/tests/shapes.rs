@@ -1,4 +1,4 @@
-//! Types, names and texts of results.
+//! Tests output names and types, inferred parameter types, and the stored text of expressions and views.
 
 use super::fixture::{FIXED_CONTEXT, Fixture};
 use crate::bind::tree::BoundStatement;
@@ -60,7 +60,7 @@ fn names_and_types_of_outputs() {
 }
 
 #[test]
-fn parameters_take_the_types_of_their_places() {
+fn parameter_types_are_inferred_from_context() {
     let f = Fixture::new("create table t (id int primary key, b text, n numeric)");
     for (sql, expected) in [
         (
