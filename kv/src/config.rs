@@ -42,7 +42,7 @@ pub struct DbConfig {
     pub placement: PlacementConfig,
     /// Disk space that commits leave free; `None` derives it from the file system size.
     pub disk_reserve_bytes: Option<u64>,
-    /// Called before a replica allocates its Raft group.
+    /// Called before a replica allocates its Raft group; the server pauses huge pages in it.
     pub before_replica: fn(),
 }
 
@@ -78,8 +78,8 @@ impl DbConfig {
     /// log segment, 1/8 for the engine's journal, 1/64 per memtable (a compaction needs several
     /// times that).
     pub(crate) fn fit(&mut self, volume_bytes: u64) {
-        let fit = |now: &mut u64, part: u64, least: u64| {
-            *now = (*now).min((volume_bytes / part).max(least));
+        let fit = |setting: &mut u64, divisor: u64, bytes_min: u64| {
+            *setting = (*setting).min((volume_bytes / divisor).max(bytes_min));
         };
         fit(&mut self.log_bytes_kept, 16, 16 << 20);
         fit(&mut self.log_segment_bytes, 128, 4 << 20);

@@ -1,4 +1,4 @@
-//! [`CoordinatorHint`]: coordinator discovery.
+//! [`CoordinatorHint`]: finds the coordinator, the node that leads range 1 (the system range).
 
 use parking_lot::Mutex;
 use pontoon_raft::NodeId;
@@ -30,12 +30,12 @@ struct HintState {
 
 impl CoordinatorHint {
     /// The next candidate, if any. `hint` is the leader hint of the local replica of range 1;
-    /// `leave_out` has been tried already.
+    /// `excluded` has been tried already.
     pub(crate) fn next(
         &self,
         hint: Option<NodeId>,
         view_cache: &ViewCache,
-        leave_out: Option<NodeId>,
+        excluded: Option<NodeId>,
     ) -> Option<Recipient> {
         let mut state = self.state.lock();
         if hint.is_some() && hint != state.hint {
@@ -44,17 +44,17 @@ impl CoordinatorHint {
         state.hint = hint;
         // A presumed coordinator that is skipped never fails, so it would stay and stall the
         // round-robin.
-        if leave_out.is_some() && state.presumed == leave_out {
+        if excluded.is_some() && state.presumed == excluded {
             state.presumed = None;
         }
         if let Some(presumed) = state.presumed {
             return Some(Recipient::Node(presumed));
         }
-        let asked = |node: &NodeId| Some(*node) != leave_out;
+        let is_untried = |node: &NodeId| Some(*node) != excluded;
         let members = view_cache.system_members();
         let members = members.iter().map(|member| member.place.node);
         let others = members.clone().filter(|node| Some(*node) != hint);
-        let nodes = hint.into_iter().chain(others).filter(asked);
+        let nodes = hint.into_iter().chain(others).filter(is_untried);
         let seeds = view_cache.seeds().into_iter().map(Recipient::Address);
         let all: Vec<_> = nodes.map(Recipient::Node).chain(seeds).collect();
         all.get(state.round_robin % all.len().max(1)).cloned()
@@ -67,21 +67,21 @@ impl CoordinatorHint {
         state.round_robin = 0;
     }
 
-    /// Records that `asked` is not the coordinator, and its redirect target, if any.
-    pub(crate) fn redirected(&self, asked: &Recipient, named: Option<NodeId>) {
-        self.failed(asked);
-        if named.is_some() {
+    /// Records that `recipient` is not the coordinator, and its redirect target, if any.
+    pub(crate) fn redirected(&self, recipient: &Recipient, redirect: Option<NodeId>) {
+        self.failed(recipient);
+        if redirect.is_some() {
             let mut state = self.state.lock();
-            state.presumed = named;
+            state.presumed = redirect;
             state.round_robin = state.round_robin.wrapping_add(1);
         }
     }
 
-    /// Records that `asked` did not respond.
-    pub(crate) fn failed(&self, asked: &Recipient) {
+    /// Records that `recipient` did not respond.
+    pub(crate) fn failed(&self, recipient: &Recipient) {
         let mut state = self.state.lock();
-        match (state.presumed, asked) {
-            (Some(presumed), Recipient::Node(asked)) if presumed == *asked => state.presumed = None,
+        match (state.presumed, recipient) {
+            (Some(presumed), Recipient::Node(node)) if presumed == *node => state.presumed = None,
             // Another caller has found a different coordinator meanwhile.
             (Some(_), _) => {}
             (None, _) => state.round_robin = state.round_robin.wrapping_add(1),
@@ -115,83 +115,83 @@ mod tests {
     }
 
     /// Makes `times` failed attempts and returns their targets.
-    fn ask_in_vain(
-        search: &CoordinatorHint,
+    fn fail_attempts(
+        coordinator_hint: &CoordinatorHint,
         view_cache: &ViewCache,
         hint: Option<NodeId>,
         times: usize,
     ) -> Vec<String> {
-        let asked = (0..times).filter_map(|_| {
-            let recipient = search.next(hint, view_cache, Some(NodeId(3)))?;
-            search.failed(&recipient);
+        let tried = (0..times).filter_map(|_| {
+            let recipient = coordinator_hint.next(hint, view_cache, Some(NodeId(3)))?;
+            coordinator_hint.failed(&recipient);
             Some(recipient.to_string())
         });
-        asked.collect()
+        tried.collect()
     }
 
     #[test]
-    fn everybody_is_asked_whatever_is_believed() {
-        let search = CoordinatorHint::default();
-        let known = view_cache(&[1, 2, 3], &["seed"]);
-        search.found(NodeId(2));
+    fn every_candidate_is_tried_despite_a_stale_hint() {
+        let coordinator_hint = CoordinatorHint::default();
+        let cache = view_cache(&[1, 2, 3], &["seed"]);
+        coordinator_hint.found(NodeId(2));
         // An isolated replica keeps its stale leader hint.
         let hint = Some(NodeId(1));
-        let asked = ask_in_vain(&search, &known, hint, 5);
-        assert_eq!(asked, ["n1", "n1", "n2", "seed", "n1"]);
+        let tried = fail_attempts(&coordinator_hint, &cache, hint, 5);
+        assert_eq!(tried, ["n1", "n1", "n2", "seed", "n1"]);
         // A node that was killed right after joining knows no members.
-        let asked = ask_in_vain(
+        let tried = fail_attempts(
             &CoordinatorHint::default(),
             &view_cache(&[], &["a", "b"]),
             hint,
             4,
         );
-        assert_eq!(asked, ["n1", "n1", "a", "b"]);
+        assert_eq!(tried, ["n1", "n1", "a", "b"]);
         assert!(
-            ask_in_vain(&CoordinatorHint::default(), &view_cache(&[3], &[]), None, 2).is_empty()
+            fail_attempts(&CoordinatorHint::default(), &view_cache(&[3], &[]), None, 2).is_empty()
         );
     }
 
     /// A partitioned former coordinator still presumes that it is the coordinator.
     #[test]
-    fn a_node_that_believes_in_itself_asks_everybody_else() {
-        let search = CoordinatorHint::default();
-        let known = view_cache(&[1, 2, 3], &["seed"]);
-        search.found(NodeId(3));
-        let asked = ask_in_vain(&search, &known, Some(NodeId(3)), 4);
-        assert_eq!(asked, ["n1", "n2", "seed", "n1"]);
+    fn a_former_coordinator_tries_all_other_nodes() {
+        let coordinator_hint = CoordinatorHint::default();
+        let cache = view_cache(&[1, 2, 3], &["seed"]);
+        coordinator_hint.found(NodeId(3));
+        let tried = fail_attempts(&coordinator_hint, &cache, Some(NodeId(3)), 4);
+        assert_eq!(tried, ["n1", "n2", "seed", "n1"]);
     }
 
     #[test]
-    fn news_come_before_what_was_believed() {
-        let search = CoordinatorHint::default();
-        let known = view_cache(&[1, 2, 3], &[]);
-        let next = |hint| search.next(hint, &known, None);
-        search.found(NodeId(2));
+    fn a_new_hint_or_redirect_replaces_the_presumed_coordinator() {
+        let coordinator_hint = CoordinatorHint::default();
+        let cache = view_cache(&[1, 2, 3], &[]);
+        let next = |hint| coordinator_hint.next(hint, &cache, None);
+        coordinator_hint.found(NodeId(2));
         assert_eq!(next(None), Some(Recipient::Node(NodeId(2))));
         // The local replica reports a new leader.
         assert_eq!(next(Some(NodeId(3))), Some(Recipient::Node(NodeId(3))));
-        search.redirected(&Recipient::Node(NodeId(3)), Some(NodeId(1)));
+        coordinator_hint.redirected(&Recipient::Node(NodeId(3)), Some(NodeId(1)));
         assert_eq!(next(Some(NodeId(3))), Some(Recipient::Node(NodeId(1))));
         // The failure of an older request changes nothing.
-        search.failed(&Recipient::Node(NodeId(2)));
+        coordinator_hint.failed(&Recipient::Node(NodeId(2)));
         assert_eq!(next(Some(NodeId(3))), Some(Recipient::Node(NodeId(1))));
     }
 
     /// Redirects between two nodes do not keep the others from being tried.
     #[test]
-    fn being_sent_back_and_forth_ends() {
-        let search = CoordinatorHint::default();
-        let known = view_cache(&[1, 2, 4], &[]);
-        let mut asked = Vec::new();
+    fn redirects_do_not_starve_other_candidates() {
+        let coordinator_hint = CoordinatorHint::default();
+        let cache = view_cache(&[1, 2, 4], &[]);
+        let mut tried = Vec::new();
         for _ in 0..6 {
-            let recipient = search.next(None, &known, None).unwrap();
-            let named = match &recipient {
+            let recipient = coordinator_hint.next(None, &cache, None).unwrap();
+            let redirect = match &recipient {
                 Recipient::Node(NodeId(1)) => Some(NodeId(2)),
                 _ => None,
             };
-            search.redirected(&recipient, named);
-            asked.push(recipient);
+            coordinator_hint.redirected(&recipient, redirect);
+            tried.push(recipient);
         }
-        assert!(asked.contains(&Recipient::Node(NodeId(4))), "{asked:?}");
+        assert!(tried.contains(&Recipient::Node(NodeId(4))), "{tried:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! Requests and responses between nodes, other than Raft messages.
+//! Requests and responses between nodes, other than Raft messages. The coordinator is the leader of
+//! range 1, the system range; it also runs the timestamp oracle.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -80,11 +80,11 @@ pub struct NodeRow {
 impl NodeRow {
     /// Formats the locality as on the command line.
     pub fn locality_text(&self) -> String {
-        let places = self.locality.iter();
-        let places: Vec<String> = places
+        let tiers = self.locality.iter();
+        let tiers: Vec<String> = tiers
             .map(|(key, value)| format!("{key}={value}"))
             .collect();
-        places.join(",")
+        tiers.join(",")
     }
 }
 

@@ -103,13 +103,13 @@ impl Rule {
 
     /// Counts the live, active nodes that may hold a replica, and the preferred leaders among them.
     pub fn count_eligible(&self, nodes: &[NodeStatus]) -> (usize, usize) {
-        let works = |status: &&NodeStatus| {
+        let is_eligible = |status: &&NodeStatus| {
             let row = &status.row;
             status.alive && row.roles.data && row.state == NodeState::Active && self.admits(row)
         };
-        let able: Vec<_> = nodes.iter().filter(works).collect();
-        let lead = able.iter().filter(|status| self.prefers(&status.row));
-        (able.len(), lead.count())
+        let eligible: Vec<_> = nodes.iter().filter(is_eligible).collect();
+        let preferred = eligible.iter().filter(|status| self.prefers(&status.row));
+        (eligible.len(), preferred.count())
     }
 
     /// Encodes the rule as a row of the system range.
@@ -150,10 +150,10 @@ impl FromIterator<(u32, Rule)> for Rules {
             .map(|(table, rule)| (keys::table_span(table), rule))
             .collect();
         all.sort_by(|(one, _), (other, _)| one.start.cmp(&other.start));
-        all.dedup_by(|(span, rule), (before, known)| {
-            let same = before.end == span.start && known == rule;
+        all.dedup_by(|(span, rule), (previous_span, previous_rule)| {
+            let same = previous_span.end == span.start && previous_rule == rule;
             if same {
-                before.end = span.end.clone();
+                previous_span.end = span.end.clone();
             }
             same
         });
@@ -168,28 +168,28 @@ impl Rules {
         self.0.iter().find(holds).map(|(_, rule)| rule)
     }
 
-    /// The retention of a range in milliseconds: the longest among its tables, with `usual` as the
-    /// default. The catalog is retained as long as any table.
-    pub(crate) fn retention_ms(&self, span: &Span, usual: u64) -> u64 {
-        if let Some(own) = self.of(span).and_then(|rule| rule.retention_ms) {
-            return own;
+    /// The retention of a range in milliseconds: the longest among its tables, which have `default_ms`
+    /// unless a rule sets one. The catalog is retained as long as any table.
+    pub(crate) fn retention_ms(&self, span: &Span, default_ms: u64) -> u64 {
+        if let Some(rule_ms) = self.of(span).and_then(|rule| rule.retention_ms) {
+            return rule_ms;
         }
         let holds_catalog = span.contains(keys::CATALOG_VERSION);
-        let touched = self
+        let overlapping = self
             .0
             .iter()
             .filter(|(rule_span, _)| holds_catalog || rule_span.intersection(span).is_some());
-        let wanted = touched.filter_map(|(_, rule)| rule.retention_ms);
-        wanted.fold(usual, u64::max)
+        let retentions = overlapping.filter_map(|(_, rule)| rule.retention_ms);
+        retentions.fold(default_ms, u64::max)
     }
 
     /// Whether a rule that overlaps `span` sets a retention.
     pub(crate) fn sets_retention(&self, span: &Span) -> bool {
-        let mut touched = self
+        let mut overlapping = self
             .0
             .iter()
             .filter(|(rule_span, _)| rule_span.intersection(span).is_some());
-        touched.any(|(_, rule)| rule.retention_ms.is_some())
+        overlapping.any(|(_, rule)| rule.retention_ms.is_some())
     }
 
     /// A rule boundary strictly inside `span`, at which the range should be split.

@@ -29,7 +29,7 @@ impl ViewCache {
         let rows = |view: &View| -> Vec<_> { view.nodes.iter().map(|n| n.row.clone()).collect() };
         let changed = view.system != known.system || rows(&view) != rows(&known);
         // An unchanged row may be older than an address that the node has since reported directly.
-        let moved = |node: &&NodeStatus| {
+        let has_new_address = |node: &&NodeStatus| {
             let row = &node.row;
             let known = known.nodes.iter().map(|known| &known.row);
             let mut known = known.filter(|known| known.place.node == row.place.node);
@@ -38,7 +38,7 @@ impl ViewCache {
         let address = |node: &NodeStatus| (node.row.place.node, node.row.rpc.clone());
         self.addresses
             .write()
-            .extend(view.nodes.iter().filter(moved).map(address));
+            .extend(view.nodes.iter().filter(has_new_address).map(address));
         *known = view;
         changed
     }
@@ -67,8 +67,8 @@ impl ViewCache {
     /// The highest node id.
     pub fn highest_node(&self) -> NodeId {
         let view = self.view.read();
-        let numbers = view.nodes.iter().map(|known| known.row.place.node);
-        numbers.max().unwrap_or_default()
+        let ids = view.nodes.iter().map(|known| known.row.place.node);
+        ids.max().unwrap_or_default()
     }
 
     /// The newest view.

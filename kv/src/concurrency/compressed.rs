@@ -15,7 +15,7 @@ use crate::concurrency::LockStrength;
 use crate::concurrency::locks::Owner;
 use crate::timestamp::Timestamp;
 
-/// Minimum number of rows in a compressed batch.
+/// Minimum number of rows in a run.
 pub(crate) const RUN_MIN: usize = if cfg!(test) { 2 } else { 1_024 };
 
 /// Rows of one transaction that were locked at once.
@@ -51,8 +51,8 @@ struct OwnerRuns {
 
 impl OwnerRuns {
     fn strength(&self, key: &Bytes) -> Option<LockStrength> {
-        let having = self.key_runs.iter().filter(|key_run| key_run.has(key));
-        having.map(|key_run| key_run.strength).max()
+        let containing = self.key_runs.iter().filter(|key_run| key_run.has(key));
+        containing.map(|key_run| key_run.strength).max()
     }
 }
 
@@ -68,7 +68,7 @@ impl CompressedLocks {
 
     /// The owning transactions.
     pub(super) fn owners(&self) -> impl Iterator<Item = Owner> {
-        self.0.values().map(|own| own.owner)
+        self.0.values().map(|runs| runs.owner)
     }
 
     /// The strength of a transaction's compressed lock on a row.
@@ -82,26 +82,26 @@ impl CompressedLocks {
         if others().next().is_none() {
             return keys.len();
         }
-        let taken = |key: &Bytes| others().any(|(_, own)| own.strength(key).is_some());
+        let taken = |key: &Bytes| others().any(|(_, runs)| runs.strength(key).is_some());
         keys.iter().take_while(|key| !taken(key)).count()
     }
 
-    /// Adds a batch of sorted `keys`, unless the transaction already holds them all.
+    /// Adds a run of sorted `keys`, unless the transaction already holds them all.
     pub(super) fn add(&mut self, owner: Owner, strength: LockStrength, keys: &[Bytes]) {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return;
         };
-        let own = self.0.entry(owner.txn).or_insert_with(|| OwnerRuns {
+        let runs = self.0.entry(owner.txn).or_insert_with(|| OwnerRuns {
             owner,
             key_runs: Vec::new(),
             decompressed: Vec::new(),
         });
-        if keys.iter().all(|key| own.strength(key) >= Some(strength)) {
+        if keys.iter().all(|key| runs.strength(key) >= Some(strength)) {
             return;
         }
         let mut hashes: Vec<u32> = keys.iter().map(|key| hash(key)).collect();
         hashes.sort_unstable();
-        own.key_runs.push(LockRun {
+        runs.key_runs.push(LockRun {
             strength,
             first: Bytes::copy_from_slice(first),
             last: Bytes::copy_from_slice(last),
@@ -112,30 +112,30 @@ impl CompressedLocks {
     /// Returns the holders of a row and records its conversion to a regular lock.
     pub(super) fn decompress_row(&mut self, key: &Bytes) -> Vec<(Owner, LockStrength)> {
         let mut holders = Vec::new();
-        for own in self.0.values_mut() {
-            if let Some(strength) = own.strength(key) {
-                own.decompressed.push(key.clone());
-                holders.push((own.owner, strength));
+        for runs in self.0.values_mut() {
+            if let Some(strength) = runs.strength(key) {
+                runs.decompressed.push(key.clone());
+                holders.push((runs.owner, strength));
             }
         }
         holders
     }
 
-    /// Removes a transaction's batches; returns the rows that were converted to regular locks.
+    /// Removes a transaction's runs; returns the rows that were converted to regular locks.
     pub(super) fn remove(&mut self, txn: Timestamp) -> Vec<Bytes> {
         self.0
             .remove(&txn)
-            .map_or_else(Vec::new, |own| own.decompressed)
+            .map_or_else(Vec::new, |runs| runs.decompressed)
     }
 
-    /// The batches that may contain rows at or above `key`.
+    /// The runs that may contain rows at or above `key`.
     pub(super) fn clone_from_key(&self, key: &[u8]) -> Self {
         let mut found = self.clone();
-        for own in found.0.values_mut() {
-            own.key_runs.retain(|key_run| &key_run.last[..] >= key);
-            own.decompressed.retain(|row| &row[..] >= key);
+        for runs in found.0.values_mut() {
+            runs.key_runs.retain(|key_run| &key_run.last[..] >= key);
+            runs.decompressed.retain(|row| &row[..] >= key);
         }
-        found.0.retain(|_, own| !own.key_runs.is_empty());
+        found.0.retain(|_, runs| !runs.key_runs.is_empty());
         found
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!            acquire            set_commit        in_flight            complete
-//!  waiting ----------> holding ------------> c known --------> proposed --------> gone
+//!  waiting ----------> holding ---------> timestamped -------> proposed --------> released
 //!                         \___ read spans are released after validation
 //! ```
 //!
@@ -101,6 +101,7 @@ struct Request {
     dependents: Vec<(Id, bool)>,
     /// Readers waiting for its commit timestamp or completion.
     readers: Vec<oneshot::Sender<()>>,
+    /// Signalled when `blockers` reaches zero.
     wake: Option<oneshot::Sender<()>>,
     commit: Option<Timestamp>,
     /// The term in which it was proposed.
@@ -111,10 +112,12 @@ struct Request {
 
 #[derive(Default)]
 struct Table {
+    /// The last id assigned.
     next: Id,
     requests: BTreeMap<Id, Request>,
     write_points: BTreeMap<Bytes, Ids>,
-    write_big: Vec<Id>,
+    /// Requests that write more than [`INDEXED_KEYS_MAX`] keys.
+    unindexed_writers: Vec<Id>,
     read_points: BTreeMap<Bytes, Ids>,
     read_ranges: Vec<(Id, Span)>,
 }
@@ -125,6 +128,7 @@ pub struct Latches {
     table: Mutex<Table>,
     /// Number of requests, to spare readers the lock when there is none.
     count: AtomicUsize,
+    /// The fault that a test injects, if any.
     pub(crate) planted: Planted,
 }
 
@@ -177,7 +181,7 @@ impl Conflicts {
 
 impl Table {
     fn big_writers(&self) -> impl Iterator<Item = (Id, &Request)> {
-        self.write_big
+        self.unindexed_writers
             .iter()
             .filter_map(|id| Some((*id, self.requests.get(id)?)))
     }
@@ -223,7 +227,7 @@ impl Table {
 
     /// Calls `visit` for the requests that write to a span.
     fn writers_in(&self, read: &ReadSpan, mut visit: impl FnMut(Id, &Request)) {
-        let mut show = |id: &Id| {
+        let mut visit_id = |id: &Id| {
             if let Some(request) = self.requests.get(id) {
                 visit(*id, request);
             }
@@ -234,11 +238,11 @@ impl Table {
                     .get(key)
                     .into_iter()
                     .flatten()
-                    .for_each(&mut show);
+                    .for_each(&mut visit_id);
             }
             ReadSpan::Range(span) if span.start < span.end => {
                 let keys = self.write_points.range::<Bytes, _>(&span.start..&span.end);
-                keys.flat_map(|(_, ids)| ids).for_each(&mut show);
+                keys.flat_map(|(_, ids)| ids).for_each(&mut visit_id);
             }
             ReadSpan::Range(_) => {}
         }
@@ -255,7 +259,7 @@ impl Table {
 
     fn index(&mut self, id: Id, request: &LatchRequest) {
         if request.writes.len() > INDEXED_KEYS_MAX {
-            self.write_big.push(id);
+            self.unindexed_writers.push(id);
         } else {
             for key in request.writes.iter() {
                 self.write_points.entry(key.clone()).or_default().push(id);
@@ -299,7 +303,7 @@ impl Table {
         };
         self.unindex_reads(id, &request.reads);
         if request.writes.len() > INDEXED_KEYS_MAX {
-            self.write_big.retain(|other| *other != id);
+            self.unindexed_writers.retain(|other| *other != id);
         } else {
             for key in request.writes.iter() {
                 remove(&mut self.write_points, key, id);
@@ -379,7 +383,7 @@ impl Latches {
             LatchGuard {
                 latches: Arc::clone(self),
                 id,
-                armed: true,
+                releases_on_drop: true,
             },
             wait,
         )
@@ -467,7 +471,7 @@ impl Latches {
 pub struct LatchGuard {
     latches: Arc<Latches>,
     id: Id,
-    armed: bool,
+    releases_on_drop: bool,
 }
 
 impl LatchGuard {
@@ -497,13 +501,13 @@ impl LatchGuard {
             return;
         }
         let reads = std::mem::take(&mut request.reads);
-        let (stay, go) = std::mem::take(&mut request.dependents)
+        let (still_blocked, released) = std::mem::take(&mut request.dependents)
             .into_iter()
             .partition(|(_, write)| *write);
-        request.dependents = stay;
-        let go: Vec<(Id, bool)> = go;
+        request.dependents = still_blocked;
+        let released: Vec<(Id, bool)> = released;
         table.unindex_reads(self.id, &reads);
-        for (dependent, _) in go {
+        for (dependent, _) in released {
             table.unblock(dependent);
         }
     }
@@ -514,7 +518,7 @@ impl LatchGuard {
         if let Some(request) = self.latches.table.lock().requests.get_mut(&self.id) {
             request.term = Some(term);
         }
-        self.armed = false;
+        self.releases_on_drop = false;
     }
 
     /// Records that the proposed request is about to be acknowledged to the client.
@@ -527,13 +531,13 @@ impl LatchGuard {
 
     /// The proposal was refused for certain: dropping the guard ends the request again.
     pub fn not_proposed(&mut self) {
-        self.armed = true;
+        self.releases_on_drop = true;
     }
 }
 
 impl Drop for LatchGuard {
     fn drop(&mut self) {
-        if self.armed {
+        if self.releases_on_drop {
             let mut table = self.latches.table.lock();
             self.latches.complete_locked(&mut table, self.id);
         }
@@ -555,7 +559,7 @@ impl Latches {
             .chain(table.read_points.values());
         let mut indexed = points
             .flatten()
-            .chain(&table.write_big)
+            .chain(&table.unindexed_writers)
             .chain(table.read_ranges.iter().map(|(id, _)| id));
         ensure(
             indexed.all(|id| table.requests.contains_key(id)),

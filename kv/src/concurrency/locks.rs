@@ -5,7 +5,7 @@
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
 //! ([`crate::txn::Gateway::detect_deadlock`]).
 //!
-//! A remote transaction sends requests that may be lost, so it keeps its queue position between requests
+//! Requests of a remote transaction (one on another node) may be lost, so it keeps its position between them
 //! ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or when its
 //! node reports that it has ended.
 
@@ -90,6 +90,7 @@ pub struct LockTicket {
     granted: oneshot::Receiver<()>,
     /// The transaction holds the row in a weaker strength.
     upgrades: bool,
+    /// The wait has ended or is parked, so dropping the ticket does nothing.
     done: bool,
 }
 
@@ -123,8 +124,8 @@ impl LockTicket {
 impl Drop for LockTicket {
     fn drop(&mut self) {
         if !self.done {
-            let waits = self.table.leave(&self.key, self.txn);
-            if !waits && !self.upgrades {
+            let was_queued = self.table.leave(&self.key, self.txn);
+            if !was_queued && !self.upgrades {
                 self.table.release(self.txn, [&self.key]);
             }
         }
@@ -315,7 +316,7 @@ impl LockTable {
         key: &Bytes,
         strength: LockStrength,
         queue: bool,
-        remote_holder: bool,
+        is_remote: bool,
     ) -> Result<LockOutcome, Error> {
         let txn = owner.txn;
         let mut rows = self.rows.lock();
@@ -327,7 +328,7 @@ impl LockTable {
             }
             run_holders = rows.key_runs.decompress_row(key);
         }
-        if remote_holder {
+        if is_remote {
             rows.remote_holders
                 .entry(owner)
                 .or_default()
@@ -344,15 +345,15 @@ impl LockTable {
         if held.is_some_and(|held| held >= strength) {
             return Ok(LockOutcome::Held);
         }
-        let place = row.queue_position(txn);
-        let ahead = match place {
-            Some(place) => place,
+        let position = row.queue_position(txn);
+        let ahead = match position {
+            Some(position) => position,
             None if held.is_some() => 0,
             None => row.queue.len(),
         };
         if row.admits(txn, strength, ahead) {
             row.hold(owner, strength);
-            if place.is_some() {
+            if position.is_some() {
                 row.queue.remove(ahead);
                 self.promote(rows, key);
             }
@@ -365,7 +366,7 @@ impl LockTable {
             return Err(Error::LockNotAvailable);
         }
         let (wake, granted) = oneshot::channel();
-        match row.queue.get_mut(ahead).filter(|_| place.is_some()) {
+        match row.queue.get_mut(ahead).filter(|_| position.is_some()) {
             Some(waiter) => {
                 waiter.wake = Some(wake);
                 waiter.strength = waiter.strength.max(strength);
@@ -398,7 +399,7 @@ impl LockTable {
         owner: Owner,
         keys: &[Bytes],
         strength: LockStrength,
-        remote_holder: bool,
+        is_remote: bool,
     ) -> usize {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return 0;
@@ -407,8 +408,8 @@ impl LockTable {
             return 0;
         }
         let mut rows = self.rows.lock();
-        let known = rows.rows.range::<Bytes, _>(first..=last).next();
-        let before = known.map_or(keys.len(), |(row, _)| keys.partition_point(|key| key < row));
+        let first_locked = rows.rows.range::<Bytes, _>(first..=last).next();
+        let before = first_locked.map_or(keys.len(), |(row, _)| keys.partition_point(|key| key < row));
         let free = keys.get(..before).unwrap_or_default();
         let free = free
             .get(..rows.key_runs.free_prefix_len(owner.txn, free))
@@ -417,7 +418,7 @@ impl LockTable {
             return 0;
         }
         rows.key_runs.add(owner, strength, free);
-        if remote_holder {
+        if is_remote {
             rows.remote_holders.entry(owner).or_default();
         }
         free.len()
@@ -444,7 +445,7 @@ impl LockTable {
         self.export_from(key, true)
     }
 
-    fn export_from(&self, from: &[u8], take: bool) -> MovedLocks {
+    fn export_from(&self, from: &[u8], removes: bool) -> MovedLocks {
         let mut rows = self.rows.lock();
         let mut moved = MovedLocks {
             rows: Vec::new(),
@@ -464,11 +465,11 @@ impl LockTable {
                     granted,
                 }));
         }
-        if take {
+        if removes {
             // Dropping the rows wakes their waiters, which retry at the new range.
-            let gone = rows.rows.split_off(&from).len();
+            let removed = rows.rows.split_off(&from).len();
             rows.contended.split_off(&from);
-            self.count.fetch_sub(gone, Ordering::Relaxed);
+            self.count.fetch_sub(removed, Ordering::Relaxed);
         }
         moved
     }
@@ -510,12 +511,12 @@ impl LockTable {
         let Some(row) = rows.rows.get_mut(key) else {
             return false;
         };
-        let place = row.queue_position(txn);
-        if let Some(place) = place {
-            row.queue.remove(place);
+        let position = row.queue_position(txn);
+        if let Some(position) = position {
+            row.queue.remove(position);
         }
         self.promote(&mut rows, key);
-        place.is_some()
+        position.is_some()
     }
 
     fn promote(&self, rows: &mut LockedRows, key: &Bytes) {
@@ -547,7 +548,7 @@ impl LockTable {
         let next = rows.remote_holders.range(from..).next();
         let Some(remote_holder) = next
             .map(|(remote_holder, _)| *remote_holder)
-            .filter(|g| g.txn == txn)
+            .filter(|owner| owner.txn == txn)
         else {
             return;
         };
@@ -579,24 +580,24 @@ impl LockTable {
         let Some(row) = rows.rows.get(key) else {
             return Vec::new();
         };
-        let Some(place) = row.queue_position(txn) else {
+        let Some(position) = row.queue_position(txn) else {
             return Vec::new();
         };
-        let Some(strength) = row.queue.get(place).map(|waiter| waiter.strength) else {
+        let Some(strength) = row.queue.get(position).map(|waiter| waiter.strength) else {
             return Vec::new();
         };
         let mut owners: Vec<Owner> = blocking(row.held(), txn, strength).collect();
         if owners.is_empty() {
-            owners.extend(blocking(row.waiting(place), txn, strength));
+            owners.extend(blocking(row.waiting(position), txn, strength));
         }
         owners
     }
 
-    /// The locks on rows that have waiters, by row, for up to `most` rows.
-    pub fn contended(&self, most: usize) -> Vec<LockInfo> {
+    /// The locks on rows that have waiters, by row, for up to `rows_max` rows.
+    pub fn contended(&self, rows_max: usize) -> Vec<LockInfo> {
         let rows = self.rows.lock();
         let mut found = Vec::new();
-        for key in rows.contended.iter().take(most) {
+        for key in rows.contended.iter().take(rows_max) {
             let Some(row) = rows.rows.get(key) else {
                 continue;
             };

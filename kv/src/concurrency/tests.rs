@@ -82,7 +82,7 @@ proptest! {
 }
 
 #[test]
-fn one_that_gives_up_lets_the_next_through() {
+fn a_cancelled_latch_request_unblocks_the_next() {
     let latches = Arc::new(Latches::default());
     let mut a = Box::pin(latches.acquire(request(&["k"], vec![])));
     let guard = ready(&mut a).unwrap();
@@ -149,7 +149,7 @@ fn readers_wait_for_commits_that_may_lie_below() {
 }
 
 #[test]
-fn a_later_term_ends_what_earlier_ones_proposed() {
+fn a_later_term_releases_the_latches_of_earlier_proposals() {
     let latches = Arc::new(Latches::default());
     for term in [3, 4] {
         let mut a =
@@ -284,7 +284,7 @@ fn the_queue_is_fair_and_upgrades_go_first() {
 }
 
 #[test]
-fn one_that_gives_up_leaves_the_queue() {
+fn a_dropped_ticket_leaves_the_queue() {
     let table = Arc::new(LockTable::default());
     let key = Bytes::from("k");
     let ask = |txn, strength| table.acquire(owner(txn), &key, strength, true).unwrap();
@@ -294,10 +294,10 @@ fn one_that_gives_up_leaves_the_queue() {
     drop(writer);
     assert_eq!(ready(&mut reader), Some(true));
     // Dropping a ticket releases an unobserved grant.
-    let unheard = ask(4, LockStrength::Update);
+    let unobserved = ask(4, LockStrength::Update);
     table.release(Timestamp(1), [&key]);
     table.release(Timestamp(3), [&key]);
-    drop(unheard);
+    drop(unobserved);
     assert!(table.is_empty());
 }
 
@@ -358,7 +358,7 @@ fn a_parked_remote_waiter_keeps_its_position() {
     table.release_remote(Timestamp(2));
     assert_eq!(ready(&mut last), Some(true));
     assert!(table.remote_holders().is_empty());
-    // A lock granted to a parked waiter is held until its transaction is dismissed.
+    // A lock granted to a parked waiter is held until `release_remote`.
     let LockOutcome::Queued(ticket) = ask(remote_holder) else {
         panic!("queued")
     };

@@ -1,4 +1,5 @@
-//! Sends this node's heartbeats, and publishes the addresses of the ranges that it leads.
+//! Sends this node's heartbeats, and publishes the addresses of the ranges that it leads. A range's
+//! address is its bounds and members, stored in the system range for routing.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -47,12 +48,12 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
         let Some(strong) = coordinator.upgrade() else {
             return;
         };
-        let (runtime, every) = (
+        let (runtime, interval) = (
             strong.runtime.clone(),
             strong.router.task_interval(INTERVAL),
         );
         drop(strong);
-        runtime.sleep(every).await;
+        runtime.sleep(interval).await;
     }
 }
 
@@ -60,14 +61,14 @@ impl Coordinator {
     /// Writes the changed addresses of the ranges that this node leads to the system range.
     async fn publish_addresses(
         &self,
-        own: &Report,
+        node_report: &Report,
         published_versions: &mut PublishedVersions,
     ) -> Result<(), Error> {
         let mut changed = Vec::new();
-        for report in &own.leads {
-            let now = (report.descriptor.generation, report.membership.position);
-            if report.settled && published_versions.get(&report.descriptor.range) != Some(&now) {
-                changed.push((report, now));
+        for report in &node_report.leads {
+            let version = (report.descriptor.generation, report.membership.position);
+            if report.settled && published_versions.get(&report.descriptor.range) != Some(&version) {
+                changed.push((report, version));
             }
         }
         if changed.is_empty() {
@@ -88,12 +89,12 @@ impl Coordinator {
                 members: members.collect(),
                 position: report.membership.position,
             };
-            let known = txn
+            let stored = txn
                 .get(&key)
                 .await?
-                .map(|known| decode_row::<Address>(&known));
-            let known = known.transpose()?;
-            if known.is_none_or(|known| address.is_newer_than(&known)) {
+                .map(|stored| decode_row::<Address>(&stored));
+            let stored = stored.transpose()?;
+            if stored.is_none_or(|stored| address.is_newer_than(&stored)) {
                 txn.put(key.into(), encode_row(&address)?)?;
             }
             forget_merged(&txn, &address).await?;
@@ -104,18 +105,18 @@ impl Coordinator {
             txn.rollback();
         }
         let changed = changed.into_iter();
-        published_versions.extend(changed.map(|(report, now)| (report.descriptor.range, now)));
+        published_versions.extend(changed.map(|(report, version)| (report.descriptor.range, version)));
         Ok(())
     }
 
     /// Sends a heartbeat to the coordinator, which may be this node.
     async fn send_heartbeat(&self, report: Report) {
         let sent_at = self.runtime.monotonic();
-        let own = self
+        let led_system_replica = self
             .router
             .system_replica()
             .filter(|system| system.leadership().is_some());
-        let response = match (own, &self.router.peers) {
+        let response = match (led_system_replica, &self.router.peers) {
             (Some(_), _) => self.receive_report(report),
             (None, Some(peers)) => {
                 let Some(recipient) = self.router.next_coordinator() else {
@@ -128,8 +129,8 @@ impl Coordinator {
                         Ok(view)
                     }
                     Some(Err(PeerError::Refused(Refusal::NotLeader(leader)))) => {
-                        let named = leader.map(|leader| leader.place.node);
-                        self.router.coordinator_hint.redirected(&recipient, named);
+                        let redirect = leader.map(|leader| leader.place.node);
+                        self.router.coordinator_hint.redirected(&recipient, redirect);
                         return;
                     }
                     _ => {
@@ -159,15 +160,15 @@ impl Coordinator {
             Err(Refusal::NotLeader(Some(leader))) if leader.place.node != from => leader,
             response => return response.map(Answer::View),
         };
-        let elsewhere = Err(Refusal::NotLeader(Some(leader_hint)));
+        let not_leader = Err(Refusal::NotLeader(Some(leader_hint)));
         let Some(peers) = &self.router.peers else {
-            return elsewhere;
+            return not_leader;
         };
         let recipient = Recipient::Node(leader_hint.place.node);
         let called = peers.call(recipient, Call::RelayedHeartbeat(report));
         match self.runtime.timeout(RELAY_TIMEOUT, called).await {
             Some(Ok(view @ Answer::View(_))) => Ok(view),
-            _ => elsewhere,
+            _ => not_leader,
         }
     }
 
@@ -227,14 +228,14 @@ async fn forget_merged(txn: &Txn, survivor: &Address) -> Result<(), Error> {
         end: keys::address_key(&span.end).into(),
     };
     let mut scan = txn.scan(inner, ScanOptions::default());
-    let mut gone = Vec::new();
+    let mut stale_keys = Vec::new();
     while let Some(batch) = scan.next_batch().await? {
         for (key, stored) in batch.iter() {
             // A range that was split off since has the same generation or a later one.
             if decode_row::<Address>(stored)?.descriptor.generation < *generation {
-                gone.push(Bytes::copy_from_slice(key));
+                stale_keys.push(Bytes::copy_from_slice(key));
             }
         }
     }
-    gone.into_iter().try_for_each(|key| txn.delete(key))
+    stale_keys.into_iter().try_for_each(|key| txn.delete(key))
 }

@@ -17,7 +17,7 @@ use crate::range::Refusal;
 use crate::txn::{ScanOptions, Txn, TxnOptions};
 
 /// The maximum number of attempts when concurrent joins conflict.
-const ADMISSIONS_MAX: usize = 16;
+const ATTEMPTS_MAX: usize = 16;
 
 impl Coordinator {
     /// The nodes of the cluster.
@@ -45,8 +45,8 @@ impl Coordinator {
         candidate: JoinRequest,
         token: Option<&TokenHash>,
     ) -> Result<Answer, Refusal> {
-        let mut number = None;
-        for _ in 0..ADMISSIONS_MAX {
+        let mut node_id = None;
+        for _ in 0..ATTEMPTS_MAX {
             let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
             let txn = txn.ok_or_else(shutting_down)?;
             if let Some(token) = token
@@ -59,13 +59,13 @@ impl Coordinator {
             let row = match find_joined_node(&candidate, &known) {
                 Ok(Some(row)) => row,
                 Ok(None) => {
-                    let number = match number {
-                        Some(number) => number,
-                        None => *number.insert(self.allocate_node_id(&known).await?),
+                    let node_id = match node_id {
+                        Some(node_id) => node_id,
+                        None => *node_id.insert(self.allocate_node_id(&known).await?),
                     };
                     let place = Place {
-                        node: NodeId(number),
-                        store: StoreId(number),
+                        node: NodeId(node_id),
+                        store: StoreId(node_id),
                     };
                     let row = candidate.row.clone();
                     NodeRow { place, ..row }

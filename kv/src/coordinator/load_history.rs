@@ -23,6 +23,7 @@ pub(super) struct LoadHistory(BTreeMap<u64, LoadSample>);
 #[derive(Debug)]
 struct LoadSample {
     leader: NodeId,
+    /// When `leader` was first seen to lead the range.
     since: Duration,
     requests: u64,
     top_source: Option<RequestSource>,
@@ -32,28 +33,28 @@ impl LoadHistory {
     /// Fills in the previous load, as a lower bound, for ranges whose leader is new.
     pub(super) fn carry_over(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
         self.0.retain(|range, _| ranges.contains_key(range));
-        for (number, range) in ranges {
+        for (range_id, range) in ranges {
             let leader = range.leader.place.node;
-            let known = self.0.entry(*number).or_insert(LoadSample {
+            let sample = self.0.entry(*range_id).or_insert(LoadSample {
                 leader,
                 since: now,
                 requests: 0,
                 top_source: None,
             });
-            if known.leader != leader {
-                (known.leader, known.since) = (leader, now);
+            if sample.leader != leader {
+                (sample.leader, sample.since) = (leader, now);
             }
-            let passed = now.saturating_sub(known.since);
-            if passed < MEASURED_AFTER {
-                range.requests = range.requests.max(known.requests);
+            let leader_age = now.saturating_sub(sample.since);
+            if leader_age < MEASURED_AFTER {
+                range.requests = range.requests.max(sample.requests);
             } else {
-                known.requests = range.requests;
+                sample.requests = range.requests;
             }
-            let asked = range.top_source.map_or(0, |user| user.total_requests);
-            if asked < SOURCE_REQUESTS_MIN && passed < FORGOTTEN_AFTER {
-                range.top_source = known.top_source.or(range.top_source);
+            let total_requests = range.top_source.map_or(0, |source| source.total_requests);
+            if total_requests < SOURCE_REQUESTS_MIN && leader_age < FORGOTTEN_AFTER {
+                range.top_source = sample.top_source.or(range.top_source);
             } else {
-                known.top_source = range.top_source;
+                sample.top_source = range.top_source;
             }
         }
     }
@@ -101,11 +102,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_new_leader_is_used_as_the_old_one_was_until_it_has_measured() {
-        let mut used = LoadHistory::default();
+    fn a_new_leader_inherits_the_load_until_it_has_measured_it() {
+        let mut history = LoadHistory::default();
         let mut seen = |seconds, leader, requests| {
             let mut ranges = BTreeMap::from([(7, report(leader, requests))]);
-            used.carry_over(&mut ranges, Duration::from_secs(seconds));
+            history.carry_over(&mut ranges, Duration::from_secs(seconds));
             (ranges[&7].requests, ranges[&7].top_source.unwrap().node.0)
         };
         assert_eq!(seen(10, 1, 3_000), (3_000, 1));

@@ -26,7 +26,7 @@ use crate::range::Refusal;
 /// How long a range that an operator has placed stays pinned.
 const PIN_DURATION: Duration = Duration::from_secs(600);
 /// Timeout for a requested move.
-const MOVE_MAX: Duration = Duration::from_secs(3_600);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Pending operator moves and pinned ranges.
 #[derive(Debug, Default)]
@@ -56,21 +56,21 @@ impl OperatorRequests {
     ) {
         let Self {
             moves,
-            pinned_ranges: held,
+            pinned_ranges,
         } = self;
         moves.retain(|number, (from, to, since)| {
             let found = planner_input.ranges.iter();
             let mut found = found.filter(|range| range.descriptor.range == *number);
             let Some(range) = found.next().filter(|range| range.settled) else {
-                return now.saturating_sub(*since) < MOVE_MAX;
+                return now.saturating_sub(*since) < MOVE_TIMEOUT;
             };
             let (from, to) = (*from, *to);
             if placement::is_fulfilled(range, (from, to)) {
-                held.insert(*number, now);
+                pinned_ranges.insert(*number, now);
                 return false;
             }
             let wanted = OperatorAction::Move { from, to };
-            let why = match now.saturating_sub(*since) < MOVE_MAX {
+            let why = match now.saturating_sub(*since) < MOVE_TIMEOUT {
                 true => placement::objection(planner_input, placement_config, range, &wanted),
                 false => Some("it takes too long".to_owned()),
             };
@@ -79,12 +79,12 @@ impl OperatorRequests {
             }
             why.is_none()
         });
-        held.retain(|_, since| now.saturating_sub(*since) < PIN_DURATION);
+        pinned_ranges.retain(|_, since| now.saturating_sub(*since) < PIN_DURATION);
         let wanted = moves
             .iter()
             .map(|(range, (from, to, _))| (*range, (*from, *to)));
         planner_input.requested_moves = wanted.collect();
-        planner_input.pinned_ranges = held.keys().copied().collect();
+        planner_input.pinned_ranges = pinned_ranges.keys().copied().collect();
     }
 }
 
@@ -115,14 +115,14 @@ impl Coordinator {
         // Refresh the local report without waiting for a heartbeat.
         self.node_reports.note(self.store.report(), now);
         let mut planner_input = self.planner_input(now);
-        let known = self.metadata.metadata(&system, leadership.term).await?;
-        (_, planner_input.pinned_splits, planner_input.rules) = known;
+        let metadata = self.metadata.metadata(&system, leadership.term).await?;
+        (_, planner_input.pinned_splits, planner_input.rules) = metadata;
         self.apply_operator_requests(&mut planner_input, now);
         let mut ranges = planner_input.ranges.iter();
         let range = ranges.find(|range| range.descriptor.range == number);
         let range = range.ok_or_else(|| refuse(format!("no node leads a range {number}")))?;
-        let changes = planner_input.changing.contains(&number) || !range.settled;
-        if changes || planner_input.requested_moves.contains_key(&number) {
+        let is_changing = planner_input.changing.contains(&number) || !range.settled;
+        if is_changing || planner_input.requested_moves.contains_key(&number) {
             let message = format!("range {number} is being changed at this moment; try it again");
             return Err(refuse(message));
         }

@@ -16,7 +16,7 @@ use crate::placement;
 /// Failures that lie further apart belong to different changes: a change of voters times out after 30 s.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(45);
 /// A leadership transfer that no report confirms within this time has failed.
-const TRANSFER_MAX: Duration = Duration::from_secs(5);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A leadership transfer that no report confirms yet.
 #[derive(Debug)]
@@ -44,6 +44,7 @@ struct ReportState {
     /// Counts the updates that affect planning.
     report_changes: u64,
     rows: BTreeMap<NodeId, NodeRow>,
+    /// Each node's last heartbeat, and when it arrived.
     reports: BTreeMap<NodeId, (Report, Duration)>,
     /// Range changes in progress, with their start times.
     changing: BTreeMap<u64, (Move, Duration)>,
@@ -119,11 +120,11 @@ impl NodeReports {
         inner.changes += 1;
         let differs = |(node, row): (&NodeId, &NodeRow)| {
             let (report, _) = inner.reports.get(node)?;
-            let now = NodeRow {
+            let reported = NodeRow {
                 state: row.state,
                 ..report.row.clone()
             };
-            (now != *row && row.state != NodeState::Gone).then_some(now)
+            (reported != *row && row.state != NodeState::Gone).then_some(reported)
         };
         inner.rows.iter().filter_map(differs).collect()
     }
@@ -159,7 +160,7 @@ impl NodeReports {
         let mut inner = self.inner.lock();
         inner
             .changing
-            .retain(|_, (_, began)| now.saturating_sub(*began) < CHANGE_MAX);
+            .retain(|_, (_, began)| now.saturating_sub(*began) < CHANGE_TIMEOUT);
         // A deposed leader may still report a range; the highest term wins.
         let mut ranges: BTreeMap<u64, RangeReport> = BTreeMap::new();
         for (report, at) in inner.reports.values() {
@@ -181,7 +182,7 @@ impl NodeReports {
         inner.load.carry_over(&mut ranges, now);
         let known = &mut inner.bounds;
         known.retain(|range, _| ranges.contains_key(range));
-        let mut steady = BTreeMap::new();
+        let mut ages = BTreeMap::new();
         for report in ranges.values() {
             let generation = report.descriptor.generation;
             let since = known
@@ -190,11 +191,11 @@ impl NodeReports {
             if since.0 != generation {
                 *since = (generation, now);
             }
-            steady.insert(report.descriptor.range, now.saturating_sub(since.1));
+            ages.insert(report.descriptor.range, now.saturating_sub(since.1));
         }
         placement::PlannerInput {
             next_leaders: inner.next_leaders(&ranges, now),
-            bounds_age: steady,
+            bounds_age: ages,
             nodes: inner.statuses(now),
             ranges: ranges.into_values().collect(),
             changing: inner.changing.keys().copied().collect(),
@@ -290,21 +291,21 @@ impl NodeReports {
                 ((*node, *range, *replica), *is_initialized)
             })
         });
-        let unknown = |(orphan, _): &(ReplicaLocation, bool)| {
+        let is_orphan = |(orphan, _): &(ReplicaLocation, bool)| {
             let (_, range, replica) = orphan;
             let known = members.get(range);
             // A change in progress may be about to make it a member.
             known.is_some_and(|known| !known.contains(replica))
                 && !planner_input.changing.contains(range)
         };
-        let now_strays: BTreeMap<ReplicaLocation, bool> = held.filter(unknown).collect();
+        let current_orphans: BTreeMap<ReplicaLocation, bool> = held.filter(is_orphan).collect();
         inner
             .orphans
-            .retain(|orphan, _| now_strays.contains_key(orphan));
-        for orphan in now_strays.keys() {
+            .retain(|orphan, _| current_orphans.contains_key(orphan));
+        for orphan in current_orphans.keys() {
             inner.orphans.entry(*orphan).or_insert(now);
         }
-        let old = |(orphan, is_initialized): &(&ReplicaLocation, &bool)| {
+        let is_past_grace = |(orphan, is_initialized): &(&ReplicaLocation, &bool)| {
             let since = inner.orphans.get(*orphan).copied().unwrap_or(now);
             let time_limit = if **is_initialized {
                 ORPHAN_GRACE
@@ -313,7 +314,7 @@ impl NodeReports {
             };
             now.saturating_sub(since) >= time_limit
         };
-        let orphans = now_strays.iter().filter(old);
+        let orphans = current_orphans.iter().filter(is_past_grace);
         orphans.map(|(orphan, _)| *orphan).collect()
     }
 }
@@ -329,32 +330,32 @@ impl NodeReports {
         let mut inner = self.inner.lock();
         let mut missing = BTreeMap::new();
         for range in planner_input.ranges.iter().filter(|range| range.settled) {
-            let number = range.descriptor.range;
+            let range_id = range.descriptor.range;
             for (replica, place) in &range.membership.members {
                 let Some((report, at)) = inner.reports.get(&place.node) else {
                     continue;
                 };
-                let silent = now.saturating_sub(*at) > HEARTBEAT_TIMEOUT;
-                if !silent && !report.holds(number, *replica) {
+                let is_down = now.saturating_sub(*at) > HEARTBEAT_TIMEOUT;
+                if !is_down && !report.holds(range_id, *replica) {
                     let opening = OpenReplica {
                         descriptor: range.descriptor.clone(),
                         replica: *replica,
                     };
-                    missing.insert((place.node, number, *replica), opening);
+                    missing.insert((place.node, range_id, *replica), opening);
                 }
             }
         }
         inner
             .missing
-            .retain(|missed, _| missing.contains_key(missed));
-        for missed in missing.keys() {
-            inner.missing.entry(*missed).or_insert(now);
+            .retain(|location, _| missing.contains_key(location));
+        for location in missing.keys() {
+            inner.missing.entry(*location).or_insert(now);
         }
-        let old = |missed: &ReplicaLocation| {
-            let since = inner.missing.get(missed);
+        let is_past_grace = |location: &ReplicaLocation| {
+            let since = inner.missing.get(location);
             since.is_some_and(|since| now.saturating_sub(*since) >= MISSING_GRACE)
         };
-        let found = missing.into_iter().filter(|(missed, _)| old(missed));
+        let found = missing.into_iter().filter(|(location, _)| is_past_grace(location));
         found.map(|((node, ..), opening)| (node, opening)).collect()
     }
 }
@@ -365,7 +366,7 @@ pub(super) type ReplicaLocation = (NodeId, u64, ReplicaId);
 /// The heartbeat timeout, after which a node counts as down.
 pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4_000);
 /// A range change that takes longer than this may be retried.
-const CHANGE_MAX: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The grace period of an initialized orphaned replica. Its node makes the final check before
 /// closing it.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
@@ -385,7 +386,7 @@ impl ReportState {
             let is_reported = ranges
                 .get(range)
                 .is_some_and(|entry| entry.term > transfer.term);
-            !is_reported && now < transfer.began + TRANSFER_MAX
+            !is_reported && now < transfer.began + TRANSFER_TIMEOUT
         });
         let transfers = self.transfers.iter();
         transfers.map(|(range, entry)| (*range, entry.to)).collect()
@@ -396,17 +397,17 @@ impl ReportState {
         let status = |row: &NodeRow| {
             let report = self.reports.get(&row.place.node);
             let last = report.map_or(self.since, |(_, at)| *at);
-            let silent = now.saturating_sub(last);
+            let heartbeat_age = now.saturating_sub(last);
             let report = report.map(|(report, _)| report);
             let status = NodeStatus {
                 row: row.clone(),
-                alive: silent <= HEARTBEAT_TIMEOUT,
+                alive: heartbeat_age <= HEARTBEAT_TIMEOUT,
                 stopping: report.is_some_and(|report| report.stopping),
                 usage: report.map(|report| report.usage).unwrap_or_default(),
                 replicas: report.map_or(0, |report| report.replicas.len() as u64),
                 leads: report.map_or(0, |report| report.leads.len() as u64),
             };
-            (status, silent)
+            (status, heartbeat_age)
         };
         let rows = self.rows.values();
         rows.filter(|row| row.state != NodeState::Gone)
@@ -445,14 +446,14 @@ mod tests {
                     term,
                     ..report(leader, 0)
                 }];
-                let inner = Report {
+                let heartbeat = Report {
                     row,
                     leads,
                     usage: Default::default(),
                     replicas: Vec::new(),
                     stopping: false,
                 };
-                node_reports.note(inner, now);
+                node_reports.note(heartbeat, now);
             }
             let planner_input = node_reports.planner_input(now);
             let leaders: Vec<u64> = planner_input

@@ -28,35 +28,35 @@ const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(3);
 const STARTED_CHANGES_MAX: usize = 8;
 
 /// A change is logged after failing this long. Late reports and restarts cause shorter failure streaks.
-const FAILING_LOGGED: Duration = Duration::from_secs(60);
+const LOG_FAILURES_AFTER: Duration = Duration::from_secs(60);
 
 /// Runs coordinator rounds until the node is dropped.
 pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
-    let mut planned = None;
+    let mut last_plan = None;
     loop {
         {
             let Some(coordinator) = coordinator.upgrade() else {
                 return;
             };
-            if let Err(error) = coordinator.run_round(&mut planned).await {
+            if let Err(error) = coordinator.run_round(&mut last_plan).await {
                 tracing::debug!(%error, "the coordinator cannot work");
             }
         }
         let Some(strong) = coordinator.upgrade() else {
             return;
         };
-        let (runtime, every) = (
+        let (runtime, interval) = (
             strong.runtime.clone(),
             strong.router.task_interval(INTERVAL),
         );
         drop(strong);
-        runtime.sleep(every).await;
+        runtime.sleep(interval).await;
     }
 }
 
 /// The input versions and the time of the last plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Planned {
+struct PlanVersion {
     term: u64,
     /// The count of metadata writes.
     metadata_writes: u64,
@@ -64,7 +64,7 @@ struct Planned {
     at: Duration,
 }
 
-impl Planned {
+impl PlanVersion {
     /// Whether a plan made now would be the same.
     fn holds(&self, now: &Self) -> bool {
         let at = self.at;
@@ -83,7 +83,7 @@ impl Coordinator {
     }
 
     /// One round of the coordinator.
-    async fn run_round(&self, planned: &mut Option<Planned>) -> Result<(), Error> {
+    async fn run_round(&self, last_plan: &mut Option<PlanVersion>) -> Result<(), Error> {
         let Some(system) = self.router.system_replica() else {
             return Ok(());
         };
@@ -114,16 +114,16 @@ impl Coordinator {
         if self.router.peers.is_none() {
             return Ok(());
         }
-        let plan = Planned {
+        let version = PlanVersion {
             term: leadership.term,
             metadata_writes,
             report_changes: self.node_reports.report_changes(),
             at: now,
         };
-        if planned.as_ref().is_some_and(|before| before.holds(&plan)) {
+        if last_plan.as_ref().is_some_and(|before| before.holds(&version)) {
             return Ok(());
         }
-        *planned = Some(plan);
+        *last_plan = Some(version);
         let mut planner_input = self.planner_input(now);
         (planner_input.pinned_splits, planner_input.rules) = (splits, rules);
         self.apply_operator_requests(&mut planner_input, now);
@@ -159,9 +159,9 @@ impl Coordinator {
         let steps = placement::plan(planner_input, &self.router.config.placement);
         for step in steps.into_iter().take(STARTED_CHANGES_MAX) {
             // The message omits the range so that the log rate-limits it to once a minute.
-            if let Some(taker) = step.repairs_on() {
+            if let Some(target) = step.repairs_on() {
                 tracing::info!(
-                    "{taker} gets replicas that ranges lack; pontoon_internal.moves lists them"
+                    "{target} gets replicas that ranges lack; pontoon_internal.moves lists them"
                 );
             }
             let Step { node, change, why } = step;
@@ -253,7 +253,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Sends a request to a node in the background.
+    /// Sends a request to a node in the background. For a change of `range`, records its outcome.
     pub(super) fn spawn_call(&self, node: NodeId, call: Call, range: Option<u64>) {
         let Some(strong) = self.weak_self.upgrade() else {
             return;
@@ -266,7 +266,7 @@ impl Coordinator {
             let failing = range.map(|range| strong.node_reports.note_outcome(range, is_over, now));
             match (done.map_err(into_error), range.zip(failing)) {
                 (Ok(_), _) => {}
-                (Err(error), Some((range, time))) if time >= FAILING_LOGGED => {
+                (Err(error), Some((range, time))) if time >= LOG_FAILURES_AFTER => {
                     tracing::warn!(
                         "a change of range {range} on {node} has failed for over a minute, and is tried \
                          again: {}. See: pontoon range status {range}",

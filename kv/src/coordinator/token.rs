@@ -93,10 +93,10 @@ impl Coordinator {
             let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
             let txn = txn.ok_or_else(shutting_down)?;
             let now_ms = txn.start_timestamp().millis();
-            let waiting = sweep(&txn, keys::join_token_span(), |stored| {
+            let unused = sweep(&txn, keys::join_token_span(), |stored| {
                 Ok(decode_row::<UnusedToken>(stored)?.until_ms <= now_ms)
             });
-            if waiting.await? >= TOKENS_MAX {
+            if unused.await? >= TOKENS_MAX {
                 let message = format!("{TOKENS_MAX} join tokens wait to be used already");
                 return Err(Error::Unavailable { message });
             }
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_one_of_two_that_ask_at_once_is_let_in() {
+    async fn a_token_admits_only_one_of_two_concurrent_joins() {
         let node = node().await;
         node.coordinator.store_token(&TOKEN, HOUR_MS).await.unwrap();
         let (one, two) = tokio::join!(ask(&node, 1, &TOKEN), ask(&node, 2, &TOKEN));

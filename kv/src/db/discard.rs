@@ -19,9 +19,9 @@ use crate::keys::{self, Span};
 use crate::timestamp::Timestamp;
 
 impl Db {
-    /// Whether this node holds `least` bytes or more of the rows and the history of `span`.
-    pub async fn holds_bytes(&self, span: &Span, least: usize) -> Result<bool, Error> {
-        self.node().store.holds_bytes(span.clone(), least).await
+    /// Whether this node holds `bytes_min` bytes or more of the rows and the history of `span`.
+    pub async fn holds_bytes(&self, span: &Span, bytes_min: usize) -> Result<bool, Error> {
+        self.node().store.holds_bytes(span.clone(), bytes_min).await
     }
 
     /// Advances the discarding of `span` by one step; returns whether all nodes have finished. The
@@ -33,11 +33,11 @@ impl Db {
     pub async fn discard(&self, span: &Span, at: Timestamp) -> Result<bool, Error> {
         let node = self.node();
         let answers = node.router.call_all_nodes(Call::IntentFreeSpans(at)).await;
-        let settled = answers.into_iter().flat_map(|answer| match answer {
+        let intent_free = answers.into_iter().flat_map(|answer| match answer {
             Some(Answer::Spans(spans)) => spans,
             _ => Vec::new(),
         });
-        if !cover_all_keys(settled.collect()) {
+        if !cover_all_keys(intent_free.collect()) {
             return Ok(false);
         }
         self.pin_split(&span.start).await?;

@@ -78,7 +78,7 @@ impl Node {
             }
             Call::IsMerged { range } => Ok(Answer::Merged(self.store.is_merged(range)?)),
             Call::Overview => self.coordinator.overview().await.map(Answer::Overview),
-            Call::Watch(asked) => self.metadata.watch_local(&asked).await.map(Answer::Watched),
+            Call::Watch(request) => self.metadata.watch_local(&request).await.map(Answer::Watched),
             Call::SetNodeState { node, state } => {
                 self.coordinator.set_node_state(node, state).await?;
                 Ok(Answer::Done)
@@ -96,8 +96,8 @@ impl Node {
                 Ok(Answer::Blocked(self.gateway.blockers_of_own(&owner).await))
             }
             Call::HeartbeatAgeOf(node) => {
-                let silence = self.coordinator.time_since_heartbeat(node)?;
-                Ok(Answer::HeartbeatAge(as_millis(silence)))
+                let age = self.coordinator.time_since_heartbeat(node)?;
+                Ok(Answer::HeartbeatAge(as_millis(age)))
             }
             Call::IntentFreeSpans(at) => Ok(Answer::Spans(self.store.intent_free_spans(at).await)),
             Call::Discard { span, at } => {
@@ -115,8 +115,8 @@ impl Node {
                 Ok(Answer::Done)
             }
             Call::Drain => {
-                let left = self.store.drain(DRAIN_TIMEOUT).await;
-                Ok(Answer::Drained(left as u64))
+                let remaining = self.store.drain(DRAIN_TIMEOUT).await;
+                Ok(Answer::Drained(remaining as u64))
             }
         }
     }

@@ -30,6 +30,7 @@ pub struct Db {
     _runtime: Option<Arc<OwnRuntime>>,
 }
 
+/// Logs a fatal storage error instead of ending the process.
 struct LogFailure;
 
 impl HostEvents for LogFailure {
@@ -143,8 +144,8 @@ impl Db {
         Txn::begin(&self.node.gateway, options).await
     }
 
-    /// Begins a read-only transaction at the read timestamp of a transaction on another node. With
-    /// `notes_reads` it records its read set, for that transaction to validate.
+    /// Begins a read-only transaction at the read timestamp of a transaction on another node. It runs a
+    /// plan fragment; with `notes_reads` it records its read set, for that transaction to validate.
     pub fn fragment_reader(&self, at: Timestamp, notes_reads: bool) -> Txn {
         Txn::begin_at(&self.node.gateway, at, notes_reads)
     }

@@ -51,6 +51,7 @@ impl Transport for NoTransport {
     }
 }
 
+/// Aborts the process on a fatal storage error.
 struct EndProcess;
 
 impl HostEvents for EndProcess {

@@ -56,7 +56,7 @@ pub struct NodeParts {
     pub me: Peer,
     /// The node's role in the bootstrap.
     pub bootstrap: Bootstrap,
-    /// The node's row; its place is taken from `me`.
+    /// The node's row; its node id and store id are taken from `me`.
     pub row: NodeRow,
     /// The cluster id; 0 if it is not assigned yet.
     pub cluster: u64,
@@ -100,12 +100,12 @@ impl NodeParts {
         // Writes of a killed process may still be unsynced; sync them before relying on them.
         let engine = Arc::clone(&self.engine);
         let spool = Arc::clone(&self.spool);
-        let settle = move || {
+        let recover = move || {
             engine
                 .persist()
                 .and_then(|()| finish_installing(&*engine, &*spool))
         };
-        runtime.try_blocking(settle).await?;
+        runtime.try_blocking(recover).await?;
         let reserve = self.disk.as_ref().map(|(_, reserve)| *reserve);
         let disk_budget = Arc::new(DiskBudget::new(reserve.unwrap_or_default()));
         Ok(ReplicaOpener {

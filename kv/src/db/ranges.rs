@@ -14,10 +14,10 @@ impl Db {
     pub async fn pin_split(&self, key: &Bytes) -> Result<(), Error> {
         self.split_at(key).await?;
         let txn = self.begin(TxnOptions::default()).await?;
-        let wanted = Bytes::from(keys::pinned_split_key(key));
+        let pin_key = Bytes::from(keys::pinned_split_key(key));
         // A transaction that only reads needs no commit.
-        if txn.get(&wanted).await?.is_none() {
-            txn.put(wanted, Bytes::from_static(b"1"))?;
+        if txn.get(&pin_key).await?.is_none() {
+            txn.put(pin_key, Bytes::from_static(b"1"))?;
             txn.commit().await?;
         }
         Ok(())
@@ -35,17 +35,17 @@ impl Db {
         should_unpin: fn(&Bytes) -> bool,
     ) -> Result<Vec<Bytes>, Error> {
         let txn = self.begin(TxnOptions::default()).await?;
-        let mut wanted = pinned_splits(&txn, span).await?;
-        wanted.retain(should_unpin);
-        for key in &wanted {
+        let mut split_keys = pinned_splits(&txn, span).await?;
+        split_keys.retain(should_unpin);
+        for key in &split_keys {
             txn.delete(keys::pinned_split_key(key).into())?;
         }
-        if wanted.is_empty() {
+        if split_keys.is_empty() {
             txn.rollback();
         } else {
             txn.commit().await?;
         }
-        Ok(wanted)
+        Ok(split_keys)
     }
 
     /// Splits the range that holds `key`, so that a new one starts there. Does nothing if a range
@@ -72,7 +72,7 @@ impl Db {
         if before.start >= before.end {
             return Ok(());
         }
-        let merged = || async {
+        let try_merge = || async {
             let right = node.router.route(key)?;
             if right.span().start != *key {
                 return Ok(());
@@ -94,7 +94,7 @@ impl Db {
             }
         };
         node.router
-            .while_ranges_move(&node.router.deadline(), merged)
+            .while_ranges_move(&node.router.deadline(), try_merge)
             .await
             .map_err(into_error)
     }

@@ -150,7 +150,7 @@ async fn a_directory_is_locked_until_all_of_it_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ranges_that_were_split_are_there_after_a_kill() {
+async fn splits_survive_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
     let initial_ranges = db.node().router.replicas().len();
@@ -187,7 +187,7 @@ async fn ranges_that_were_split_are_there_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ranges_that_became_one_are_one_after_a_kill() {
+async fn merges_survive_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
     let initial_ranges = db.node().router.replicas().len();
@@ -218,9 +218,9 @@ async fn ranges_that_became_one_are_one_after_a_kill() {
         db = reopen(directory.path()).await;
         assert_eq!(db.node().router.replicas().len(), initial_ranges);
         // The interrupted cleanup finishes in the background.
-        let mut looks = 0..1_000;
+        let mut polls = 0..1_000;
         while db.node().store.log.groups().len() != initial_ranges {
-            assert!(looks.next().is_some(), "a log was left");
+            assert!(polls.next().is_some(), "a log was left");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(get(&db, "m").await.as_deref(), Some("last"));
@@ -380,7 +380,7 @@ async fn ranges_are_described_in_the_system_range() {
 }
 
 #[tokio::test]
-async fn garbage_goes_and_what_is_read_stays() {
+async fn garbage_collection_keeps_the_versions_of_open_readers() {
     let config = DbConfig {
         retention_ms: 0,
         ..DbConfig::default()

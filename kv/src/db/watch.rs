@@ -28,27 +28,27 @@ impl Db {
     ) -> Result<WatchResponse, Error> {
         let node = self.node();
         let time_limit = Duration::from_millis(node.router.config.request_timeout_ms.max(1));
-        let until = node.router.runtime.monotonic() + wait;
-        let mut deadline = node.router.runtime.monotonic() + time_limit;
+        let wait_until = node.router.runtime.monotonic() + wait;
+        let mut retry_until = node.router.runtime.monotonic() + time_limit;
         loop {
-            let left = until.saturating_sub(node.router.runtime.monotonic());
-            let asked = WatchRequest {
+            let left = wait_until.saturating_sub(node.router.runtime.monotonic());
+            let request = WatchRequest {
                 topics: topics.to_vec(),
                 since,
                 wait_ms: u32::try_from(left.min(WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
             };
-            match node.metadata.watch(asked).await {
-                Ok(watched) => {
+            match node.metadata.watch(request).await {
+                Ok(response) => {
                     let now = node.router.runtime.monotonic();
-                    if watched.has_events() || now >= until {
-                        return Ok(watched);
+                    if response.has_events() || now >= wait_until {
+                        return Ok(response);
                     }
-                    since = watched.revision;
-                    deadline = now + time_limit;
+                    since = response.revision;
+                    retry_until = now + time_limit;
                 }
                 Err(refusal) => match into_error(refusal) {
                     error @ Error::Unavailable { .. }
-                        if node.router.runtime.monotonic() < deadline =>
+                        if node.router.runtime.monotonic() < retry_until =>
                     {
                         tracing::debug!(%error, "a watch looks for the coordinator");
                         node.router.runtime.sleep(RETRY_DELAY).await;

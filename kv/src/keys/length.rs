@@ -71,7 +71,7 @@ mod tests {
     use crate::timestamp::Timestamp;
 
     #[test]
-    fn all_that_is_made_of_a_key_with_room_fits_the_engine() {
+    fn keys_derived_from_the_longest_allowed_key_fit_the_engine() {
         for (filler, most) in [(b'x', ENGINE_KEY_BYTES_MAX), (0, ENGINE_KEY_BYTES_MAX / 2)] {
             let mut keys = (0..=most)
                 .rev()

@@ -49,7 +49,8 @@ pub fn user_key_of_intent(meta: &Bytes) -> Bytes {
     meta.slice(meta.len().min(1)..)
 }
 
-/// The record of the transaction that began at `start`, at its primary key.
+/// The record of the transaction that began at `start`, at its primary key: the one written key that
+/// anchors the transaction, not a table's primary key.
 pub fn record(primary: &[u8], start: Timestamp) -> Vec<u8> {
     let mut to = Vec::with_capacity(12 + primary.len());
     to.push(RECORD);
@@ -115,14 +116,14 @@ pub const APPLIED: u8 = b'a';
 pub const DESCRIPTOR: u8 = b'd';
 /// Kind of the key of a snapshot that is being installed.
 pub const INSTALLING: u8 = b'p';
-/// Kind of the key of a replica that has joined.
+/// Kind of the key of a replica that was added to an existing range.
 pub const JOINED: u8 = b'i';
 
-fn range(range: u64, what: u8) -> Vec<u8> {
+fn range(range: u64, key_kind: u8) -> Vec<u8> {
     let mut key = Vec::with_capacity(10);
     key.push(b'r');
     key.extend_from_slice(&range.to_be_bytes());
-    key.push(what);
+    key.push(key_kind);
     key
 }
 
@@ -158,7 +159,7 @@ pub fn removed_replica(range_id: u64) -> Vec<u8> {
 
 /// The metadata keys that are deleted with a replica. The record of its removal is not among them.
 pub fn of_replica(range_id: u64) -> [Vec<u8>; 7] {
-    [b'a', DESCRIPTOR, b'f', JOINED, b'g', INSTALLING, b'w'].map(|what| range(range_id, what))
+    [b'a', DESCRIPTOR, b'f', JOINED, b'g', INSTALLING, b'w'].map(|key_kind| range(range_id, key_kind))
 }
 
 /// Parses a per-range key into range id and kind.

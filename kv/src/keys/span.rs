@@ -62,15 +62,15 @@ impl Span {
         if self.intersection(other).is_none() {
             return vec![self.clone()];
         }
-        let before = Self {
+        let below = Self {
             start: self.start.clone(),
             end: other.start.clone().min(self.end.clone()),
         };
-        let behind = Self {
+        let above = Self {
             start: other.end.clone().max(self.start.clone()),
             end: self.end.clone(),
         };
-        let parts = [before, behind].into_iter();
+        let parts = [below, above].into_iter();
         parts.filter(|part| part.start < part.end).collect()
     }
 

@@ -180,7 +180,7 @@ fn nulls_first_and_last() {
 }
 
 #[test]
-fn the_space_is_cut_where_it_says() {
+fn keys_lie_in_the_spans_of_their_prefixes() {
     assert!(system_span().contains(&address_key(&table_prefix(u32::MAX, 0))));
     assert!(address_span().contains(&address_key(b"")));
     assert!(node_span().contains(&node_key(u64::MAX)));

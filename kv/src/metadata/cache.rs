@@ -49,26 +49,26 @@ impl MetadataCache {
     fn apply_response(
         &mut self,
         since: Timestamp,
-        watched: WatchResponse,
+        response: WatchResponse,
         metadata_writes: Option<(u64, u64)>,
     ) -> Result<Vec<Address>, Error> {
         if since != self.revision {
             return Ok(Vec::new());
         }
         // If a row fails to decode, the whole copy is discarded.
-        let mut known = std::mem::take(self);
-        if watched.kind != WatchedKind::Changes {
-            known = Self::default();
+        let mut copy = std::mem::take(self);
+        if response.kind != WatchedKind::Changes {
+            copy = Self::default();
         }
         // Another page of changes may follow.
-        let all = watched.kind != WatchedKind::Changes || watched.events.is_empty();
-        known.metadata_writes = metadata_writes.filter(|_| all);
+        let is_complete = response.kind != WatchedKind::Changes || response.events.is_empty();
+        copy.metadata_writes = metadata_writes.filter(|_| is_complete);
         let mut addresses = Vec::new();
-        for event in watched.events {
-            addresses.extend(known.apply(event)?);
+        for event in response.events {
+            addresses.extend(copy.apply(event)?);
         }
-        known.revision = watched.revision;
-        *self = known;
+        copy.revision = response.revision;
+        *self = copy;
         Ok(addresses)
     }
 
@@ -125,17 +125,17 @@ pub(crate) async fn follow(metadata: Weak<MetadataWatch>) {
 impl MetadataWatch {
     /// The node keys and split keys in the local copy.
     pub(crate) fn known_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
-        let known = self.cache.lock();
-        let splits = known.splits.iter().cloned();
-        (known.nodes.keys().cloned().collect(), splits.collect())
+        let copy = self.cache.lock();
+        let splits = copy.splits.iter().cloned();
+        (copy.nodes.keys().cloned().collect(), splits.collect())
     }
 }
 
 impl MetadataWatch {
     /// How long replaced versions of a range are kept, in milliseconds.
     pub(crate) fn retention_ms(&self, span: &Span) -> u64 {
-        let known = self.cache.lock();
-        let rules = known.rules.iter();
+        let copy = self.cache.lock();
+        let rules = copy.rules.iter();
         let rules = rules.filter(|(_, rule)| rule.retention_ms.is_some());
         let rules: Rules = rules.map(|(table, rule)| (*table, rule.clone())).collect();
         rules.retention_ms(span, self.router.config.retention_ms)
@@ -143,10 +143,10 @@ impl MetadataWatch {
 
     /// Waits for changes and applies them.
     async fn learn_changes(&self) -> Result<(), Error> {
-        let asked = self.next_request(WAIT_MS);
-        let since = asked.since;
-        let watched = self.watch(asked).await.map_err(into_error)?;
-        self.apply_response(since, watched, None)
+        let request = self.next_request(WAIT_MS);
+        let since = request.since;
+        let response = self.watch(request).await.map_err(into_error)?;
+        self.apply_response(since, response, None)
     }
 
     fn next_request(&self, wait_ms: u32) -> WatchRequest {
@@ -160,13 +160,13 @@ impl MetadataWatch {
     fn apply_response(
         &self,
         since: Timestamp,
-        watched: WatchResponse,
+        response: WatchResponse,
         metadata_writes: Option<(u64, u64)>,
     ) -> Result<(), Error> {
         let addresses = self
             .cache
             .lock()
-            .apply_response(since, watched, metadata_writes);
+            .apply_response(since, response, metadata_writes);
         for address in addresses? {
             self.router.learn_address(address);
         }
@@ -184,19 +184,19 @@ impl MetadataWatch {
             // Sample the counter before the read: see `watch_local`.
             let metadata_writes = Some((term, system.state().metadata_writes.count()));
             {
-                let known = self.cache.lock();
-                if known.metadata_writes == metadata_writes {
-                    let rows = known.nodes.values().cloned().collect();
+                let copy = self.cache.lock();
+                if copy.metadata_writes == metadata_writes {
+                    let rows = copy.nodes.values().cloned().collect();
                     return Ok((
                         rows,
-                        known.splits.clone(),
-                        known.rules.clone().into_iter().collect(),
+                        copy.splits.clone(),
+                        copy.rules.clone().into_iter().collect(),
                     ));
                 }
             }
-            let asked = self.next_request(0);
-            let watched = self.watch_local(&asked).await.map_err(into_error)?;
-            self.apply_response(asked.since, watched, metadata_writes)?;
+            let request = self.next_request(0);
+            let response = self.watch_local(&request).await.map_err(into_error)?;
+            self.apply_response(request.since, response, metadata_writes)?;
         }
     }
 

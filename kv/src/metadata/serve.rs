@@ -30,7 +30,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of changes per response, unless one commit has more.
 pub(super) const CHANGES_MAX: usize = 1_000;
 /// The delay of the injected late-subscription fault.
-const LATE: Duration = Duration::from_millis(20);
+const LATE_SUBSCRIPTION_DELAY: Duration = Duration::from_millis(20);
 
 impl MetadataWatch {
     /// Sends one watch request to the coordinator, which may be this node.
@@ -47,7 +47,7 @@ impl MetadataWatch {
             .call_coordinator(Call::Watch(request), time_limit)
             .await?
         {
-            Answer::Watched(watched) => Ok(watched),
+            Answer::Watched(response) => Ok(response),
             _ => Err(unexpected_response()),
         }
     }
@@ -63,13 +63,13 @@ impl MetadataWatch {
             let (system, _) = self.router.coordinating()?;
             // Sample the counter first: the read sees earlier writes, and later ones end the wait.
             let metadata_writes = system.state().metadata_writes.count();
-            let watched = self.read_metadata(&system, request).await?;
-            if watched.has_events() || self.runtime.monotonic() >= until {
-                return Ok(watched);
+            let response = self.read_metadata(&system, request).await?;
+            if response.has_events() || self.runtime.monotonic() >= until {
+                return Ok(response);
             }
             let metadata_writes = match self.router.planted.has(Fault::SubscribesLate) {
                 true => {
-                    self.runtime.sleep(LATE).await;
+                    self.runtime.sleep(LATE_SUBSCRIPTION_DELAY).await;
                     system.state().metadata_writes.count()
                 }
                 false => metadata_writes,

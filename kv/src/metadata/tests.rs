@@ -70,14 +70,14 @@ async fn a_watch_begins_with_the_rows_and_goes_on_with_every_change() {
     let third = set(&db, &[("a", Some("4")), ("nothing", None)]).await;
     let changes = settings(&db, rows.revision, MINUTE).await;
     assert_eq!(changes.kind, WatchedKind::Changes);
-    let told = ["a=- was 1", "b=2 was 1", "a=3 was -", "a=4 was 3"];
-    assert_eq!(short(&changes.events), told);
+    let delivered = ["a=- was 1", "b=2 was 1", "a=3 was -", "a=4 was 3"];
+    assert_eq!(short(&changes.events), delivered);
     let revisions: Vec<_> = changes.events.iter().map(|event| event.revision).collect();
     assert_eq!(revisions, [first, first, second, third]);
     assert!(changes.revision >= third);
     // Resuming from a commit's revision excludes that commit.
     let later = settings(&db, first, MINUTE).await;
-    assert_eq!(short(&later.events), told[2..]);
+    assert_eq!(short(&later.events), delivered[2..]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +109,7 @@ async fn a_watch_waits_for_its_topics_until_its_timeout() {
 
 /// A write between the read and the wait wakes the watcher.
 #[tokio::test(start_paused = true)]
-async fn nothing_is_missed_between_the_look_and_the_wait() {
+async fn no_write_is_missed_between_the_read_and_the_wait() {
     for late in [false, true] {
         let (node, db) = db_with(DbConfig::default()).await;
         let rows = settings(&db, Timestamp::ZERO, MINUTE).await;
@@ -124,16 +124,16 @@ async fn nothing_is_missed_between_the_look_and_the_wait() {
         let wait = Duration::from_secs(5);
         let (change, _) = futures::join!(settings(&db, rows.revision, wait), writing);
         assert_eq!(short(&change.events), ["a=1 was -"]);
-        let in_vain = began.elapsed() >= wait;
+        let timed_out = began.elapsed() >= wait;
         assert_eq!(
-            in_vain, late,
+            timed_out, late,
             "the planted fault, and nothing else, is found"
         );
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_changes_come_in_pages_that_part_no_commit() {
+async fn pages_of_changes_never_split_a_commit() {
     let (_node, db) = db_with(DbConfig::default()).await;
     let begin = settings(&db, Timestamp::ZERO, MINUTE).await.revision;
     let mut written = BTreeMap::new();
@@ -151,8 +151,8 @@ async fn many_changes_come_in_pages_that_part_no_commit() {
         .map(|name| (name.as_str(), Some("1")))
         .collect();
     written.insert(set(&db, &all).await, all.len());
-    let (mut told, mut since, mut pages) = (BTreeMap::<_, usize>::new(), begin, 0);
-    while told.values().sum::<usize>() < written.values().sum() {
+    let (mut delivered, mut since, mut pages) = (BTreeMap::<_, usize>::new(), begin, 0);
+    while delivered.values().sum::<usize>() < written.values().sum() {
         let page = settings(&db, since, Duration::ZERO).await;
         let one = page
             .events
@@ -161,11 +161,11 @@ async fn many_changes_come_in_pages_that_part_no_commit() {
         assert!(page.events.len() <= CHANGES_MAX || one);
         for event in &page.events {
             assert!(since < event.revision && event.revision <= page.revision);
-            *told.entry(event.revision).or_default() += 1;
+            *delivered.entry(event.revision).or_default() += 1;
         }
         (since, pages) = (page.revision, pages + 1);
     }
-    assert_eq!(told, written);
+    assert_eq!(delivered, written);
     assert!((3..8).contains(&pages), "{pages}");
 }
 

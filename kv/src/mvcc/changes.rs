@@ -80,7 +80,7 @@ impl Changes {
         newest: &[u8],
     ) -> Result<(), Error> {
         let newest = Version::decode(Bytes::copy_from_slice(newest))?;
-        let marked = newest.header.commit;
+        let newest_commit = newest.header.commit;
         let mut newer = Some(newest).filter(|newest| newest.header.commit <= self.at);
         let (from, to) = (history_key(key, self.at), history_end(key));
         let mut versions = snapshot.scan(Space::History, &from, &to, false);
@@ -90,7 +90,7 @@ impl Changes {
                     Some((_, stored)) => {
                         let version = Version::decode(stored)?;
                         // Skip the tombstone mark that duplicates the newest version.
-                        if version.header.commit != marked {
+                        if version.header.commit != newest_commit {
                             break Some(version);
                         }
                     }

@@ -1,7 +1,8 @@
 //! Garbage collection: removes versions that are no longer readable.
 //!
 //! A version is garbage when a newer one of its key is at or below the safe point, or when it is the newest
-//! version and a tombstone at or below the safe point. A scan of `history` finds both. Replicas collect
+//! version and a tombstone at or below the safe point. A scan of `history`, the keyspace of replaced
+//! versions, finds both: a newest version that is a tombstone has a mark there. Replicas collect
 //! independently, so one may still have versions that another has removed.
 
 use bytes::Bytes;
@@ -54,11 +55,11 @@ pub fn collect(
                 progress.next = Some(history);
                 return Ok(progress);
             }
-            let covered = newest(engine, &key)?.is_none_or(|newest| newest.commit <= safe_point);
-            current = Some((key.clone(), covered));
+            let is_shadowed = newest(engine, &key)?.is_none_or(|newest| newest.commit <= safe_point);
+            current = Some((key.clone(), is_shadowed));
         }
         progress.seen += 1 + (history.len() + stored.len()) / ENTRY_BYTES;
-        let Some((_, covered)) = &mut current else {
+        let Some((_, is_shadowed)) = &mut current else {
             continue;
         };
         let header = Header::decode(&stored)?;
@@ -72,10 +73,10 @@ pub fn collect(
             }
             continue;
         }
-        if *covered {
+        if *is_shadowed {
             progress.batch.remove(Space::History, history);
         } else if commit <= safe_point {
-            *covered = true;
+            *is_shadowed = true;
         }
     }
     Ok(progress)

@@ -6,6 +6,7 @@
 //! record = version (1) ‖ outcome (1) ‖ commit (8) ‖ count (4) ‖ { length (4) ‖ start ‖ length (4) ‖ end }
 //! ```
 //!
+//! A transaction's primary key is one of the keys that it writes, as in Percolator.
 //! An intent is stored beside the versions of its key and names the primary key of its transaction. The
 //! record, stored at the primary key, holds the outcome and the spans that may still contain intents. It
 //! exists from the decision until all intents are resolved. A rollback record also blocks a late intent at
@@ -30,7 +31,7 @@ const ROLLED_BACK: u8 = 2;
 /// A write whose transaction is not decided yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Intent {
-    /// The transaction.
+    /// The start timestamp, which identifies the transaction.
     pub start: Timestamp,
     /// The transaction's primary key, where its outcome is recorded.
     pub primary: Bytes,
@@ -46,7 +47,8 @@ pub enum Mark {
     /// Plain two-phase commit: the transaction may already have its commit timestamp.
     #[default]
     None,
-    /// The transaction takes its commit timestamp only after clearing this mark from its primary intent.
+    /// A large transaction is still writing intents. It takes its commit timestamp only after clearing this
+    /// mark from its primary intent, so readers need not wait for it.
     Open,
     /// Async commit: committed once all intents are written, at the largest of their timestamps.
     Async {

@@ -222,7 +222,7 @@ proptest! {
     /// Applying the changes page by page to an earlier scan yields the later scan, even after garbage
     /// collection below the starting timestamp.
     #[test]
-    fn changes_lead_from_what_was_seen_to_what_is(
+    fn changes_turn_an_earlier_scan_into_a_later_one(
         commits in prop::collection::vec(
             prop::collection::btree_map(a_key(), any::<Option<u8>>(), 1..4), 1..24),
         (bounds, since, at) in ((a_key(), a_key()), 0u64..26, 0u64..26),

@@ -1,4 +1,4 @@
-//! Storage format of versions.
+//! Storage format of versions. The keyspace `kv` holds a key's newest version, `history` the replaced ones.
 
 use bytes::{Buf, Bytes};
 
@@ -10,14 +10,14 @@ use crate::timestamp::Timestamp;
 pub const HEADER_LEN: usize = 17;
 
 const TOMBSTONE: u8 = 1;
-const MARK: u8 = 2;
+const GC_MARKER: u8 = 2;
 
 /// Metadata of a version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
     /// The version says that the key was deleted.
     pub tombstone: bool,
-    /// Not a version: says that the newest version is a tombstone of this timestamp.
+    /// Not a version, but an entry in `history` by which garbage collection finds a tombstone in `kv`.
     pub is_gc_marker: bool,
     /// When it became visible.
     pub commit: Timestamp,
@@ -65,12 +65,12 @@ impl Header {
             s6,
             s7,
         ] = *head;
-        if flags > TOMBSTONE | MARK {
+        if flags > TOMBSTONE | GC_MARKER {
             return Err(damaged());
         }
         Ok(Self {
             tombstone: flags & TOMBSTONE != 0,
-            is_gc_marker: flags & MARK != 0,
+            is_gc_marker: flags & GC_MARKER != 0,
             commit: Timestamp(u64::from_be_bytes([c0, c1, c2, c3, c4, c5, c6, c7])),
             start: Timestamp(u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7])),
         })
@@ -82,7 +82,7 @@ impl Header {
     }
 
     pub(crate) fn put(self, to: &mut Vec<u8>) {
-        to.push(u8::from(self.tombstone) * TOMBSTONE + u8::from(self.is_gc_marker) * MARK);
+        to.push(u8::from(self.tombstone) * TOMBSTONE + u8::from(self.is_gc_marker) * GC_MARKER);
         to.extend_from_slice(&self.commit.0.to_be_bytes());
         to.extend_from_slice(&self.start.0.to_be_bytes());
     }

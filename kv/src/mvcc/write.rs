@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::mvcc::version::{Header, has_history, history_key};
 use crate::storage::{Lookup, Space, WriteBatch};
 
-/// A longer version fills most of its block in the engine.
+/// Shorter versions are copied out of the engine's block; a longer one fills most of it anyway.
 const COPIED_BYTES_MAX: usize = 8 << 10;
 
 /// A new version of a key.

@@ -22,10 +22,11 @@ pub struct Window {
     limit: AtomicU64,
     /// The term that owns the window; 0 for none.
     term: AtomicU64,
-    /// The last timestamp announced by this or an earlier leader; `u64::MAX` during an announcement.
+    /// The timestamp of the last catalog change, under any leader; `u64::MAX` while one is being issued.
     catalog_changed_at: AtomicU64,
     /// Serializes updates of `catalog_changed_at`.
     catalog_change_lock: Mutex<()>,
+    /// The fault that a test injects, if any.
     pub(crate) planted: Planted,
 }
 
@@ -98,7 +99,7 @@ impl Window {
     }
 
     /// Extends the window to `bound`, which was replicated in `term`. `before` is the previous highest bound;
-    /// no commit announced by earlier leaders lies above `catalog_changed_at`.
+    /// no catalog change under earlier leaders lies above `catalog_changed_at`.
     pub fn open(&self, term: u64, before: u64, catalog_changed_at: u64, bound: u64) {
         if self.term.load(Ordering::SeqCst) != term {
             let _guard = self.catalog_change_lock.lock();
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn later_timestamps_carry_the_announcement() {
+    fn later_timestamps_report_the_catalog_change() {
         let window = Window::default();
         assert_eq!(window.for_catalog_change(1, 5), None);
         window.open(1, 0, 0, u64::MAX);
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_hear_of_everything_announced_before() {
+    fn concurrent_readings_report_every_earlier_catalog_change() {
         let window = Window::default();
         window.open(1, 0, 0, u64::MAX);
         let (taken, catalog_changed_at) = std::thread::scope(|scope| {
@@ -219,12 +220,12 @@ mod tests {
                     .collect()
             };
             let taking = [scope.spawn(take), scope.spawn(take)];
-            let catalog_change_lock = [
+            let changing = [
                 scope.spawn(for_catalog_change),
                 scope.spawn(for_catalog_change),
             ];
             let taken: Vec<Vec<OracleReading>> = taking.map(|thread| thread.join().unwrap()).into();
-            let catalog_changed_at: Vec<Vec<Timestamp>> = catalog_change_lock
+            let catalog_changed_at: Vec<Vec<Timestamp>> = changing
                 .map(|thread| thread.join().unwrap())
                 .into();
             (taken.concat(), catalog_changed_at.concat())

@@ -13,8 +13,8 @@ pub(super) const BALANCING_MAX: usize = 2;
 pub(super) const LEADER_IMBALANCE_MAX: usize = 2;
 
 impl Plan<'_> {
-    /// Plans the first few steps that `next` proposes for `stable`, in order. Each step updates the
-    /// counts that the next one sees.
+    /// Plans the first few steps that `next` proposes for `stable`, the ranges that rebalancing may move.
+    /// Each step updates the counts that the next one sees.
     pub(super) fn plan_steps<'r>(
         &mut self,
         stable: &[&'r RangeReport],
@@ -45,11 +45,11 @@ impl Plan<'_> {
         let voters = range.membership.voters();
         let candidates = self.candidates(range);
         let least = candidates.min_by_key(|(node, node_state)| (node_state.replicas, **node));
-        let full = voters
+        let movable = voters
             .iter()
             .filter(|replica| !self.is_only_preferred_voter(range, &voters, **replica))
             .filter_map(|replica| self.node_state(range, *replica));
-        let most = full.max_by_key(|node_state| node_state.replicas);
+        let most = movable.max_by_key(|node_state| node_state.replicas);
         if let (Some((node, least)), Some(most)) = (least, most)
             && least.replicas + 2 <= most.replicas
             && self.keeps_diversity(range, least.status, most.status)
@@ -62,11 +62,11 @@ impl Plan<'_> {
         let leader = self.node_states.get(&range.leader.place.node)?;
         let to = self.successor(range, &self.leader_candidates(range))?;
         let successor = self.node_state(range, to)?;
-        let more = leader.leaders.checked_sub(successor.leaders)?;
+        let excess = leader.leaders.checked_sub(successor.leaders)?;
         // Within the tolerance for load, move a leader only if load does not become less even.
-        let alike = leader.requests.saturating_sub(successor.requests) >= range.requests;
-        let uneven = more > LEADER_IMBALANCE_MAX
-            || more == LEADER_IMBALANCE_MAX && (alike || range.requests == 0);
+        let keeps_load_even = leader.requests.saturating_sub(successor.requests) >= range.requests;
+        let uneven = excess > LEADER_IMBALANCE_MAX
+            || excess == LEADER_IMBALANCE_MAX && (keeps_load_even || range.requests == 0);
         uneven.then_some((ChangeKind::Lead(to), "nodes lead unequal numbers of ranges"))
     }
 
@@ -84,12 +84,12 @@ impl Plan<'_> {
             .filter(|place| place.node != old.row.place.node)
             .filter_map(|place| self.node_states.get(&place.node))
             .collect();
-        let near = |node: &NodeStatus| -> usize {
+        let shared_tiers = |node: &NodeStatus| -> usize {
             others
                 .iter()
                 .map(|other| common_tiers(node, other.status))
                 .sum()
         };
-        near(new) <= near(old)
+        shared_tiers(new) <= shared_tiers(old)
     }
 }

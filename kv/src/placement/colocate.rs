@@ -51,8 +51,8 @@ impl Colocation {
     }
 
     /// The moving range, if neither range needs repair.
-    pub(super) fn ready<'r>(&self, rest: &[&'r RangeReport]) -> Option<&'r RangeReport> {
-        let find = |number| rest.iter().find(|range| range.descriptor.range == number);
+    pub(super) fn ready<'r>(&self, healthy: &[&'r RangeReport]) -> Option<&'r RangeReport> {
+        let find = |range_id| healthy.iter().find(|range| range.descriptor.range == range_id);
         find(self.other)?;
         find(self.range).copied()
     }
@@ -87,17 +87,17 @@ fn colocation_step(
     planner_input: &PlannerInput,
     (left, right): Pair<'_>,
 ) -> Option<Colocation> {
-    let numbers = [left, right].map(|range| range.descriptor.range);
+    let range_ids = [left, right].map(|range| range.descriptor.range);
     let all: BTreeSet<NodeId> = nodes(left).union(&nodes(right)).copied().collect();
     let accepts_replicas = |node: &NodeId| {
         plan.node_states
             .get(node)
             .is_some_and(|node_state| node_state.accepts_replicas)
     };
-    let alike = votes(left) == votes(right);
-    if !alike
+    let same_voter_count = voter_count(left) == voter_count(right);
+    if !same_voter_count
         || !all.iter().all(accepts_replicas)
-        || numbers
+        || range_ids
             .iter()
             .any(|id| planner_input.pinned_ranges.contains(id))
     {
@@ -105,11 +105,11 @@ fn colocation_step(
     }
     let (moving, other) = direction(plan, (left, right))?;
     let replica_move = next_move(plan, moving, other)?;
-    let quiet = |range: &RangeReport| {
+    let is_settled = |range: &RangeReport| {
         range.settled && !planner_input.changing.contains(&range.descriptor.range)
     };
     // A range in mid-change cannot be judged; a later round checks it.
-    (!quiet(moving) || !quiet(other) || is_stable(plan, (moving, other), replica_move)).then_some(
+    (!is_settled(moving) || !is_settled(other) || is_stable(plan, (moving, other), replica_move)).then_some(
         Colocation {
             range: moving.descriptor.range,
             other: other.descriptor.range,
@@ -119,7 +119,7 @@ fn colocation_step(
 }
 
 /// How many voters a range has, or is about to have.
-fn votes(range: &RangeReport) -> usize {
+fn voter_count(range: &RangeReport) -> usize {
     range.membership.configs.last().map_or(0, BTreeSet::len)
 }
 
@@ -128,8 +128,8 @@ fn votes(range: &RangeReport) -> usize {
 /// one.
 fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     let key = |range: &RangeReport| {
-        let (near, number) = (shared_tiers(plan, range), range.descriptor.range);
-        (usize::MAX - near, range.bytes, number)
+        let (tiers, range_id) = (shared_tiers(plan, range), range.descriptor.range);
+        (usize::MAX - tiers, range.bytes, range_id)
     };
     let is_moving_to = |range: &RangeReport, other: &RangeReport| {
         let learners = range.membership.learners();
@@ -137,8 +137,8 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
         let mut places = learners.iter().filter_map(node);
         learners.len() == 1 && places.all(|place| nodes(other).contains(&place.node))
     };
-    let is_complete = |range: &RangeReport| range.membership.learners().is_empty();
-    match (is_complete(left), is_complete(right)) {
+    let has_no_learner = |range: &RangeReport| range.membership.learners().is_empty();
+    match (has_no_learner(left), has_no_learner(right)) {
         (true, true) if key(left) <= key(right) => Some((left, right)),
         (true, true) => Some((right, left)),
         (false, true) => is_moving_to(left, right).then_some((left, right)),
@@ -169,7 +169,7 @@ fn next_move(
     moving: &RangeReport,
     other: &RangeReport,
 ) -> Option<(NodeId, NodeId)> {
-    let (here, there) = (nodes(moving), nodes(other));
+    let (moving_nodes, other_nodes) = (nodes(moving), nodes(other));
     let count = |node: &NodeId| {
         plan.node_states
             .get(node)
@@ -181,14 +181,14 @@ fn next_move(
         node_state
             .is_some_and(|node_state| rule.is_none_or(|rule| rule.prefers(&node_state.status.row)))
     };
-    let from = here.difference(&there).copied();
+    let from = moving_nodes.difference(&other_nodes).copied();
     let from = from.max_by_key(|node| (count(node), *node))?;
     let learners = moving.membership.learners();
-    let comes = learners
+    let learner_places = learners
         .iter()
         .filter_map(|id| moving.membership.members.get(id));
-    let to = comes.map(|place| place.node).next().or_else(|| {
-        let to = there.difference(&here).copied();
+    let to = learner_places.map(|place| place.node).next().or_else(|| {
+        let to = other_nodes.difference(&moving_nodes).copied();
         to.min_by_key(|node| (!prefers(node), count(node), *node))
     })?;
     Some((from, to))

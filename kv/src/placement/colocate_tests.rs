@@ -23,11 +23,11 @@ impl Model {
             model.planner_input.ranges.iter_mut().skip(1).zip(shapes)
         {
             (range.bytes, range.requests) = (*bytes, *requests);
-            let steady = PlacementConfig::default().merge_after;
+            let age = PlacementConfig::default().merge_after;
             model
                 .planner_input
                 .bounds_age
-                .insert(range.descriptor.range, steady);
+                .insert(range.descriptor.range, age);
         }
         model
     }
@@ -44,7 +44,7 @@ impl Model {
     }
 
     /// The number of pairs that could still be merged.
-    fn left(&self) -> usize {
+    fn mergeable_pairs(&self) -> usize {
         let placement_config = PlacementConfig::default();
         let pairs = self.planner_input.ranges[1..].windows(2).filter(|pair| {
             let start = &pair[1].descriptor.span.start;
@@ -58,56 +58,56 @@ impl Model {
 }
 
 #[test]
-fn the_smaller_one_comes_to_the_other() {
+fn the_smaller_range_moves_to_its_neighbour() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![4, 5, 6], 2 * MIB, 10)];
     let mut model = Model::small(6, &shapes);
-    let mut met = false;
+    let mut were_colocated = false;
     for _ in 0..12 {
         for step in plan(&model.planner_input, &PlacementConfig::default()) {
             assert_eq!(step.change.range, 2, "{step:?}");
             model.carry_out(step);
         }
-        met |= model.nodes_of_all() == [[4, 5, 6], [4, 5, 6]];
+        were_colocated |= model.nodes_of_all() == [[4, 5, 6], [4, 5, 6]];
     }
-    assert!(met);
+    assert!(were_colocated);
     assert_eq!(model.nodes_of_all(), [[4, 5, 6]]);
     assert_eq!(model.settle(), 0);
 }
 
 #[test]
-fn they_are_brought_together_only_where_that_lasts() {
+fn ranges_are_colocated_only_if_they_can_merge() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![4, 5, 6], 2 * MIB, 10)];
     let model = || Model::small(6, &shapes);
-    let rests = |mut model: Model| {
+    let assert_not_moved = |mut model: Model| {
         model.settle();
         assert_eq!(model.nodes_of_all(), [[1, 2, 3], [4, 5, 6]]);
     };
-    let mut held = model();
-    held.planner_input.pinned_ranges.insert(3);
-    rests(held);
+    let mut pinned = model();
+    pinned.planner_input.pinned_ranges.insert(3);
+    assert_not_moved(pinned);
     let mut full = model();
     full.node(5).0.usage.disk_bytes = 100 << 30;
-    rests(full);
+    assert_not_moved(full);
     let mut silent = model();
     silent.node(2).0.alive = false;
     silent.node(2).1 = Duration::from_secs(10);
-    rests(silent);
+    assert_not_moved(silent);
     let mut young = model();
     young
         .planner_input
         .bounds_age
         .insert(2, Duration::from_secs(10));
-    rests(young);
-    let mut used = model();
-    used.planner_input.ranges[1].requests = 2_600;
-    rests(used);
+    assert_not_moved(young);
+    let mut busy = model();
+    busy.planner_input.ranges[1].requests = 2_600;
+    assert_not_moved(busy);
     let mut unknown = model();
     unknown.planner_input.ranges[2].bytes = 0;
-    rests(unknown);
-    let mut wanted = model();
-    let start = wanted.planner_input.ranges[2].descriptor.span.start.clone();
-    wanted.planner_input.pinned_splits.insert(start);
-    rests(wanted);
+    assert_not_moved(unknown);
+    let mut pinned_split = model();
+    let start = pinned_split.planner_input.ranges[2].descriptor.span.start.clone();
+    pinned_split.planner_input.pinned_splits.insert(start);
+    assert_not_moved(pinned_split);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn pinned_ranges_merge_in_place() {
 
 /// While a learner catches up, the planner leaves both ranges alone.
 #[test]
-fn on_the_way_they_are_left_alone() {
+fn a_pair_is_not_rebalanced_during_colocation() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![4, 5, 6], 2 * MIB, 10)];
     let mut model = Model::small(6, &shapes);
     let step = plan(&model.planner_input, &PlacementConfig::default()).remove(0);
@@ -138,7 +138,7 @@ fn on_the_way_they_are_left_alone() {
 
 /// A colocation in progress is not abandoned for a pair that has become smaller.
 #[test]
-fn a_pair_on_the_way_stays_the_next_one() {
+fn a_colocation_in_progress_keeps_its_priority() {
     let far = |bytes| [(vec![1, 2, 3], bytes, 10), (vec![4, 5, 6], 9 * MIB, 10)];
     let apart = (vec![1, 3, 5], 40 * MIB, 10);
     let shapes = [&far(MIB)[..], std::slice::from_ref(&apart), &far(2 * MIB)].concat();
@@ -151,8 +151,8 @@ fn a_pair_on_the_way_stays_the_next_one() {
         .ranges
         .iter()
         .map(|range| range.descriptor.range);
-    let steady = PlacementConfig::default().merge_after;
-    model.planner_input.bounds_age = numbers.map(|number| (number, steady)).collect();
+    let age = PlacementConfig::default().merge_after;
+    model.planner_input.bounds_age = numbers.map(|number| (number, age)).collect();
     let step = plan(&model.planner_input, &PlacementConfig::default()).remove(0);
     assert!(matches!(step.change.what, ChangeKind::Add(_)), "{step:?}");
     let begun = step.clone();
@@ -175,7 +175,7 @@ fn a_pair_on_the_way_stays_the_next_one() {
 
 /// The merged range keeps the better locality diversity of the two.
 #[test]
-fn the_one_whose_replicas_are_nearer_moves() {
+fn the_range_with_less_locality_diversity_moves() {
     let shapes = [(vec![1, 3, 5], MIB, 10), (vec![1, 2, 4], 9 * MIB, 10)];
     let mut model = Model::small(6, &shapes);
     for n in 1..=6_u64 {
@@ -243,9 +243,9 @@ proptest! {
 
     /// From any placement, small neighbours are merged and the planner converges to even counts.
     #[test]
-    fn all_that_can_be_one_becomes_one(
+    fn all_mergeable_neighbours_are_merged(
         (nodes, shapes) in shapes(),
-        wanted in prop::collection::vec(any::<prop::sample::Index>(), 0..4),
+        pinned_splits in prop::collection::vec(any::<prop::sample::Index>(), 0..4),
         zones in 1..4_u64,
     ) {
         let mut model = Model::small(nodes, &shapes);
@@ -253,14 +253,14 @@ proptest! {
             let zone = (n % zones).to_string();
             model.node(n).0.row.locality = vec![("zone".into(), zone)];
         }
-        for wanted in wanted {
-            let range = wanted.get(&model.planner_input.ranges);
+        for pinned_split in pinned_splits {
+            let range = pinned_split.get(&model.planner_input.ranges);
             let start = range.descriptor.span.start.clone();
             model.planner_input.pinned_splits.insert(start);
         }
         let steps = model.settle();
         prop_assert!(steps <= 30 * shapes.len() + 50, "{steps} steps for {}", shapes.len());
-        prop_assert_eq!(model.left(), 0);
+        prop_assert_eq!(model.mergeable_pairs(), 0);
         if zones == 1 {
             model.assert_even();
         }

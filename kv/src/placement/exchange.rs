@@ -24,10 +24,10 @@ impl Plan<'_> {
         let mut voters: BTreeSet<ReplicaId> = members.to_keep.clone();
         voters.extend(&members.learners);
         // Keep misplaced voters that have no replacement, preferably the leader.
-        let mut bad: Vec<_> = members.to_replace.iter().copied().collect();
-        bad.sort_by_key(|replica| *replica != leader);
-        let places = target.saturating_sub(voters.len());
-        voters.extend(bad.into_iter().take(places));
+        let mut misplaced: Vec<_> = members.to_replace.iter().copied().collect();
+        misplaced.sort_by_key(|replica| *replica != leader);
+        let vacancies = target.saturating_sub(voters.len());
+        voters.extend(misplaced.into_iter().take(vacancies));
         while voters.len() > target {
             match self.surplus(range, &voters, &members.learners) {
                 Some(surplus) if surplus == leader => {

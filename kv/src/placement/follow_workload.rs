@@ -41,8 +41,8 @@ impl Plan<'_> {
             return None;
         }
         let to = voter(range, source.node)?;
-        let complete = range.membership.learners().is_empty();
+        let has_no_learner = range.membership.learners().is_empty();
         let successors = self.successors(range, &self.leader_candidates(range));
-        (complete && successors.contains(&to)).then_some((ChangeKind::Lead(to), REASON))
+        (has_no_learner && successors.contains(&to)).then_some((ChangeKind::Lead(to), REASON))
     }
 }

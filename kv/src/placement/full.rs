@@ -12,7 +12,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::{NodeState, NodeStatus, View};
 
-/// A node counts as full for this long after a notice. It sends two per second.
+/// A node counts as full for this long after it reports a full disk. It sends two such notices per second.
 pub(super) const FULL_FOR: Duration = Duration::from_secs(3);
 /// A node is avoided for this long after a notice: returning replicas would fill it again.
 pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(600);
@@ -91,13 +91,13 @@ impl FullDisks {
     /// Whether a node with ample free space can replace a full voter, or is doing so. Placement
     /// rules are not considered.
     fn is_replaceable(&self, full: NodeId, configs: &[Vec<NodeId>]) -> bool {
-        let left = self.status(full).map_or(0, |other| other.usage.free_bytes);
-        let old = configs.first().map_or(&[][..], Vec::as_slice);
+        let free_on_full = self.status(full).map_or(0, |other| other.usage.free_bytes);
+        let old_voters = configs.first().map_or(&[][..], Vec::as_slice);
         self.view.nodes.iter().any(|status| {
             let (row, node) = (&status.row, status.row.place.node);
-            let works = status.alive && row.state == NodeState::Active && row.roles.data;
-            let has_space = status.usage.free_bytes / 2 > left && !self.notices.contains_key(&node);
-            works && has_space && !old.contains(&node)
+            let is_in_service = status.alive && row.state == NodeState::Active && row.roles.data;
+            let has_space = status.usage.free_bytes / 2 > free_on_full && !self.notices.contains_key(&node);
+            is_in_service && has_space && !old_voters.contains(&node)
         })
     }
 }

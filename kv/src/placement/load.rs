@@ -10,6 +10,8 @@
 //! none. A preparatory move, which only lowers a node's replica count, changes no load; it starts
 //! when nothing else is moving, so a step that changes load follows it.
 //!
+//! `stable` names the ranges that may be moved: they need no repair, and are neither pinned nor changing.
+//!
 //! Measurements are noisy, so only large differences count, and copying a replica has a higher
 //! threshold than transferring leadership.
 
@@ -51,8 +53,8 @@ impl NodeLoad {
 
     /// The amount by which this load exceeds `other`, if it is significant.
     fn significant_excess(self, other: u64) -> Option<u64> {
-        let more = self.requests.checked_sub(other)?;
-        (more > LOAD_MIN && more > self.requests / 3).then_some(more)
+        let excess = self.requests.checked_sub(other)?;
+        (excess > LOAD_MIN && excess > self.requests / 3).then_some(excess)
     }
 
     /// Half the average load of the node's ranges. A smaller move counts only if it is a large
@@ -64,17 +66,17 @@ impl NodeLoad {
     /// Whether moving `moved_load` requests per second to a node with load `other` reduces the imbalance
     /// by enough that measurement noise cannot reverse the move.
     fn reduces_imbalance(self, other: u64, moved_load: u64) -> bool {
-        self.significant_excess(other).is_some_and(|more| {
-            moved_load > (more / 10).min(self.small_move_threshold()) && moved_load < more / 3 * 2
+        self.significant_excess(other).is_some_and(|excess| {
+            moved_load > (excess / 10).min(self.small_move_threshold()) && moved_load < excess / 3 * 2
         })
     }
 
     /// Like [`Self::reduces_imbalance`], with the higher thresholds that justify copying the range.
     fn justifies_move(self, other: u64, moved_load: u64) -> bool {
-        self.significant_excess(other).is_some_and(|more| {
-            let much = more > LOAD_MIN * 2 && more > self.requests / 2;
-            much && moved_load > (more / 5).min(self.small_move_threshold())
-                && moved_load < more / 5 * 3
+        self.significant_excess(other).is_some_and(|excess| {
+            let is_large = excess > LOAD_MIN * 2 && excess > self.requests / 2;
+            is_large && moved_load > (excess / 5).min(self.small_move_threshold())
+                && moved_load < excess / 5 * 3
         })
     }
 }
@@ -92,10 +94,10 @@ impl<'a> Plan<'a> {
             if moves >= BALANCING_MAX {
                 break;
             }
-            let number = range.descriptor.range;
+            let range_id = range.descriptor.range;
             if planned
                 .iter()
-                .any(|(candidate, ..)| candidate.descriptor.range == number)
+                .any(|(candidate, ..)| candidate.descriptor.range == range_id)
             {
                 continue;
             }
@@ -187,8 +189,8 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether all leader counts stay within [`LEADER_IMBALANCE_MAX`] of each other when one leadership
-    /// moves from `less` to `more`.
-    fn stays_even(&self, less: &PlannedNode<'_>, more: &PlannedNode<'_>) -> bool {
+    /// moves from `from` to `to`.
+    fn stays_even(&self, from: &PlannedNode<'_>, to: &PlannedNode<'_>) -> bool {
         let node_states = self
             .node_states
             .values()
@@ -197,8 +199,8 @@ impl<'a> Plan<'a> {
         let least = counts()
             .min()
             .unwrap_or(0)
-            .min(less.leaders.saturating_sub(1));
-        let most = counts().max().unwrap_or(0).max(more.leaders + 1);
+            .min(from.leaders.saturating_sub(1));
+        let most = counts().max().unwrap_or(0).max(to.leaders + 1);
         most - least <= LEADER_IMBALANCE_MAX
     }
 
@@ -227,14 +229,14 @@ impl<'a> Plan<'a> {
                 let (most, least) = (leader.requests, node_state.requests);
                 let worth = NodeLoad::of(leader).justifies_move(least, range.requests);
                 if worth && !in_progress.contains(node) {
-                    let more = most.saturating_sub(least);
+                    let excess = most.saturating_sub(least);
                     // Proportional to the decrease in the sum of squared loads.
-                    let gain = range.requests * (more - range.requests);
+                    let gain = range.requests * (excess - range.requests);
                     best.push((Reverse(gain), range.descriptor.range, *node, *range));
                 }
             }
         }
-        best.sort_by_key(|(gain, number, node, _)| (*gain, *number, *node));
+        best.sort_by_key(|(gain, range_id, node, _)| (*gain, *range_id, *node));
         let tried: Vec<_> = best.into_iter().take(TRIED_MAX).collect();
         for (_, _, node, range) in &tried {
             let planned = self.add_leader_replica(range, *node, stable);
@@ -265,8 +267,8 @@ impl<'a> Plan<'a> {
             return Vec::new();
         };
         let add_step = (range, ChangeKind::Add(node), REASON_ADD);
-        let (here, there) = (self.replica_count(node), self.replica_count(displaced));
-        if here < there {
+        let (target_replicas, source_replicas) = (self.replica_count(node), self.replica_count(displaced));
+        if target_replicas < source_replicas {
             return vec![add_step];
         }
         // The target has at least as many replicas as the source. Move another replica the opposite
@@ -276,7 +278,7 @@ impl<'a> Plan<'a> {
             .values()
             .filter(|node_state| node_state.accepts_replicas);
         let fewest = receivers.map(|node_state| node_state.replicas).min();
-        if fewest.is_none_or(|fewest| here > fewest) {
+        if fewest.is_none_or(|fewest| target_replicas > fewest) {
             return Vec::new();
         }
         self.count_step(&add_step.1, range);
@@ -302,10 +304,10 @@ impl<'a> Plan<'a> {
         stable: &[&'r RangeReport],
     ) -> Option<Planned<'r>> {
         self.displaced_by_leader(range, node, stable)?;
-        let here = self.replica_count(node);
+        let node_replicas = self.replica_count(node);
         for other in stable.iter().filter(|other| !is_same(other, range)) {
             let candidates = self.candidates(other);
-            let fewer = candidates.filter(|(_, node_state)| node_state.replicas < here);
+            let fewer = candidates.filter(|(_, node_state)| node_state.replicas < node_replicas);
             let fewest = fewer.min_by_key(|(to, node_state)| (node_state.replicas, **to));
             let Some(to) = fewest.map(|(to, _)| *to) else {
                 continue;
@@ -356,9 +358,9 @@ impl<'a> Plan<'a> {
     /// The node that would lose its replica if `node` gained one; `None` if the move would reduce
     /// locality diversity or be undone.
     fn displaced_node(&self, range: &RangeReport, node: NodeId) -> Option<NodeId> {
-        let (with, new) = with_voter(range, node);
-        let voters = with.membership.voters();
-        let old = self.surplus(&with, &voters, &BTreeSet::from([new]))?;
+        let (enlarged, new) = with_voter(range, node);
+        let voters = enlarged.membership.voters();
+        let old = self.surplus(&enlarged, &voters, &BTreeSet::from([new]))?;
         let (incoming, outgoing) = (self.node_states.get(&node)?, self.node_state(range, old)?);
         let after = moved(range, old, node);
         (self.keeps_diversity(range, incoming.status, outgoing.status)

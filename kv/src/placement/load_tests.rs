@@ -27,7 +27,7 @@ impl Model {
         loads
     }
 
-    fn used(nodes: u64, shapes: &[Shape]) -> Self {
+    fn with_load(nodes: u64, shapes: &[Shape]) -> Self {
         let ranges: Vec<_> = shapes.iter().map(|(on, _)| on.clone()).collect();
         let mut model = Self::of(nodes, &ranges);
         for (range, (_, requests)) in model.planner_input.ranges.iter_mut().skip(1).zip(shapes) {
@@ -54,7 +54,7 @@ impl Model {
 }
 
 /// A pseudo-random number.
-fn drawn(seed: &mut u64) -> u64 {
+fn next_random(seed: &mut u64) -> u64 {
     *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
     *seed >> 33
 }
@@ -82,11 +82,11 @@ fn load_goes_to_nodes_that_hold_none_of_the_ranges() {
 
 /// Replica counts start equal, so each incoming replica needs an outgoing one.
 #[test]
-fn something_makes_room_for_what_is_used_much() {
+fn idle_replicas_make_room_for_busy_ones() {
     let hot = (0..6).map(|n| (vec![1 + n % 3, 1 + (n + 1) % 3, 1 + (n + 2) % 3], 5_000));
     let cold = (0..6).map(|n| (vec![4 + n % 3, 4 + (n + 1) % 3, 4 + (n + 2) % 3], 10));
     let shapes: Vec<Shape> = hot.chain(cold).collect();
-    let mut model = Model::used(6, &shapes);
+    let mut model = Model::with_load(6, &shapes);
     let steps = model.settle();
     let loads = model.loads();
     assert!(
@@ -136,7 +136,7 @@ fn moves_that_make_room_do_not_take_it_from_each_other() {
         (vec![8, 7, 2], 50),
         (vec![7, 1, 5], 140),
     ];
-    let mut model = Model::used(8, &shapes);
+    let mut model = Model::with_load(8, &shapes);
     let steps = model.settle();
     assert!(steps <= 100, "{steps} steps");
     model.assert_even();
@@ -157,7 +157,7 @@ fn a_single_range_and_a_small_load_are_not_spread() {
 #[test]
 fn a_rule_keeps_load_where_it_is() {
     let shapes: Vec<Shape> = (0..6).map(|_| (vec![1, 2, 3], 5_000)).collect();
-    let mut model = Model::used(5, &shapes);
+    let mut model = Model::with_load(5, &shapes);
     for n in 1..=5 {
         let place = if n <= 3 { "eu" } else { "us" };
         model.node(n).0.row.locality = vec![("region".into(), place.into())];
@@ -182,12 +182,12 @@ fn a_rule_keeps_load_where_it_is() {
 
 /// Counts the steps in 100 rounds with 10% measurement noise.
 fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> usize {
-    let mut model = Model::used(nodes, shapes);
+    let mut model = Model::with_load(nodes, shapes);
     model.settle();
     let mut steps = 0;
     for _ in 0..100 {
         for (range, (_, requests)) in model.planner_input.ranges.iter_mut().skip(1).zip(shapes) {
-            range.requests = requests * (90 + drawn(&mut seed) % 21) / 100;
+            range.requests = requests * (90 + next_random(&mut seed) % 21) / 100;
         }
         for step in plan(&model.planner_input, &PlacementConfig::default()) {
             steps += 1;
@@ -236,7 +236,7 @@ fn load_stays_where_nothing_can_make_room() {
     let hot = (0..6).map(|_| (vec![1, 2, 3], 5_000));
     let cold = (0..6).map(|_| (vec![4, 5, 6], 10));
     let shapes: Vec<Shape> = hot.chain(cold).collect();
-    let mut model = Model::used(6, &shapes);
+    let mut model = Model::with_load(6, &shapes);
     for n in 4..=6 {
         model.node(n).0.row.locality = vec![("region".into(), "us".into())];
     }
@@ -255,7 +255,7 @@ fn load_stays_where_nothing_can_make_room() {
 }
 
 /// Sets a range's main request source and its share of the requests.
-fn use_by(range: &mut RangeReport, node: u64, percent: u64) {
+fn set_top_source(range: &mut RangeReport, node: u64, percent: u64) {
     range.top_source = Some(RequestSource {
         node: NodeId(node),
         requests: 100 * percent,
@@ -266,12 +266,12 @@ fn use_by(range: &mut RangeReport, node: u64, percent: u64) {
 #[test]
 fn leaders_follow_the_workload_and_stay() {
     let shapes: Vec<Shape> = (0..9).map(|_| (vec![1, 2, 3], 2_000)).collect();
-    let mut model = Model::used(3, &shapes);
+    let mut model = Model::with_load(3, &shapes);
     model.settle();
     let led_by = |model: &Model, node| model.counts()[&node].1;
     for (percent, leads) in [(60, 2..=4), (70, 9..=9), (55, 9..=9), (45, 2..=4)] {
         for range in model.planner_input.ranges.iter_mut().skip(1) {
-            use_by(range, 2, percent);
+            set_top_source(range, 2, percent);
         }
         model.settle();
         assert!(leads.contains(&led_by(&model, 2)), "{percent} %");
@@ -293,8 +293,8 @@ proptest! {
 
     /// From any placement and load, the planner converges to even counts and load.
     #[test]
-    fn load_is_spread_and_it_ends((nodes, shapes) in shapes()) {
-        let mut model = Model::used(nodes, &shapes);
+    fn load_rebalancing_converges((nodes, shapes) in shapes()) {
+        let mut model = Model::with_load(nodes, &shapes);
         let steps = model.settle();
         prop_assert!(steps <= 12 * shapes.len() + 50, "{steps} steps for {}", shapes.len());
         model.assert_even();
@@ -315,7 +315,7 @@ proptest! {
     ) {
         let hot = hot.into_iter().map(|requests| (vec![1, 2, 3], requests));
         let shapes: Vec<Shape> = hot.chain(cold.into_iter().map(|on| (on, 20))).collect();
-        let mut model = Model::used(nodes, &shapes);
+        let mut model = Model::with_load(nodes, &shapes);
         model.settle();
         model.assert_even();
         let loads = model.loads();
@@ -328,17 +328,17 @@ proptest! {
 
     /// Some ranges have a main request source, which may hold no replica.
     #[test]
-    fn it_ends_with_leaders_at_home(
+    fn leaders_converge_on_their_request_sources(
         (nodes, shapes) in shapes(),
-        users in prop::collection::vec((1..9_u64, 0..=100_u64), 8..60),
+        sources in prop::collection::vec((1..9_u64, 0..=100_u64), 8..60),
     ) {
-        let mut model = Model::used(nodes, &shapes);
-        for (range, (node, percent)) in model.planner_input.ranges.iter_mut().skip(1).zip(&users) {
-            use_by(range, *node, *percent);
+        let mut model = Model::with_load(nodes, &shapes);
+        for (range, (node, percent)) in model.planner_input.ranges.iter_mut().skip(1).zip(&sources) {
+            set_top_source(range, *node, *percent);
         }
         model.settle();
         model.assert_even();
-        for (range, (node, percent)) in model.planner_input.ranges.iter().skip(1).zip(&users) {
+        for (range, (node, percent)) in model.planner_input.ranges.iter().skip(1).zip(&sources) {
             let has_replica = range.membership.members.values().any(|place| place.node.0 == *node);
             if *percent >= 70 && has_replica {
                 prop_assert_eq!(range.leader.place.node.0, *node);
@@ -349,11 +349,11 @@ proptest! {
 
     /// Failed steps are replanned or compensated.
     #[test]
-    fn it_ends_though_steps_fail((nodes, shapes) in shapes(), mut seed in any::<u64>()) {
-        let mut model = Model::used(nodes, &shapes);
+    fn rebalancing_converges_although_steps_fail((nodes, shapes) in shapes(), mut seed in any::<u64>()) {
+        let mut model = Model::with_load(nodes, &shapes);
         for _ in 0..40 * shapes.len() {
             for step in plan(&model.planner_input, &PlacementConfig::default()) {
-                if drawn(&mut seed).is_multiple_of(2) {
+                if next_random(&mut seed).is_multiple_of(2) {
                     model.carry_out(step);
                 }
             }

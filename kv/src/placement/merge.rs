@@ -16,15 +16,15 @@ pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);
 /// have been stable, and whose boundary is not pinned by a split request or a rule.
 pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec<Pair<'r>> {
     let placement_config = plan.placement_config;
-    let fit = |range: &&RangeReport| {
-        let number = &range.descriptor.range;
-        let steady = planner_input.bounds_age.get(number);
-        *number != SYSTEM_RANGE
-            && !planner_input.requested_moves.contains_key(number)
-            && steady.is_some_and(|steady| *steady >= placement_config.merge_after)
+    let is_candidate = |range: &&RangeReport| {
+        let range_id = &range.descriptor.range;
+        let age = planner_input.bounds_age.get(range_id);
+        *range_id != SYSTEM_RANGE
+            && !planner_input.requested_moves.contains_key(range_id)
+            && age.is_some_and(|age| *age >= placement_config.merge_after)
             && plan.rule_split_key(range).is_none()
     };
-    let mut ranges: Vec<&RangeReport> = planner_input.ranges.iter().filter(fit).collect();
+    let mut ranges: Vec<&RangeReport> = planner_input.ranges.iter().filter(is_candidate).collect();
     ranges.sort_by(|one, other| one.descriptor.span.start.cmp(&other.descriptor.span.start));
     let pairs = ranges.windows(2).filter_map(|pair| match pair {
         [left, right] => Some((*left, *right)),
@@ -48,10 +48,10 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
 }
 
 /// The smallest candidate pair that is on the same nodes and needs no repair. A merge moves no rows.
-pub(super) fn next<'r>(pairs: &[Pair<'r>], rest: &[&RangeReport]) -> Option<Pair<'r>> {
-    let rest: BTreeSet<u64> = rest.iter().map(|range| range.descriptor.range).collect();
+pub(super) fn next<'r>(pairs: &[Pair<'r>], healthy: &[&RangeReport]) -> Option<Pair<'r>> {
+    let healthy: BTreeSet<u64> = healthy.iter().map(|range| range.descriptor.range).collect();
     let is_stable = |range: &RangeReport| {
-        rest.contains(&range.descriptor.range) && range.membership.learners().is_empty()
+        healthy.contains(&range.descriptor.range) && range.membership.learners().is_empty()
     };
     let pairs = pairs.iter().copied();
     pairs

@@ -8,7 +8,7 @@ use crate::cluster::{ChangeKind, NodeState, OperatorAction, RangeReport};
 use crate::placement::tests::Model;
 use crate::placement::{PlacementConfig, is_fulfilled, objection, plan};
 
-fn object(model: &Model, range: &RangeReport, what: OperatorAction) -> String {
+fn objection_to(model: &Model, range: &RangeReport, what: OperatorAction) -> String {
     let placement_config = PlacementConfig::default();
     objection(&model.planner_input, &placement_config, range, &what).unwrap_or_default()
 }
@@ -47,7 +47,7 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
         }
         let (from, to) = (NodeId(*from), NodeId(*to));
         let range = &model.planner_input.ranges[at];
-        assert_eq!(object(&model, range, OperatorAction::Move { from, to }), "");
+        assert_eq!(objection_to(&model, range, OperatorAction::Move { from, to }), "");
         let number = range.descriptor.range;
         model
             .planner_input
@@ -84,44 +84,44 @@ fn a_request_that_would_be_undone_is_refused() {
         from: NodeId(from),
         to: NodeId(to),
     };
-    let why = object(&model, &range, moved(4, 1));
+    let why = objection_to(&model, &range, moved(4, 1));
     assert!(why.starts_with("n4 has no replica of range"), "{why}");
     let other = (2..=3).find(|node| holds(&range, *node)).unwrap();
-    let why = object(&model, &range, moved(1, other));
+    let why = objection_to(&model, &range, moved(1, other));
     assert!(why.contains("already"), "{why}");
-    let why = object(&model, &range, moved(1, 5));
+    let why = objection_to(&model, &range, moved(1, 5));
     assert!(why.contains("role data"), "{why}");
-    let why = object(&model, &range, moved(1, 9));
+    let why = objection_to(&model, &range, moved(1, 9));
     assert!(why.contains("no such node"), "{why}");
-    let why = object(
+    let why = objection_to(
         &model,
         &range,
         OperatorAction::Lead(range.leader.place.node),
     );
     assert!(why.contains("leads range"), "{why}");
-    let why = object(&model, &range, OperatorAction::Lead(NodeId(4)));
+    let why = objection_to(&model, &range, OperatorAction::Lead(NodeId(4)));
     assert!(why.contains("they are on n1, "), "{why}");
     model.node(4).0.row.state = NodeState::Leaving;
-    let why = object(&model, &range, moved(1, 4));
+    let why = objection_to(&model, &range, moved(1, 4));
     assert!(why.contains("it leaves the cluster"), "{why}");
     model.node(4).0.row.state = NodeState::Active;
     // The range needs repair first.
     model.node(other).0.row.state = NodeState::Leaving;
-    let why = object(&model, &range, moved(1, 4));
+    let why = objection_to(&model, &range, moved(1, 4));
     assert!(why.contains("is to be changed first: "), "{why}");
     model.node(other).0.row.state = NodeState::Active;
     let single = Model::new(2, 3);
     let range = &single.planner_input.ranges[1];
-    let why = object(&single, range, moved(1, 2));
+    let why = objection_to(&single, range, moved(1, 2));
     assert!(why.contains("no other replica"), "{why}");
 }
 
 #[test]
-fn ranges_become_one_where_they_can() {
+fn a_merge_needs_unpinned_neighbours_on_the_same_nodes() {
     let mut model = Model::new(3, 4);
     model.settle();
     let why = |model: &Model, left: usize, right| {
-        object(
+        objection_to(
             model,
             &model.planner_input.ranges[left],
             OperatorAction::Merge(right),
@@ -163,7 +163,7 @@ fn a_learner_whose_node_has_gone_leaves() {
     assert!(steps.iter().all(|step| step.change.range != number));
     model.node(4).0.alive = false;
     let range = model.planner_input.ranges[at].clone();
-    let why = object(&model, &range, OperatorAction::Move { from, to });
+    let why = objection_to(&model, &range, OperatorAction::Move { from, to });
     assert!(why.contains("it is silent"), "{why}");
     model.planner_input.requested_moves.clear();
     model.settle();

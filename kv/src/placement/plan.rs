@@ -15,12 +15,12 @@ use crate::placement::operator;
 use crate::range::SYSTEM_RANGE;
 
 /// The maximum lag, in log entries, of a member that counts as caught up.
-const CAUGHT_UP: u64 = 1_000;
-/// A node receives no replicas when less than `1 / FREE_MIN` of its file system is free.
+const CAUGHT_UP_LAG_MAX: u64 = 1_000;
+/// A node receives no replicas when less than `1 / FREE_SPACE_DIVISOR` of its file system is free.
 const FREE_SPACE_DIVISOR: u64 = 20;
 /// A node without a heartbeat for this long is not made a leader: it may be down, though it has not
 /// timed out yet. Nodes send two heartbeats per second.
-const SILENT: Duration = Duration::from_millis(1_500);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(1_500);
 
 /// Cluster-wide placement settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,14 +93,14 @@ pub struct Step {
     pub why: &'static str,
 }
 
-const TOO_FEW: &str = "it has too few replicas";
-const REPLACED: &str = "a replica is to be replaced";
+const REASON_TOO_FEW: &str = "it has too few replicas";
+const REASON_REPLACED: &str = "a replica is to be replaced";
 
 impl Step {
     /// The target node if this step adds a missing or replacement replica; `None` for all other steps.
     pub fn repairs_on(&self) -> Option<NodeId> {
         match (&self.change.what, self.why) {
-            (ChangeKind::Add(node), TOO_FEW | REPLACED) => Some(*node),
+            (ChangeKind::Add(node), REASON_TOO_FEW | REASON_REPLACED) => Some(*node),
             _ => None,
         }
     }
@@ -134,6 +134,7 @@ pub(super) struct PlannedNode<'a> {
 pub(super) struct Plan<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
+    /// Members that their nodes have removed permanently, by range.
     lost: &'a BTreeSet<(u64, ReplicaId)>,
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
 }
@@ -154,13 +155,13 @@ pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) ->
             steps.extend(unfinished_change(range));
             continue;
         }
-        let wanted = planner_input.requested_moves.get(&range.descriptor.range);
-        match plan.repair(range, wanted, colocation.as_ref()) {
+        let requested_move = planner_input.requested_moves.get(&range.descriptor.range);
+        match plan.repair(range, requested_move, colocation.as_ref()) {
             Some((what, why)) => {
                 plan.count_step(&what, range);
                 steps.push(step(range, what, why));
             }
-            None if wanted.is_some() => {}
+            None if requested_move.is_some() => {}
             None => healthy.push(range),
         }
     }
@@ -173,10 +174,10 @@ pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) ->
 /// Completes a joint configuration whose leader failed midway. Until then every commit needs a
 /// quorum of both the old and the new voters.
 fn unfinished_change(range: &RangeReport) -> Option<Step> {
-    let [_, wanted] = range.membership.configs.as_slice() else {
+    let [_, new_voters] = range.membership.configs.as_slice() else {
         return None;
     };
-    let what = ChangeKind::Voters(wanted.clone());
+    let what = ChangeKind::Voters(new_voters.clone());
     Some(step(
         range,
         what,
@@ -250,19 +251,19 @@ impl Members {
 
     /// The target number of voters.
     fn target(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
-        let wanted = plan.replication_factor(range);
+        let factor = plan.replication_factor(range);
         let accepts_replicas = |node_state: &&PlannedNode<'_>| {
             node_state.accepts_replicas && plan.admits(range, node_state.status)
         };
         let eligible = plan.node_states.values().filter(accepts_replicas).count();
-        let possible = round_down_to_odd(wanted.min(eligible));
+        let possible = round_down_to_odd(factor.min(eligible));
         // Losing nodes does not lower the target, except for the extra voters of range 1, which
         // follow the cluster size.
         let mut kept = self.to_keep.len() + self.to_replace.len();
         if range.descriptor.range == SYSTEM_RANGE {
             kept = kept.min(self.to_keep.len().max(plan.placement_config.replicas));
         }
-        possible.max(round_down_to_odd(kept.min(wanted)))
+        possible.max(round_down_to_odd(kept.min(factor)))
     }
 
     /// The number of missing voters.
@@ -281,24 +282,24 @@ impl<'a> Plan<'a> {
         planner_input: &'a PlannerInput,
         placement_config: &'a PlacementConfig,
     ) -> Self {
-        let node_state = |(status, silent): &'a (NodeStatus, Duration)| {
-            let dead = *silent >= placement_config.dead_after;
+        let node_state = |(status, heartbeat_age): &'a (NodeStatus, Duration)| {
+            let dead = *heartbeat_age >= placement_config.dead_after;
             let active = status.row.state == NodeState::Active;
             let usage = &status.usage;
-            let full =
+            let is_low_on_space =
                 usage.disk_bytes > 0 && usage.free_bytes < usage.disk_bytes / FREE_SPACE_DIVISOR;
             let was_full = planner_input.were_full.get(&status.row.place.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
-            let works = status.alive && active && status.row.roles.data && !status.stopping;
-            let (is_full, has_space) = (was_full(FULL_FOR), works && !full);
+            let is_in_service = status.alive && active && status.row.roles.data && !status.stopping;
+            let (is_full, has_space) = (was_full(FULL_FOR), is_in_service && !is_low_on_space);
             let node_state = PlannedNode {
                 status,
                 accepts_replicas: has_space && !was_full(AVOIDED_FOR),
                 is_avoided: has_space && was_full(AVOIDED_FOR) && !is_full,
                 is_full,
                 to_replace: dead || !active || !status.row.roles.data || is_full,
-                may_lead: works && !is_full,
-                is_responsive: *silent < SILENT,
+                may_lead: is_in_service && !is_full,
+                is_responsive: *heartbeat_age < UNRESPONSIVE_AFTER,
                 replicas: 0,
                 leaders: 0,
                 requests: 0,
@@ -392,13 +393,13 @@ impl<'a> Plan<'a> {
     fn repair(
         &self,
         range: &RangeReport,
-        wanted: Option<&(NodeId, NodeId)>,
+        requested_move: Option<&(NodeId, NodeId)>,
         colocation: Option<&Colocation>,
     ) -> Option<(ChangeKind, &'static str)> {
-        let part = self.rule_split_key(range).map(ChangeKind::Split);
-        let part = part.map(|what| (what, "a placement rule holds for a part of it"));
-        part.or_else(|| match wanted {
-            Some(wanted) => operator::next(self, range, *wanted),
+        let split = self.rule_split_key(range).map(ChangeKind::Split);
+        let split = split.map(|what| (what, "a placement rule holds for a part of it"));
+        split.or_else(|| match requested_move {
+            Some(requested_move) => operator::next(self, range, *requested_move),
             None => match colocation.filter(|colocation| colocation.is_in_progress(range)) {
                 Some(colocation) => colocation.step(self, range),
                 None => self.repair_members(range),
@@ -493,9 +494,9 @@ impl<'a> Plan<'a> {
             let why = if needed == 0 {
                 "it has no replica where it should be led"
             } else if members.to_replace.is_empty() {
-                TOO_FEW
+                REASON_TOO_FEW
             } else {
-                REPLACED
+                REASON_REPLACED
             };
             return Some((ChangeKind::Add(node), why));
         }
@@ -552,11 +553,11 @@ impl<'a> Plan<'a> {
             .min_by_key(|(node, node_state)| {
                 let is_preferred_voter =
                     rule.is_none_or(|rule| rule.prefers(&node_state.status.row));
-                let near: usize = others
+                let shared_tiers: usize = others
                     .iter()
                     .map(|o| common_tiers(node_state.status, o))
                     .sum();
-                (!is_preferred_voter, near, node_state.replicas, **node)
+                (!is_preferred_voter, shared_tiers, node_state.replicas, **node)
             })
             .map(|(node, _)| *node)
             .or_else(|| self.last_resort(range))
@@ -571,11 +572,11 @@ impl<'a> Plan<'a> {
                     .node_state(range, *replica)
                     .is_none_or(|state| !state.is_full)
         };
-        let mut spared = self.node_states.iter().filter(|(node, node_state)| {
+        let mut avoided = self.node_states.iter().filter(|(node, node_state)| {
             let is_member = members.values().any(|place| place.node == **node);
             node_state.is_avoided && !is_member && self.admits(range, node_state.status)
         });
-        let (node, _) = spared.next()?;
+        let (node, _) = avoided.next()?;
         members.keys().any(is_lost).then_some(*node)
     }
 
@@ -588,7 +589,7 @@ impl<'a> Plan<'a> {
         voters: &BTreeSet<ReplicaId>,
         new: &BTreeSet<ReplicaId>,
     ) -> Option<ReplicaId> {
-        let near = |replica: ReplicaId| -> usize {
+        let shared_tiers = |replica: ReplicaId| -> usize {
             let Some(node_state) = self.node_state(range, replica) else {
                 return usize::MAX;
             };
@@ -604,16 +605,16 @@ impl<'a> Plan<'a> {
             .max_by_key(|replica| {
                 let node_state = self.node_state(range, **replica);
                 let to_replace = self.needs_replacement(range, **replica);
-                let many = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
+                let replica_count = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
                 let follows = **replica != range.leader.replica;
                 let is_preferred_voter = self.is_only_preferred_voter(range, voters, **replica);
-                let silent = node_state.is_none_or(|node_state| !node_state.status.alive);
+                let is_down = node_state.is_none_or(|node_state| !node_state.status.alive);
                 (
                     to_replace,
-                    silent,
+                    is_down,
                     !is_preferred_voter,
-                    near(**replica),
-                    many,
+                    shared_tiers(**replica),
+                    replica_count,
                     follows,
                     **replica,
                 )
@@ -625,7 +626,7 @@ impl<'a> Plan<'a> {
 /// Whether the log of a member is near that of the leader.
 pub(crate) fn has_caught_up(range: &RangeReport, replica: ReplicaId) -> bool {
     let behind = range.behind.iter().find(|(member, _)| *member == replica);
-    behind.is_some_and(|(_, behind)| behind.is_some_and(|n| n <= CAUGHT_UP))
+    behind.is_some_and(|(_, behind)| behind.is_some_and(|n| n <= CAUGHT_UP_LAG_MAX))
 }
 
 /// The number of leading locality tiers that two nodes share.

@@ -21,7 +21,7 @@ fn constraint(text: &str) -> Option<Constraint> {
     Some(text.parse().unwrap())
 }
 
-fn in_place(replicas: Option<u8>, place: &str) -> Rule {
+fn constrained_rule(replicas: Option<u8>, place: &str) -> Rule {
     Rule {
         replicas,
         constraint: constraint(place),
@@ -32,7 +32,7 @@ fn in_place(replicas: Option<u8>, place: &str) -> Rule {
 
 impl Model {
     /// A converged cluster with nodes in these regions and zones, and one range for all user keys.
-    fn in_places(places: &[(&str, &str)]) -> Self {
+    fn with_localities(places: &[(&str, &str)]) -> Self {
         let mut model = Self::new(places.len() as u64, 2);
         for (n, (region, zone)) in (1..).zip(places) {
             let pair = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
@@ -122,7 +122,7 @@ fn a_constraint_is_read_as_it_is_shown() {
 fn a_rule_is_read_as_it_is_written() {
     let rule = Rule {
         leaders: constraint("zone=a"),
-        ..in_place(Some(5), "region=eu")
+        ..constrained_rule(Some(5), "region=eu")
     };
     assert_eq!(decode_row::<Rule>(&rule.encode().unwrap()).unwrap(), rule);
     assert!(decode_row::<Rule>(b"\x07").is_err());
@@ -132,9 +132,9 @@ fn a_rule_is_read_as_it_is_written() {
 }
 
 #[test]
-fn rules_end_where_they_change_and_not_between_like_ones() {
-    let eu = in_place(None, "region=eu");
-    let us = in_place(None, "region=us");
+fn adjacent_equal_rules_have_no_boundary() {
+    let eu = constrained_rule(None, "region=eu");
+    let us = constrained_rule(None, "region=us");
     let rules: Rules = [(7, us.clone()), (5, eu.clone()), (6, eu.clone())]
         .into_iter()
         .collect();
@@ -156,8 +156,8 @@ fn rules_end_where_they_change_and_not_between_like_ones() {
 
 #[test]
 fn a_table_moves_to_its_region_with_its_leader() {
-    let mut model = Model::in_places(SIX);
-    let rule = in_place(None, "region=eu");
+    let mut model = Model::with_localities(SIX);
+    let rule = constrained_rule(None, "region=eu");
     model.set([(TABLE, rule.clone())]);
     assert!(model.unmet(TABLE, &rule).is_some());
     model.settle();
@@ -166,7 +166,7 @@ fn a_table_moves_to_its_region_with_its_leader() {
     assert!(nodes.contains(&leader));
     assert_eq!(model.unmet(TABLE, &rule), None);
     // It also moves to the other region, which replaces every voter.
-    let rule = in_place(None, "region=us");
+    let rule = constrained_rule(None, "region=us");
     model.set([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0, [1, 2, 3]);
@@ -175,7 +175,7 @@ fn a_table_moves_to_its_region_with_its_leader() {
 
 #[test]
 fn tables_have_their_own_numbers_of_replicas() {
-    let mut model = Model::in_places(SIX);
+    let mut model = Model::with_localities(SIX);
     let rule_with = |replicas| Rule {
         replicas: Some(replicas),
         ..Rule::default()
@@ -188,12 +188,12 @@ fn tables_have_their_own_numbers_of_replicas() {
     let three = three.filter(|range| range.membership.voters().len() == 3);
     assert_eq!(three.count(), 3, "before, between and behind them");
     // A single replica follows its constraint.
-    let rule = in_place(Some(1), "region=eu,zone=b");
+    let rule = constrained_rule(Some(1), "region=eu,zone=b");
     model.set([(TABLE, rule.clone()), (OTHER, rule_with(3))]);
     model.settle();
     assert_eq!(model.nodes(TABLE), (vec![5], 5));
     assert_eq!(model.nodes(OTHER).0.len(), 3);
-    let rule = in_place(Some(1), "region=us,zone=c");
+    let rule = constrained_rule(Some(1), "region=us,zone=c");
     model.set([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE), (vec![3], 3));
@@ -204,8 +204,8 @@ fn tables_have_their_own_numbers_of_replicas() {
 
 #[test]
 fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
-    let mut model = Model::in_places(&SIX[..3]);
-    let rule = in_place(None, "region=eu");
+    let mut model = Model::with_localities(&SIX[..3]);
+    let rule = constrained_rule(None, "region=eu");
     model.set([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0, [1, 2, 3]);
@@ -218,7 +218,7 @@ fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
     let why = stuck(&model.planner_input, &PlacementConfig::default(), range).unwrap();
     assert!(why.contains("no other node of region=eu can"), "{why}");
     // The first of three eligible nodes joins.
-    let mut more = Model::in_places(SIX)
+    let mut more = Model::with_localities(SIX)
         .planner_input
         .nodes
         .split_off(3)
@@ -235,8 +235,8 @@ fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
 }
 
 #[test]
-fn a_range_is_led_where_it_should_be() {
-    let mut model = Model::in_places(SIX);
+fn leaders_follow_the_leader_preference() {
+    let mut model = Model::with_localities(SIX);
     for (region, zone, leader) in [("eu", "b", 5), ("eu", "c", 6), ("us", "a", 1)] {
         let rule = Rule {
             replicas: Some(1 + u8::from(zone != "c") * 2),
@@ -272,7 +272,7 @@ fn a_range_is_led_where_it_should_be() {
 /// Rebalancing converges under any rules, and does not violate them.
 #[test]
 fn balance_and_rules_agree() {
-    let mut model = Model::in_places(SIX);
+    let mut model = Model::with_localities(SIX);
     let tables: BTreeMap<u32, Rule> = (0..40)
         .map(|n| {
             let region = ["eu", "us"][n as usize % 2];
@@ -306,15 +306,15 @@ fn balance_and_rules_agree() {
 }
 
 #[test]
-fn ranges_are_parted_at_the_bounds_of_rules_and_merged_without() {
-    let mut model = Model::in_places(&SIX[..1]);
+fn ranges_split_at_rule_boundaries_and_merge_once_the_rule_is_removed() {
+    let mut model = Model::with_localities(&SIX[..1]);
     let rule = Rule {
         replicas: Some(3),
         ..Rule::default()
     };
     model.set([(TABLE, rule.clone())]);
     assert_eq!(model.next(), None, "one node has nothing to part for");
-    let mut model = Model::in_places(&SIX[..3]);
+    let mut model = Model::with_localities(&SIX[..3]);
     model.set([(TABLE, rule)]);
     let span = keys::table_span(TABLE);
     assert_eq!(model.next(), Some(ChangeKind::Split(span.start.clone())));
@@ -328,11 +328,11 @@ fn ranges_are_parted_at_the_bounds_of_rules_and_merged_without() {
     assert_eq!(starts.len(), 4, "{starts:?}");
     assert!(starts.contains(&&span.start) && starts.contains(&&span.end));
     for range in &model.planner_input.ranges {
-        let steady = PlacementConfig::default().merge_after;
+        let age = PlacementConfig::default().merge_after;
         model
             .planner_input
             .bounds_age
-            .insert(range.descriptor.range, steady);
+            .insert(range.descriptor.range, age);
     }
     assert_eq!(model.next(), None, "they stay apart");
     model.set([]);
@@ -341,7 +341,7 @@ fn ranges_are_parted_at_the_bounds_of_rules_and_merged_without() {
 
 #[test]
 fn an_operator_cannot_merge_ranges_of_different_retention() {
-    let mut model = Model::in_places(&[("eu", "a"), ("eu", "b"), ("eu", "c")]);
+    let mut model = Model::with_localities(&[("eu", "a"), ("eu", "b"), ("eu", "c")]);
     let rule = Rule {
         retention_ms: Some(600_000),
         ..Rule::default()

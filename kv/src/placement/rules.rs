@@ -24,9 +24,9 @@ impl<'a> Plan<'a> {
             .values()
             .filter(|node_state| node_state.accepts_replicas);
         let span = &range.descriptor.span;
-        let part = self.rules.boundary_within(span)?;
+        let boundary = self.rules.boundary_within(span)?;
         let matters = eligible.count() > 1 || self.rules.sets_retention(span);
-        matters.then(|| part.clone())
+        matters.then(|| boundary.clone())
     }
 
     /// A range's replication factor.
@@ -59,8 +59,8 @@ impl<'a> Plan<'a> {
     ) -> impl Iterator<Item = (&'p NodeId, &'p PlannedNode<'a>)> {
         let members = &range.membership.members;
         self.node_states.iter().filter(move |(node, node_state)| {
-            let held = members.values().any(|place| place.node == **node);
-            node_state.accepts_replicas && !held && self.admits(range, node_state.status)
+            let is_member = members.values().any(|place| place.node == **node);
+            node_state.accepts_replicas && !is_member && self.admits(range, node_state.status)
         })
     }
 

@@ -13,6 +13,7 @@ use crate::range::Descriptor;
 
 pub(super) struct Model {
     pub(super) planner_input: PlannerInput,
+    /// The next unused range id or replica id.
     next: u64,
 }
 
@@ -39,7 +40,7 @@ pub(super) fn node(number: u64) -> (NodeStatus, Duration) {
 }
 
 /// Zero lag for every member.
-fn members_behind(membership: &Membership) -> Vec<(ReplicaId, Option<u64>)> {
+fn zero_lags(membership: &Membership) -> Vec<(ReplicaId, Option<u64>)> {
     let members = membership.members.keys();
     members.map(|replica| (*replica, Some(0))).collect()
 }
@@ -94,7 +95,7 @@ impl Model {
             range.membership.members = members.collect();
             let members = range.membership.members.keys();
             range.membership.configs = vec![members.copied().collect()];
-            range.behind = members_behind(&range.membership);
+            range.behind = zero_lags(&range.membership);
             range.leader.place = place(nodes[0]);
         }
         model
@@ -236,6 +237,7 @@ impl Model {
         counts
     }
 
+    /// The distinct voter counts of the ranges.
     pub(super) fn votes(&self) -> BTreeSet<usize> {
         let ranges = self.planner_input.ranges.iter();
         ranges
@@ -245,7 +247,7 @@ impl Model {
 }
 
 #[test]
-fn two_nodes_do_not_share_a_vote_and_three_do() {
+fn ranges_have_one_voter_on_two_nodes_and_three_on_three() {
     let mut model = Model::new(1, 3);
     assert_eq!(model.settle(), 0);
     model.planner_input.nodes.push(node(2));
@@ -291,7 +293,7 @@ fn a_recently_silent_node_gets_no_leadership() {
 }
 
 #[test]
-fn a_dead_node_is_replaced_and_never_only_given_up() {
+fn a_dead_voter_is_removed_only_with_a_replacement() {
     let mut model = Model::new(3, 5);
     model.settle();
     let (status, silent) = model.node(2);
@@ -365,7 +367,7 @@ fn five_nodes_become_three_and_no_fewer() {
 }
 
 #[test]
-fn range_1_gives_up_the_vote_of_a_dead_node_and_that_of_a_silent_one_with_it() {
+fn range_1_shrinks_by_its_dead_and_its_unresponsive_voter() {
     for silent in 2..=4 {
         let mut model = Model::of(5, &[]);
         model.node(silent).0.alive = false;
@@ -380,7 +382,7 @@ fn range_1_gives_up_the_vote_of_a_dead_node_and_that_of_a_silent_one_with_it() {
 }
 
 #[test]
-fn leaders_that_are_used_much_are_spread() {
+fn busy_leaders_are_spread() {
     let mut model = Model::new(3, 10);
     model.settle();
     let led = |model: &Model, node: u64| -> Vec<u64> {
@@ -490,7 +492,7 @@ fn a_node_that_was_full_lately_replaces_one_that_leaves() {
 }
 
 #[test]
-fn an_exchange_that_is_half_done_is_completed() {
+fn an_abandoned_joint_configuration_is_completed() {
     let mut model = Model::new(4, 3);
     model.settle();
     let range = &mut model.planner_input.ranges[1];
@@ -510,7 +512,7 @@ fn an_exchange_that_is_half_done_is_completed() {
 }
 
 #[test]
-fn the_smallest_neighbours_on_the_same_nodes_become_one() {
+fn the_smallest_neighbours_on_the_same_nodes_are_merged() {
     let placement_config = PlacementConfig::default();
     let absorbs = |model: &Model| {
         let steps = plan(&model.planner_input, &placement_config);
@@ -554,7 +556,7 @@ fn the_smallest_neighbours_on_the_same_nodes_become_one() {
 }
 
 #[test]
-fn replicas_are_spread_over_places() {
+fn replicas_are_spread_over_zones() {
     let mut model = Model::new(6, 9);
     for (n, (status, _)) in (0..).zip(&mut model.planner_input.nodes) {
         let zone = ["a", "a", "b", "b", "c", "c"][n];

@@ -8,22 +8,22 @@ use crate::placement::PlacementConfig;
 
 /// Explains how the ranges that overlap `span` violate a rule; `None` if they satisfy it.
 pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
-    let held = |range: &&RangeReport| range.descriptor.span.intersection(span).is_some();
-    let ranges = overview.ranges.iter().filter(held);
-    let mut left = vec![span.clone()];
-    let mut wrong = None;
+    let overlaps = |range: &&RangeReport| range.descriptor.span.intersection(span).is_some();
+    let ranges = overview.ranges.iter().filter(overlaps);
+    let mut unreported = vec![span.clone()];
+    let mut violation = None;
     for range in ranges {
-        let held = &range.descriptor.span;
-        left = left.iter().flat_map(|part| part.without(held)).collect();
-        wrong = wrong.or_else(|| first_violation(rule, range, &overview.view.nodes));
+        let range_span = &range.descriptor.span;
+        unreported = unreported.iter().flat_map(|part| part.without(range_span)).collect();
+        violation = violation.or_else(|| first_violation(rule, range, &overview.view.nodes));
     }
-    if !left.is_empty() {
+    if !unreported.is_empty() {
         return Some("no leader reports some of its keys".to_owned());
     }
-    let wrong = wrong?;
+    let violation = violation?;
     Some(match unsatisfiable_reason(rule, &overview.view.nodes) {
-        Some(lacking) => format!("{wrong}; {lacking}"),
-        None => wrong,
+        Some(reason) => format!("{violation}; {reason}"),
+        None => violation,
     })
 }
 
@@ -36,8 +36,8 @@ fn first_violation(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Op
     };
     let voters = range.membership.voters();
     let members = range.membership.members.values();
-    let mut elsewhere = members.filter(|place| row(place.node).is_none_or(|r| !rule.admits(r)));
-    if let (Some(place), Some(constraint)) = (elsewhere.next(), &rule.constraint) {
+    let mut misplaced = members.filter(|place| row(place.node).is_none_or(|r| !rule.admits(r)));
+    if let (Some(place), Some(constraint)) = (misplaced.next(), &rule.constraint) {
         let node = place.node;
         return Some(format!(
             "range {number} has a replica on {node}, which is not {constraint}"
@@ -45,9 +45,9 @@ fn first_violation(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Op
     }
     let wanted = rule.replicas.map_or(voters.len(), usize::from);
     if voters.len() != wanted {
-        let now = voters.len();
+        let actual = voters.len();
         return Some(format!(
-            "range {number} has {now} replicas that vote, not {wanted}"
+            "range {number} has {actual} replicas that vote, not {wanted}"
         ));
     }
     let leader = range.leader.place.node;
@@ -61,8 +61,8 @@ fn first_violation(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Op
 
 /// Why a rule cannot be satisfied by the nodes there are now; `None` when it can.
 pub fn unsatisfiable_reason(rule: &Rule, nodes: &[NodeStatus]) -> Option<String> {
-    let (able, lead) = rule.count_eligible(nodes);
-    let usual = match rule.constraint {
+    let (eligible, preferred) = rule.count_eligible(nodes);
+    let default_replicas = match rule.constraint {
         Some(_) => PlacementConfig::default().replicas,
         // Without a constraint, a small cluster does not violate the rule.
         None => 1,
@@ -73,12 +73,12 @@ pub fn unsatisfiable_reason(rule: &Rule, nodes: &[NodeStatus]) -> Option<String>
             .map_or_else(String::new, |constraint| format!(" of {constraint}"))
     };
     let locality = place(&rule.constraint);
-    let wanted = rule.replicas.map_or(usual, usize::from);
-    if able < wanted {
+    let wanted = rule.replicas.map_or(default_replicas, usize::from);
+    if eligible < wanted {
         return Some(format!(
-            "there are live nodes{locality} for {able} of {wanted} replicas"
+            "there are live nodes{locality} for {eligible} of {wanted} replicas"
         ));
     }
     let leaders = place(&rule.leaders);
-    (lead == 0).then(|| format!("there is no live node{leaders} that could lead it"))
+    (preferred == 0).then(|| format!("there is no live node{leaders} that could lead it"))
 }

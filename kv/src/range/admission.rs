@@ -24,7 +24,7 @@ impl Replica {
             return Ok(());
         };
         match self.reserve_use(writes)? {
-            Some(relief) if self.disk_budget.admits_from_reserve(bytes, relief) => Ok(()),
+            Some(kind) if self.disk_budget.admits_from_reserve(bytes, kind) => Ok(()),
             _ => Err(refusal),
         }
     }
@@ -33,14 +33,14 @@ impl Replica {
     fn reserve_use(&self, writes: &Writes) -> Result<Option<ReserveUse>, Error> {
         let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);
         // Applications that keep retrying inserts must not use up the reserve that a DROP needs.
-        let is_of_applications = |key: &[u8]| {
+        let is_application_key = |key: &[u8]| {
             matches!(
                 key.first(),
                 Some(&(keys::TABLE | keys::PROBE | keys::SESSION_LOCK))
             ) || (key.starts_with(keys::SEQUENCE_POSITION) && !changes_catalog)
         };
         let mut puts = writes.iter().filter(|(_, write)| write.value.is_some());
-        if puts.any(|(key, _)| is_of_applications(key)) {
+        if puts.any(|(key, _)| is_application_key(key)) {
             return Ok(None);
         }
         let is_row = |key: &[u8]| key.first() == Some(&keys::TABLE);

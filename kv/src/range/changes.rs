@@ -17,7 +17,7 @@ pub(crate) enum ChangePage {
 }
 
 impl Replica {
-    /// The writes to `spans` after `since` and at or below `at`: about `most` changes, or the whole first
+    /// The writes to `spans` after `since` and at or below `at`: about `limit` changes, or the whole first
     /// commit. Returns the rows as of `at` instead if `since` is zero, below the safe point or above `at`.
     ///
     /// Invariant: every commit up to the returned timestamp is applied and reported in full. Like a read,
@@ -27,7 +27,7 @@ impl Replica {
         spans: &[Span],
         since: Timestamp,
         at: Timestamp,
-        most: usize,
+        limit: usize,
     ) -> Result<ChangePage, Refusal> {
         let waits = !self.state().planted.has(Fault::WatchSkipsCommitWait);
         let epoch = self.rows_epoch();
@@ -38,15 +38,15 @@ impl Replica {
         let snapshot = self.state().engine.snapshot();
         self.check_rows_epoch(epoch)?;
         // Checked after taking the snapshot, which a later safe point cannot affect.
-        let kept = self.state().safe_point() <= since && since <= at;
-        if since == Timestamp::ZERO || !kept {
+        let has_history = self.state().safe_point() <= since && since <= at;
+        if since == Timestamp::ZERO || !has_history {
             let mut rows = Vec::new();
             for span in spans {
                 rows.extend(rows_at(&*snapshot, (&*span.start, &*span.end), at)?);
             }
             return Ok(ChangePage::Rows(rows));
         }
-        let mut changes = Changes::new(since, at, most);
+        let mut changes = Changes::new(since, at, limit);
         for span in spans {
             changes.gather(&*snapshot, (&*span.start, &*span.end))?;
         }

@@ -54,11 +54,11 @@ impl Replica {
         upto: Timestamp,
         at: Option<LogPosition>,
     ) -> bool {
-        let bounds = self.state().descriptor().generation;
+        let generation = self.state().descriptor().generation;
         let until = self.runtime.monotonic() + TIMEOUT;
         let index = at.map_or(0, |at| at.index);
         loop {
-            if let Some(closed) = self.state().advance_closed_timestamp(upto, index, bounds) {
+            if let Some(closed) = self.state().advance_closed_timestamp(upto, index, generation) {
                 return closed;
             }
             if self.runtime.monotonic() >= until {

@@ -3,13 +3,13 @@
 //! ```text
 //! version (1) ‖ kind (1) ‖ term (8) ‖ generation (8) ‖ request (8) ‖ body
 //! commit: count (4) ‖ { flags (1) ‖ key length (4) ‖ stored length (4) ‖ key ‖ stored }
-//! window, safe point: timestamp (8)
+//! window, catalog change, safe point: timestamp (8)
 //! marked prewrite: mark ‖ prewrite
-//! close: length (4) ‖ primary ‖ length (4) ‖ intent
+//! clear open mark: length (4) ‖ primary ‖ length (4) ‖ intent
 //! prewrite: start (8) ‖ length (4) ‖ primary ‖ count (4) ‖ { flags (1) ‖ lengths (8) ‖ key ‖ value }
-//! split: child (8) ‖ length (4) ‖ key
-//! freeze: into (8) ‖ length (4) ‖ first key of that
-//! thaw: nothing
+//! split: new range (8) ‖ length (4) ‖ key
+//! freeze: left neighbour (8) ‖ length (4) ‖ its first key
+//! unfreeze: nothing
 //! merge: length (4) ‖ descriptor ‖ safe point (8) ‖ bytes (8) ‖ term (8) ‖ index (8)
 //! abort merge: length (4) ‖ first key ‖ range (8) ‖ generation (8)
 //! resolve: start (8) ‖ length (4) ‖ primary ‖ change of the record ‖ rows as in commit
@@ -42,14 +42,14 @@ const PREWRITE: u8 = 4;
 const RESOLVE: u8 = 5;
 const SPLIT: u8 = 6;
 const FREEZE: u8 = 7;
-const THAW: u8 = 8;
+const UNFREEZE: u8 = 8;
 const MERGE: u8 = 9;
 const ABORT_MERGE: u8 = 10;
 const CATALOG_CHANGE: u8 = 11;
 const MARKED_PREWRITE: u8 = 12;
-const CLOSE: u8 = 13;
-const FRESH: u8 = 1;
-const REPLACES: u8 = 2;
+const CLEAR_OPEN_MARK: u8 = 13;
+const REPLACES_NOTHING: u8 = 1;
+const REPLACES_VERSION: u8 = 2;
 const TOMBSTONE: u8 = 1;
 const RECORD_STAYS: u8 = 0;
 const RECORD_REMOVED: u8 = 1;
@@ -81,7 +81,7 @@ pub enum Body {
     SafePoint(Timestamp),
     /// Writes intents.
     Prewrite(Prewrite),
-    /// Clears the open mark of a primary intent, before its transaction takes a commit timestamp.
+    /// Clears [`Mark::Open`] ("still writing intents, no commit timestamp yet") from a primary intent.
     ClearOpenMark(ClearOpenMark),
     /// Resolves intents and updates their transaction's record.
     Resolve(Resolve),
@@ -140,7 +140,7 @@ pub struct Prewrite {
     pub primary: Bytes,
     /// Each key with its new value, `None` to delete, in the order of the keys.
     pub intents: Vec<(Bytes, Option<Bytes>)>,
-    /// The mark of the intent at the primary key, should it be among them.
+    /// The transaction's commit protocol, as its primary intent stores it.
     pub mark: Mark,
 }
 
@@ -208,7 +208,7 @@ impl Body {
         match self {
             Self::Commit(writes) => writes.iter().map(|write| write.key.len()).find(long),
             Self::Prewrite(prewrite) => prewrite.intents.iter().find_map(|(key, _)| intent(key)),
-            Self::ClearOpenMark(close) => intent(&close.primary),
+            Self::ClearOpenMark(clear) => intent(&clear.primary),
             Self::Resolve(resolve) => {
                 let record = match resolve.record {
                     RecordChange::Stays => None,
@@ -267,9 +267,9 @@ impl Command {
                 }
                 prewrite.put(&mut to);
             }
-            Body::ClearOpenMark(close) => {
-                put_bytes(&mut to, &close.primary);
-                put_bytes(&mut to, &close.intent);
+            Body::ClearOpenMark(clear) => {
+                put_bytes(&mut to, &clear.primary);
+                put_bytes(&mut to, &clear.intent);
             }
             Body::Resolve(resolve) => resolve.put(&mut to),
             Body::Split(split) => {
@@ -300,11 +300,11 @@ impl Command {
             Body::SafePoint(_) => SAFE_POINT,
             Body::Prewrite(prewrite) if prewrite.mark == Mark::None => PREWRITE,
             Body::Prewrite(_) => MARKED_PREWRITE,
-            Body::ClearOpenMark(_) => CLOSE,
+            Body::ClearOpenMark(_) => CLEAR_OPEN_MARK,
             Body::Resolve(_) => RESOLVE,
             Body::Split(_) => SPLIT,
             Body::Freeze(_) => FREEZE,
-            Body::Unfreeze => THAW,
+            Body::Unfreeze => UNFREEZE,
             Body::Merge(_) => MERGE,
             Body::AbortMerge(_) => ABORT_MERGE,
         }
@@ -327,7 +327,7 @@ impl Command {
                 let mark = Mark::take(&mut from).ok_or(Unreadable)?;
                 Body::Prewrite(Prewrite::take(&mut from, mark).ok_or(Unreadable)?)
             }
-            CLOSE => Body::ClearOpenMark(ClearOpenMark {
+            CLEAR_OPEN_MARK => Body::ClearOpenMark(ClearOpenMark {
                 primary: take_bytes(&mut from).ok_or(Unreadable)?,
                 intent: take_bytes(&mut from).ok_or(Unreadable)?,
             }),
@@ -340,7 +340,7 @@ impl Command {
                 into: from.try_get_u64().map_err(|_| Unreadable)?,
                 start: take_bytes(&mut from).ok_or(Unreadable)?,
             }),
-            THAW => Body::Unfreeze,
+            UNFREEZE => Body::Unfreeze,
             MERGE => Body::Merge(Merge::take(&mut from).ok_or(Unreadable)?),
             ABORT_MERGE => Body::AbortMerge(AbortMerge {
                 start: take_bytes(&mut from).ok_or(Unreadable)?,
@@ -383,8 +383,8 @@ fn put_writes(to: &mut Vec<u8>, writes: &[Write]) {
     for write in writes {
         to.push(match write.replaces {
             Replaced::Unknown => 0,
-            Replaced::Nothing => FRESH,
-            Replaced::Version(_) => REPLACES,
+            Replaced::Nothing => REPLACES_NOTHING,
+            Replaced::Version(_) => REPLACES_VERSION,
         });
         put_len(to, write.key.len());
         put_len(to, write.stored.len());
@@ -525,8 +525,8 @@ fn decode_writes(from: &mut Bytes) -> Result<Vec<Write>, Unreadable> {
         }
         let (key, stored) = (from.split_to(key), from.split_to(stored));
         let replaces = match flags {
-            FRESH => Replaced::Nothing,
-            REPLACES => Replaced::Version(take_bytes(from).ok_or(Unreadable)?),
+            REPLACES_NOTHING => Replaced::Nothing,
+            REPLACES_VERSION => Replaced::Version(take_bytes(from).ok_or(Unreadable)?),
             _ => Replaced::Unknown,
         };
         writes.push(Write {

@@ -1,4 +1,5 @@
-//! Removal of all versions that a replica holds, without a commit: see [`crate::db::Db::discard`].
+//! Removal of all versions that a replica holds, without a commit, to free space on a nearly full disk.
+//! It is the last step of [`crate::db::Db::discard`].
 
 use std::sync::atomic::Ordering;
 
@@ -40,15 +41,15 @@ pub(crate) fn holds_bytes(
 /// Invariant: the safe point is durable before any version is removed, so no read sees partial data.
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
     let _guard = state.write_mutex.lock();
-    let (engine, own) = (&*state.engine, state.descriptor());
-    let is_ready = own.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
-    if !is_ready || !span.covers(&own.span) || !holds_bytes(engine, &own.span, 1)? {
+    let (engine, descriptor) = (&*state.engine, state.descriptor());
+    let is_ready = descriptor.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
+    if !is_ready || !span.covers(&descriptor.span) || !holds_bytes(engine, &descriptor.span, 1)? {
         return Ok(false);
     }
     engine.persist()?;
     // Reads that passed the check against the old safe point must retry.
     state.rows_epoch.fetch_add(1, Ordering::SeqCst);
-    for (space, from, to) in version_spans(&own.span) {
+    for (space, from, to) in version_spans(&descriptor.span) {
         engine.drop_tables(space, &from, &to)?;
         remove_keys(engine, space, &from, &to)?;
     }

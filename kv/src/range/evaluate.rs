@@ -58,7 +58,7 @@ pub struct CommitRequest {
 
 /// Takes a commit timestamp.
 ///
-/// Invariant: a commit that writes the version of the catalog is announced.
+/// Invariant: if the commit changes the catalog, every later timestamp reports that.
 pub(crate) async fn commit_reading(
     changes_catalog: bool,
     timestamps: &dyn TimestampSource,
@@ -146,7 +146,7 @@ fn quiet_from(
         return None;
     }
     let mut recent = state.recent.lock();
-    // Under the lock: see `validate`.
+    // Under the lock, so that every commit applied so far is below this timestamp.
     if recent.quiet_from().is_none()
         && let Some(now) = timestamps.try_now()
     {

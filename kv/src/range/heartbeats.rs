@@ -18,7 +18,7 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 2 < TIMEOUT.as_millis());
 
 /// Number of tracked transactions at which long-expired ones are evicted.
-const REMEMBERED: usize = 4_096;
+const EVICTION_THRESHOLD: usize = 4_096;
 
 /// The last heartbeat of each transaction, by primary key and start timestamp.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl TxnHeartbeats {
     /// Whether the heartbeat has expired. The first check of an unknown transaction starts its timeout.
     pub(crate) fn is_expired(&self, primary: &Bytes, start: Timestamp, now: Duration) -> bool {
         let mut last = self.last.lock();
-        if last.len() >= REMEMBERED {
+        if last.len() >= EVICTION_THRESHOLD {
             last.retain(|_, at| now.saturating_sub(*at) < TIMEOUT * 4);
         }
         let at = *last.entry((primary.clone(), start)).or_insert(now);
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_is_lost_when_nothing_was_heard_for_long() {
+    fn a_transaction_expires_without_heartbeats() {
         let (heartbeats, key) = (TxnHeartbeats::default(), Bytes::from_static(b"k"));
         let (start, second) = (Timestamp(7), Duration::from_secs(1));
         assert!(!heartbeats.is_expired(&key, start, second));

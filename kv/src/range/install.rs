@@ -41,8 +41,8 @@ pub(super) fn stage_merged(range: u64, batch: &mut WriteBatch) {
     for key in meta::of_replica(range) {
         batch.remove(Space::Meta, key);
     }
-    let none = Bytes::copy_from_slice(&ALL_REPLICAS_REMOVED.to_be_bytes());
-    batch.put(Space::Meta, meta::removed_replica(range), none);
+    let all_removed = Bytes::copy_from_slice(&ALL_REPLICAS_REMOVED.to_be_bytes());
+    batch.put(Space::Meta, meta::removed_replica(range), all_removed);
 }
 
 /// The descriptors of the initialized replicas in the store.
@@ -175,14 +175,14 @@ fn finish_one(
     range: u64,
     mut mark: Bytes,
 ) -> Result<(), StorageError> {
-    let number = mark.try_get_u64().map_err(|_| snapshot::malformed())?;
+    let spool_id = mark.try_get_u64().map_err(|_| snapshot::malformed())?;
     let applied = decode_applied(mark).ok_or_else(snapshot::malformed)?;
-    let pieces = spool.find(GroupId(range), number)?;
-    let mut pieces = pieces.ok_or_else(|| StorageError::new("its file is missing"))?;
-    let head = SnapshotHeader::take(&mut *pieces, range)?;
+    let chunks = spool.find(GroupId(range), spool_id)?;
+    let mut chunks = chunks.ok_or_else(|| StorageError::new("its file is missing"))?;
+    let head = SnapshotHeader::take(&mut *chunks, range)?;
     let merged_ranges = merged_into(&*engine.snapshot(), &head.descriptor)?;
-    replace(engine, &head, &merged_ranges, &applied, &mut *pieces)?;
-    pieces.discard();
+    replace(engine, &head, &merged_ranges, &applied, &mut *chunks)?;
+    chunks.discard();
     tracing::info!("the copy of range {range} that a crash has interrupted is completed");
     Ok(())
 }
@@ -190,14 +190,15 @@ fn finish_one(
 /// The range metadata in a snapshot's first chunk.
 struct SnapshotHeader {
     descriptor: Descriptor,
+    /// The upper bound of the oracle's timestamp window (range 1 only).
     window: u64,
     catalog_changed_at: u64,
     safe_point: u64,
 }
 
 impl SnapshotHeader {
-    fn take(pieces: &mut dyn SpooledSnapshot, range: u64) -> Result<Self, StorageError> {
-        let mut first = pieces.next()?.ok_or_else(snapshot::malformed)?;
+    fn take(chunks: &mut dyn SpooledSnapshot, range: u64) -> Result<Self, StorageError> {
+        let mut first = chunks.next()?.ok_or_else(snapshot::malformed)?;
         let mut number = || first.try_get_u64().map_err(|_| snapshot::malformed());
         let (window, catalog_changed_at, safe_point) = (number()?, number()?, number()?);
         let descriptor = Descriptor::decode(&first).map_err(|_| snapshot::malformed())?;
@@ -219,7 +220,7 @@ fn replace(
     head: &SnapshotHeader,
     merged_ranges: &[Descriptor],
     applied: &AppliedState,
-    pieces: &mut dyn SpooledSnapshot,
+    chunks: &mut dyn SpooledSnapshot,
 ) -> Result<(), StorageError> {
     let SnapshotHeader { descriptor, .. } = head;
     let range = descriptor.range;
@@ -235,9 +236,9 @@ fn replace(
     for span in &cleared {
         remove_rows(engine, span).map_err(storage_error)?;
     }
-    while let Some(piece) = pieces.next()? {
+    while let Some(chunk) = chunks.next()? {
         let mut batch = WriteBatch::default();
-        snapshot::read_rows(piece, &mut batch)?;
+        snapshot::read_rows(chunk, &mut batch)?;
         engine.write(batch).map_err(storage_error)?;
     }
     let mut batch = WriteBatch::default();
@@ -267,24 +268,24 @@ fn replace(
 pub(super) fn install(
     state: &Arc<RangeState>,
     applied: AppliedState,
-    pieces: &mut dyn SpooledSnapshot,
+    chunks: &mut dyn SpooledSnapshot,
 ) -> Result<(), StorageError> {
-    let number = pieces.seal()?;
-    let head = SnapshotHeader::take(pieces, state.range)?;
+    let spool_id = chunks.seal()?;
+    let head = SnapshotHeader::take(chunks, state.range)?;
     let _guard = state.write_mutex.lock();
     let current = state.descriptor();
     if current.frozen.is_some() && current == head.descriptor {
         // A frozen range has no new writes, and its rows may already belong to another range.
-        pieces.discard();
+        chunks.discard();
         return install_position(state, applied);
     }
     // Before writing the marker, so that a rejected snapshot changes nothing.
     let merged_ranges = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
-    mark(state, number, &applied)?;
+    mark(state, spool_id, &applied)?;
     // Before the first row changes.
     state.invalidate_reads(false);
-    replace(&*state.engine, &head, &merged_ranges, &applied, pieces)?;
-    pieces.discard();
+    replace(&*state.engine, &head, &merged_ranges, &applied, chunks)?;
+    chunks.discard();
     for other in merged_ranges {
         state.report_event(ReplicaEvent::Merged(other.range));
     }
@@ -294,9 +295,9 @@ pub(super) fn install(
 }
 
 /// Durably records which snapshot is being installed.
-fn mark(state: &RangeState, number: u64, applied: &AppliedState) -> Result<(), StorageError> {
+fn mark(state: &RangeState, spool_id: u64, applied: &AppliedState) -> Result<(), StorageError> {
     let mut mark = Vec::with_capacity(64);
-    mark.put_u64(number);
+    mark.put_u64(spool_id);
     mark.extend_from_slice(&encode_applied(applied));
     let mut batch = WriteBatch::default();
     batch.put(Space::Meta, meta::installing(state.range), mark);

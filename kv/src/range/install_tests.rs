@@ -13,24 +13,24 @@ use crate::error::Error;
 use crate::storage::{Engine, EngineSnapshot, MemoryEngine, Space, WriteBatch};
 
 /// An engine that fails after a given number of writes and syncs.
-struct Failing {
+struct FailingEngine {
     engine: Arc<MemoryEngine>,
     left: AtomicUsize,
 }
 
-impl Failing {
+impl FailingEngine {
     fn take(&self) -> Result<(), Error> {
-        let took = |left: usize| left.checked_sub(1);
+        let decrement = |left: usize| left.checked_sub(1);
         let left = self
             .left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, took);
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement);
         left.map(|_| ()).map_err(|_| Error::Storage {
             message: "the disk has failed".into(),
         })
     }
 }
 
-impl Engine for Failing {
+impl Engine for FailingEngine {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.engine.get(space, key)
     }
@@ -84,36 +84,36 @@ fn installed(
     spool: &MemorySpool,
 ) -> (bool, MemoryEngine, Vec<(Space, Bytes, Bytes)>) {
     let (applied, sent) = sent();
-    let behind = Arc::new(MemoryEngine::with_crashes());
-    drop(mergeable_pair(&behind));
-    behind.persist().unwrap();
-    let before = content(&behind);
-    let failing = Arc::new(Failing {
-        engine: Arc::clone(&behind),
+    let lagging = Arc::new(MemoryEngine::with_crashes());
+    drop(mergeable_pair(&lagging));
+    lagging.persist().unwrap();
+    let before = content(&lagging);
+    let failing = Arc::new(FailingEngine {
+        engine: Arc::clone(&lagging),
         left: AtomicUsize::new(writes),
     });
     let mut left = TestReplica::open(&failing, 2, "a", "m");
-    let replaced = || left.state.rows_epoch.load(Ordering::SeqCst);
-    assert_eq!(replaced(), 0);
+    let rows_epoch = || left.state.rows_epoch.load(Ordering::SeqCst);
+    assert_eq!(rows_epoch(), 0);
     let mut pieces = spool.begin(GroupId(2)).unwrap();
     for piece in sent {
         pieces.append(piece).unwrap();
     }
     let state = Arc::clone(&left.state);
     let done = left.machine.install_snapshot(applied, &mut *pieces).is_ok();
-    if content(&behind) != before {
-        let marked = is_interrupted(&*behind, 2).unwrap();
-        let replaced = state.rows_epoch.load(Ordering::SeqCst);
+    if content(&lagging) != before {
+        let marked = is_interrupted(&*lagging, 2).unwrap();
+        let rows_epoch = state.rows_epoch.load(Ordering::SeqCst);
         assert!(
-            replaced == 1 || marked,
+            rows_epoch == 1 || marked,
             "rows were taken away behind readers"
         );
     }
     if !loses_power {
         // Writes survive a process kill.
-        behind.persist().unwrap();
+        lagging.persist().unwrap();
     }
-    (done, behind.after_crash(), before)
+    (done, lagging.after_crash(), before)
 }
 
 #[test]
@@ -127,17 +127,17 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
             let spool = MemorySpool::default();
             let (done, engine, before) = installed(writes, loses_power, &spool);
             let engine = Arc::new(engine);
-            let half = is_interrupted(&*engine, 2).unwrap();
+            let interrupted = is_interrupted(&*engine, 2).unwrap();
             let (reported, _events) = tokio::sync::mpsc::unbounded_channel();
             let descriptor = super::Descriptor::uninitialized(2);
             let beginning = InitialState::Empty(descriptor);
             let state = RangeState::open(Arc::<MemoryEngine>::clone(&engine), beginning, reported);
-            assert_eq!(RangeMachine::new(state.unwrap()).is_err(), half);
+            assert_eq!(RangeMachine::new(state.unwrap()).is_err(), interrupted);
             finish(&*engine, &spool).unwrap();
             let found = content(&engine);
-            assert!(found == whole || (found == before && !half && !done));
+            assert!(found == whole || (found == before && !interrupted && !done));
             assert!(spool.find(GroupId(2), 1).unwrap().is_none(), "it is kept");
-            half_done += usize::from(half);
+            half_done += usize::from(interrupted);
             if done {
                 break;
             }

@@ -57,7 +57,7 @@ pub struct ForeignIntent {
 struct IntentRun {
     last: Bytes,
     /// Number of unresolved intents.
-    left: usize,
+    unresolved: usize,
 }
 
 /// The compressed runs of one transaction, by first key.
@@ -79,8 +79,8 @@ impl IntentRuns {
     fn within(&self, span: &Span) -> impl Iterator<Item = Span> {
         let from = self.around(&span.start).unwrap_or(&span.start);
         let bounds = (Bound::Included(from), Bound::Excluded(&span.end));
-        let near = (*from < span.end).then(|| self.by_first.range::<Bytes, _>(bounds));
-        near.into_iter().flatten().filter_map(|(first, key_run)| {
+        let overlapping = (*from < span.end).then(|| self.by_first.range::<Bytes, _>(bounds));
+        overlapping.into_iter().flatten().filter_map(|(first, key_run)| {
             let all = Span {
                 start: first.clone(),
                 end: after(&key_run.last),
@@ -98,16 +98,16 @@ impl IntentRuns {
     }
 
     /// Adds a run and merges overlapping ones: a retried prewrite may be batched differently.
-    fn add(&mut self, mut first: Bytes, mut last: Bytes, mut left: usize) {
-        while let Some(near) = self.touching(&first, &last).cloned() {
-            let Some(other) = self.by_first.remove(&near) else {
+    fn add(&mut self, mut first: Bytes, mut last: Bytes, mut unresolved: usize) {
+        while let Some(overlapping) = self.touching(&first, &last).cloned() {
+            let Some(other) = self.by_first.remove(&overlapping) else {
                 break;
             };
-            first = first.min(near);
+            first = first.min(overlapping);
             last = last.max(other.last);
-            left += other.left;
+            unresolved += other.unresolved;
         }
-        self.by_first.insert(first, IntentRun { last, left });
+        self.by_first.insert(first, IntentRun { last, unresolved });
     }
 }
 
@@ -126,13 +126,13 @@ impl IntentIndex {
         self.by_key.len() + self.compressed_count
     }
 
-    fn add_run(&mut self, start: Timestamp, primary: &Bytes, keys: (Bytes, Bytes), left: usize) {
+    fn add_run(&mut self, start: Timestamp, primary: &Bytes, keys: (Bytes, Bytes), unresolved: usize) {
         let key_runs = self.key_runs.entry(start).or_insert_with(|| IntentRuns {
             primary: primary.clone(),
             by_first: BTreeMap::new(),
         });
-        key_runs.add(keys.0, keys.1, left);
-        self.compressed_count += left;
+        key_runs.add(keys.0, keys.1, unresolved);
+        self.compressed_count += unresolved;
     }
 
     fn remove(&mut self, start: Timestamp, key: &Bytes) {
@@ -147,9 +147,9 @@ impl IntentIndex {
             return;
         };
         if let Some(key_run) = key_runs.by_first.get_mut(&first) {
-            key_run.left = key_run.left.saturating_sub(1);
+            key_run.unresolved = key_run.unresolved.saturating_sub(1);
             self.compressed_count = self.compressed_count.saturating_sub(1);
-            if key_run.left == 0 {
+            if key_run.unresolved == 0 {
                 key_runs.by_first.remove(&first);
             }
         }
@@ -160,8 +160,8 @@ impl IntentIndex {
 
     /// Whether an intent of transaction `start` blocks a read by transaction `own` at `before`.
     fn blocks_read(&self, start: Timestamp, own: Timestamp, before: Timestamp) -> bool {
-        let above = || self.min_commits.get(&start);
-        start != own && start < before && above().is_none_or(|above| *above < before)
+        let min_commit = || self.min_commits.get(&start);
+        start != own && start < before && min_commit().is_none_or(|min_commit| *min_commit < before)
     }
 }
 
@@ -270,7 +270,7 @@ impl Intents {
         if self.is_empty() {
             return Ok(());
         }
-        let cut = {
+        let has_run_outside = {
             let index_lock = self.index_lock.read();
             let mut key_runs = index_lock
                 .key_runs
@@ -278,7 +278,7 @@ impl Intents {
                 .flat_map(|key_runs| &key_runs.by_first);
             key_runs.any(|(first, key_run)| !span.contains(first) || !span.contains(&key_run.last))
         };
-        if cut {
+        if has_run_outside {
             return self.load(span);
         }
         let mut index_lock = self.index_lock.write();
@@ -297,8 +297,8 @@ impl Intents {
         if index_lock.min_commits.len() >= MIN_COMMITS_MAX {
             index_lock.min_commits.clear();
         }
-        let above = index_lock.min_commits.entry(start).or_default();
-        *above = at.max(*above);
+        let min_commit = index_lock.min_commits.entry(start).or_default();
+        *min_commit = at.max(*min_commit);
     }
 
     /// The first intent in `read` of a transaction other than `own` that may have committed below
@@ -312,16 +312,16 @@ impl Intents {
         if self.is_empty() {
             return Ok(None);
         }
-        let suspects: Vec<(Timestamp, Bytes, Span)> = {
+        let run_parts: Vec<(Timestamp, Bytes, Span)> = {
             let index_lock = self.index_lock.read();
-            let counts = |start| index_lock.blocks_read(start, own, before);
-            let of_note = |(_, head): &(&Bytes, &IntentHeader)| counts(head.start);
+            let blocks = |start| index_lock.blocks_read(start, own, before);
+            let is_blocking = |(_, head): &(&Bytes, &IntentHeader)| blocks(head.start);
             let found = match read {
-                ReadSpan::Point(key) => index_lock.by_key.get_key_value(key).filter(of_note),
+                ReadSpan::Point(key) => index_lock.by_key.get_key_value(key).filter(is_blocking),
                 ReadSpan::Range(span) if span.start < span.end => index_lock
                     .by_key
                     .range::<Bytes, _>((Bound::Included(&span.start), Bound::Excluded(&span.end)))
-                    .find(of_note),
+                    .find(is_blocking),
                 ReadSpan::Range(_) => None,
             };
             if let Some((key, head)) = found {
@@ -341,14 +341,14 @@ impl Intents {
             let key_runs = index_lock
                 .key_runs
                 .iter()
-                .filter(|(start, _)| counts(**start));
-            let near = key_runs.flat_map(|(start, key_runs)| {
+                .filter(|(start, _)| blocks(**start));
+            let overlapping = key_runs.flat_map(|(start, key_runs)| {
                 let within = key_runs.within(&span);
                 within.map(|part| (*start, key_runs.primary.clone(), part))
             });
-            near.collect()
+            overlapping.collect()
         };
-        for (start, primary, part) in suspects {
+        for (start, primary, part) in run_parts {
             if let Some(key) = self.first_of(start, &part)? {
                 return Ok(Some(ForeignIntent {
                     key,
@@ -418,12 +418,12 @@ impl Intents {
         Ok(found)
     }
 
-    /// Up to `most` keys in `span` with an intent of the transaction, the first ones, in order.
+    /// Up to `limit` keys in `span` with an intent of the transaction, the first ones, in order.
     pub(crate) fn keys_of_txn(
         &self,
         start: Timestamp,
         span: &Span,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<Bytes>, Error> {
         let (mut keys, key_runs) = {
             let index_lock = self.index_lock.read();
@@ -432,7 +432,7 @@ impl Intents {
                 (span.start < span.end).then(|| index_lock.by_key.range::<Bytes, _>(bounds));
             let within = within.into_iter().flatten();
             let own = within.filter(|(_, head)| head.start == start);
-            let keys: Vec<Bytes> = own.map(|(key, _)| key.clone()).take(most).collect();
+            let keys: Vec<Bytes> = own.map(|(key, _)| key.clone()).take(limit).collect();
             let key_runs = index_lock.key_runs.get(&start);
             let key_runs = key_runs
                 .into_iter()
@@ -441,7 +441,7 @@ impl Intents {
         };
         let mut compressed_count = 0;
         for part in key_runs {
-            if compressed_count >= most {
+            if compressed_count >= limit {
                 break;
             }
             self.visit(&part, |key, intent| {
@@ -449,19 +449,19 @@ impl Intents {
                     keys.push(key);
                     compressed_count += 1;
                 }
-                compressed_count < most
+                compressed_count < limit
             })?;
         }
         keys.sort_unstable();
-        keys.truncate(most);
+        keys.truncate(limit);
         Ok(keys)
     }
 
-    /// One intent of each transaction that began before `before`, up to `most`.
+    /// One intent of each transaction that began before `before`, up to `limit`.
     pub(crate) fn older_than(
         &self,
         before: Timestamp,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<ForeignIntent>, Error> {
         if self.is_empty() {
             return Ok(Vec::new());
@@ -470,7 +470,7 @@ impl Intents {
         let key_runs: Vec<(Timestamp, Bytes, Span)> = {
             let index_lock = self.index_lock.read();
             for (key, head) in &index_lock.by_key {
-                if head.start < before && found.len() < most {
+                if head.start < before && found.len() < limit {
                     found.entry(head.start).or_insert_with(|| ForeignIntent {
                         key: key.clone(),
                         start: head.start,
@@ -478,7 +478,7 @@ impl Intents {
                     });
                 }
             }
-            let old = index_lock.key_runs.range(..before).take(most);
+            let old = index_lock.key_runs.range(..before).take(limit);
             let first = old.filter_map(|(start, key_runs)| {
                 let (first, key_run) = key_runs.by_first.first_key_value()?;
                 let span = Span {
@@ -499,7 +499,7 @@ impl Intents {
                 found.entry(start).or_insert(foreign);
             }
         }
-        Ok(found.into_values().take(most).collect())
+        Ok(found.into_values().take(limit).collect())
     }
 
     /// Waits until `foreign` is resolved.
@@ -558,7 +558,7 @@ impl Intents {
             }),
             "the intent runs of a transaction do not overlap",
         )?;
-        let compressed: usize = runs().flatten().map(|(_, run)| run.left).sum();
+        let compressed: usize = runs().flatten().map(|(_, run)| run.unresolved).sum();
         let (mut stored, mut are_indexed) = (0, true);
         self.visit(span, |key, Intent { start, .. }| {
             stored += 1;

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 /// Sampling interval, in requests.
 const SAMPLED_EVERY: u64 = 64;
 /// Number of samples whose median becomes the candidate.
-const KEYS: usize = 64;
+const MEDIAN_SAMPLES: usize = 64;
 /// Number of samples that test a candidate.
 const SAMPLES_MIN: u32 = 128;
 /// Each side of a split needs at least `1 / SIDE_DIVISOR` of those samples.
@@ -28,7 +28,7 @@ const SIDE_DIVISOR: u32 = 4;
 
 /// Half-life of the per-node request counts. A pause does not change the top node; equal load from another
 /// node does after this long.
-const HALVED_AFTER: Duration = Duration::from_secs(10);
+const HALF_LIFE: Duration = Duration::from_secs(10);
 
 /// The node that sends the most requests to a range. The counts decay over time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -93,23 +93,22 @@ impl Load {
         }
     }
 
-    /// Updates the statistics and returns requests per second. `passed` is the time since the last call;
-    /// `own` is the local node.
-    pub(crate) fn update(&self, passed: Duration, own: NodeId) -> u64 {
+    /// Updates the statistics and returns requests per second. `elapsed` is the time since the last call.
+    pub(crate) fn update(&self, elapsed: Duration, local_node: NodeId) -> u64 {
         let others = std::mem::take(&mut *self.remote_requests.lock());
         let requests = self.requests.load(Ordering::Relaxed);
-        let passed = passed.as_secs_f64();
+        let elapsed = elapsed.as_secs_f64();
         let mut last_sample = self.last_sample.lock();
         let new = requests.saturating_sub(last_sample.requests);
         last_sample.requests = requests;
-        last_sample.rate = (last_sample.rate + new as f64 / passed.max(0.001)) / 2.0;
-        let kept = 0.5_f64.powf(passed / HALVED_AFTER.as_secs_f64());
+        last_sample.rate = (last_sample.rate + new as f64 / elapsed.max(0.001)) / 2.0;
+        let decay = 0.5_f64.powf(elapsed / HALF_LIFE.as_secs_f64());
         last_sample.recent_requests.retain(|_, requests| {
-            *requests *= kept;
+            *requests *= decay;
             *requests >= 1.0
         });
-        let here = new.saturating_sub(others.values().sum());
-        for (node, new) in others.into_iter().chain([(own, here)]) {
+        let local_requests = new.saturating_sub(others.values().sum());
+        for (node, new) in others.into_iter().chain([(local_node, local_requests)]) {
             *last_sample.recent_requests.entry(node).or_default() += new as f64;
         }
         last_sample.rate as u64
@@ -128,12 +127,12 @@ impl Load {
             .recent_requests
             .iter()
             .max_by(|(_, a), (_, b)| a.total_cmp(b));
-        let user = most.map(|(node, requests)| RequestSource {
+        let source = most.map(|(node, requests)| RequestSource {
             node: *node,
             requests: *requests as u64,
             total_requests: last_sample.recent_requests.values().sum::<f64>() as u64,
         });
-        user.filter(|user| user.requests > 0)
+        source.filter(|source| source.requests > 0)
     }
 
     /// A split key that balances the load, if one is found. Sampling restarts once a candidate is accepted or
@@ -150,9 +149,9 @@ impl Samples {
             Some(candidate) => candidate.above += 1,
             None => {
                 self.keys.push(Bytes::copy_from_slice(key));
-                if self.keys.len() >= KEYS {
+                if self.keys.len() >= MEDIAN_SAMPLES {
                     self.keys.sort();
-                    let key = self.keys.swap_remove(KEYS / 2);
+                    let key = self.keys.swap_remove(MEDIAN_SAMPLES / 2);
                     self.keys.clear();
                     self.candidate = Some(SplitCandidate {
                         key,
@@ -165,8 +164,8 @@ impl Samples {
     }
 
     fn split_key(&mut self) -> Option<Bytes> {
-        let judged = |c: &&SplitCandidate| c.below + c.above >= SAMPLES_MIN;
-        let SplitCandidate { key, below, above } = self.candidate.as_ref().filter(judged)?;
+        let has_enough_samples = |c: &&SplitCandidate| c.below + c.above >= SAMPLES_MIN;
+        let SplitCandidate { key, below, above } = self.candidate.as_ref().filter(has_enough_samples)?;
         let even = (*below).min(*above) >= (below + above) / SIDE_DIVISOR;
         let found = even.then(|| key.clone());
         self.candidate = None;
@@ -183,10 +182,10 @@ mod tests {
     }
 
     /// Requests needed to pick and test a candidate.
-    const ENOUGH: u64 = SAMPLED_EVERY * (KEYS as u64 + SAMPLES_MIN as u64 - 1) + 1;
+    const ENOUGH: u64 = SAMPLED_EVERY * (MEDIAN_SAMPLES as u64 + SAMPLES_MIN as u64 - 1) + 1;
 
     #[test]
-    fn keys_all_over_are_parted_in_their_middle() {
+    fn uniform_load_is_split_near_the_median() {
         let load = Load::default();
         for n in 0..ENOUGH {
             assert_eq!(load.split_key(), None);
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_only_grow_and_a_single_key_are_not_parted() {
+    fn ascending_keys_and_a_single_hot_key_cause_no_split() {
         for grows in [0, 1] {
             let load = Load::default();
             for n in 0..5 * ENOUGH {
@@ -236,12 +235,12 @@ mod tests {
             load.top_source()
         };
         assert_eq!(seconds(1, 0, 0), None);
-        let user = seconds(20, 10, 990).unwrap();
-        assert_eq!(user.node, NodeId(2));
-        assert!(user.requests > 10_000 && user.requests * 100 >= user.total_requests * 98);
+        let source = seconds(20, 10, 990).unwrap();
+        assert_eq!(source.node, NodeId(2));
+        assert!(source.requests > 10_000 && source.requests * 100 >= source.total_requests * 98);
         let later = seconds(10, 0, 0).unwrap();
         assert_eq!(later.node, NodeId(2));
-        assert!(later.requests.abs_diff(user.requests / 2) < 10);
+        assert!(later.requests.abs_diff(source.requests / 2) < 10);
         assert_eq!(seconds(12, 1_000, 0).unwrap().node, NodeId(1));
         assert_eq!(seconds(300, 0, 0), None);
     }

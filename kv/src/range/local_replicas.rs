@@ -23,7 +23,7 @@ const LOOKUP_STEPS_MAX: usize = 4;
 /// After a split, the upper keys have no replica until the new range is open; callers retry.
 #[derive(Default)]
 pub struct LocalReplicas {
-    held: RwLock<ReplicaIndex>,
+    index: RwLock<ReplicaIndex>,
 }
 
 #[derive(Default)]
@@ -40,47 +40,47 @@ impl LocalReplicas {
         let Descriptor {
             generation, span, ..
         } = replica.state().descriptor();
-        let mut held = self.held.write();
-        held.by_start
+        let mut index = self.index.write();
+        index.by_start
             .retain(|_, known| known.state().range != range);
         if generation > 0 {
-            held.by_start.insert(span.start, Arc::clone(&replica));
+            index.by_start.insert(span.start, Arc::clone(&replica));
         }
-        held.by_range.insert(range, replica);
+        index.by_range.insert(range, replica);
     }
 
     /// Forgets the replica of a range.
     pub fn remove(&self, range: u64) {
-        let mut held = self.held.write();
-        held.by_start
+        let mut index = self.index.write();
+        index.by_start
             .retain(|_, known| known.state().range != range);
-        held.by_range.remove(&range);
+        index.by_range.remove(&range);
     }
 
     /// The replica that holds `key`.
     pub fn at(&self, key: &[u8]) -> Option<Arc<Replica>> {
-        let held = self.held.read();
+        let index = self.index.read();
         let bounds = (Bound::Unbounded, Bound::Included(key));
         // A range that was merged into its left neighbour may still be listed.
-        let mut near = held
+        let mut preceding = index
             .by_start
             .range::<[u8], _>(bounds)
             .rev()
             .take(LOOKUP_STEPS_MAX);
-        let found = near.find(|(_, replica)| replica.state().contains(key));
+        let found = preceding.find(|(_, replica)| replica.state().contains(key));
         found.map(|(_, replica)| Arc::clone(replica))
     }
 
     /// The replica that holds the last keys before `end`.
     pub fn before(&self, end: &[u8]) -> Option<Arc<Replica>> {
-        let held = self.held.read();
+        let index = self.index.read();
         let bounds = (Bound::Unbounded, Bound::Excluded(end));
-        let mut near = held
+        let mut preceding = index
             .by_start
             .range::<[u8], _>(bounds)
             .rev()
             .take(LOOKUP_STEPS_MAX);
-        let found = near.find(|(_, replica)| {
+        let found = preceding.find(|(_, replica)| {
             let descriptor = replica.state().descriptor();
             descriptor.frozen.is_none() && end <= descriptor.span.end.as_ref()
         });
@@ -89,13 +89,13 @@ impl LocalReplicas {
 
     /// The replica of a range.
     pub fn of(&self, range: u64) -> Option<Arc<Replica>> {
-        self.held.read().by_range.get(&range).cloned()
+        self.index.read().by_range.get(&range).cloned()
     }
 
     /// Another range than `range` whose replica holds, or waits for, keys of the span.
     pub fn overlapping(&self, range: u64, span: &Span) -> Option<u64> {
-        let held = self.held.read();
-        let mut others = held.by_range.values();
+        let index = self.index.read();
+        let mut others = index.by_range.values();
         let found = others.find(|replica| {
             let state = replica.state();
             state.range != range && state.claimed_span().intersection(span).is_some()
@@ -105,7 +105,7 @@ impl LocalReplicas {
 
     /// All replicas, by range id.
     pub fn all(&self) -> Vec<Arc<Replica>> {
-        self.held.read().by_range.values().cloned().collect()
+        self.index.read().by_range.values().cloned().collect()
     }
 }
 

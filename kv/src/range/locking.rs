@@ -136,7 +136,7 @@ impl Replica {
         self.row_locks().filter(|_| self.state().contains(key))
     }
 
-    /// Locks many rows at once, as far as they are free: see [`LockTable::acquire_many`].
+    /// Takes compressed locks on an uncontended prefix of the sorted `keys`, and returns its length.
     pub fn request_many_locks(
         &self,
         owner: Owner,
@@ -151,18 +151,18 @@ impl Replica {
         owner: Owner,
         keys: &[Bytes],
         strength: LockStrength,
-        remote_holder: bool,
+        is_remote: bool,
     ) -> usize {
         let Some(locks) = keys.first().and_then(|first| self.locks_of(first)) else {
             return 0;
         };
         let span = self.state().descriptor().span;
-        let here = keys.partition_point(|key| *key < span.end);
+        let in_range = keys.partition_point(|key| *key < span.end);
         locks.acquire_many(
             owner,
-            keys.get(..here).unwrap_or_default(),
+            keys.get(..in_range).unwrap_or_default(),
             strength,
-            remote_holder,
+            is_remote,
         )
     }
 
@@ -178,9 +178,9 @@ impl Replica {
             strength,
             wait,
         } = request;
-        let at_once = self.many_locks(*owner, keys, *strength, true);
-        let mut locked = vec![Locked::Yes(None); at_once];
-        for key in keys.iter().skip(at_once) {
+        let compressed_count = self.many_locks(*owner, keys, *strength, true);
+        let mut locked = vec![Locked::Yes(None); compressed_count];
+        for key in keys.iter().skip(compressed_count) {
             let queue = matches!(wait, LockWait::Wait(_));
             let locks = self.locks_of(key).ok_or(Refusal::Moved)?;
             match locks.acquire_remote(*owner, key, *strength, queue) {
@@ -258,13 +258,13 @@ impl Replica {
         key: Bytes,
         strength: Option<LockStrength>,
     ) -> Result<Option<PrefetchedRow>, Refusal> {
-        let (txn, mut is_new) = (request.owner.txn, false);
+        let (txn, mut is_new_lock) = (request.owner.txn, false);
         if let Some(strength) = strength {
             let Some(table) = self.locks_of(&key) else {
                 return Ok(None);
             };
             match table.acquire_remote(request.owner, &key, strength, false) {
-                Ok(outcome) => is_new = matches!(outcome, LockOutcome::Granted),
+                Ok(outcome) => is_new_lock = matches!(outcome, LockOutcome::Granted),
                 Err(_) => return Ok(None),
             }
         }
@@ -272,7 +272,7 @@ impl Replica {
             return Ok(None);
         };
         let mut locked = None;
-        if is_new && value.is_none() {
+        if is_new_lock && value.is_none() {
             let table = self.locks_of(&key).ok_or(Refusal::Moved)?;
             table.release(txn, [&key]);
         } else if strength.is_some() {

@@ -39,16 +39,18 @@ struct Effects {
     batch: WriteBatch,
     /// Keys written so far; kept only when there are several commands.
     staged: Option<BTreeMap<Bytes, Bytes>>,
+    /// The upper bound of the oracle's timestamp window (range 1 only).
     window: u64,
     catalog_changed_at: u64,
     safe_point: u64,
     /// Commands that update in-memory per-key state, in order, each with the commit timestamp of the versions
     /// it writes, if any.
     to_publish: Vec<(Option<Timestamp>, Command)>,
-    /// Latches to release.
+    /// The term and id of each request whose latches are to be released.
     requests: Vec<(u64, u64)>,
-    /// The staged descriptor, if changed, and the ranges split off.
+    /// The staged descriptor, if changed.
     descriptor: Option<Descriptor>,
+    /// The ranges split off from this one.
     children: Vec<Descriptor>,
     /// The ranges merged into this one, in order.
     merged_ranges: Vec<Descriptor>,
@@ -144,20 +146,20 @@ impl RangeMachine {
             }
             Body::Prewrite(prewrite) => {
                 let (start, primary) = (prewrite.start, &prewrite.primary);
-                let elsewhere = prewrite.mark.for_secondary();
+                let secondary_mark = prewrite.mark.for_secondary();
                 for (key, value) in &prewrite.intents {
                     let mark = match key == primary {
                         true => &prewrite.mark,
-                        false => &elsewhere,
+                        false => &secondary_mark,
                     };
                     let stored = Intent::encode(start, primary, value.as_deref(), mark);
                     effects.batch.put(Space::Meta, meta::intent(key), stored);
                 }
                 effects.to_publish.push((None, command));
             }
-            Body::ClearOpenMark(close) => {
-                let key = meta::intent(&close.primary);
-                effects.batch.put(Space::Meta, key, close.intent.clone());
+            Body::ClearOpenMark(clear) => {
+                let key = meta::intent(&clear.primary);
+                effects.batch.put(Space::Meta, key, clear.intent.clone());
             }
             Body::Resolve(resolve) => {
                 let commit = self.stage_writes(&resolve.writes, effects)?;
@@ -369,7 +371,7 @@ impl RangeMachine {
     /// Updates the recent writes, the watches, the intent index and the count of records.
     fn publish_writes(&self, effects: &Effects) {
         let state = &self.state;
-        let mut watched = true;
+        let mut notifies_watches = true;
         for (commit, command) in &effects.to_publish {
             let (writes, start) = match &command.body {
                 Body::Commit(writes) => (writes, None),
@@ -384,7 +386,7 @@ impl RangeMachine {
             if let Some(commit) = commit {
                 let keys = writes.iter().map(|write| &write.key);
                 state.recent.lock().note(*commit, keys.clone());
-                if watched {
+                if notifies_watches {
                     state.watches.note(*commit, keys.clone());
                 }
                 // All keys of a command lie in one range.
@@ -392,7 +394,7 @@ impl RangeMachine {
                 if metadata.any(|key| keys::is_watched(key)) {
                     state.count_metadata_write();
                 }
-                watched = !state.planted.has(Fault::SkipWatchEvents);
+                notifies_watches = !state.planted.has(Fault::SkipWatchEvents);
             }
             if let (Some(start), Body::Resolve(resolve)) = (start, &command.body) {
                 state.intents.remove(start, resolve.keys());
@@ -423,11 +425,11 @@ fn lies_in(body: &Body, span: &Span) -> bool {
         | Body::Merge(_) => true,
         Body::AbortMerge(abort) => span.contains(&abort.start),
         Body::Prewrite(prewrite) => prewrite.intents.iter().all(|(key, _)| span.contains(key)),
-        Body::ClearOpenMark(close) => span.contains(&close.primary),
+        Body::ClearOpenMark(clear) => span.contains(&clear.primary),
         Body::Split(split) => span.contains(&split.key) && span.start < split.key,
         Body::Resolve(resolve) => {
-            let decided = resolve.record == RecordChange::Stays || span.contains(&resolve.primary);
-            decided && resolve.keys().all(|key| span.contains(key))
+            let holds_record = resolve.record == RecordChange::Stays || span.contains(&resolve.primary);
+            holds_record && resolve.keys().all(|key| span.contains(key))
         }
     }
 }

@@ -154,11 +154,11 @@ pub(super) fn mergeable_pair(engine: &Arc<MemoryEngine>) -> (TestReplica, TestRe
 use Outcome::{Applied, OtherBounds};
 
 #[test]
-fn a_frozen_range_takes_nothing_until_it_is_thawed() {
+fn a_frozen_range_rejects_commands_until_it_is_unfrozen() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut held = TestReplica::open(&engine, 3, "m", "z");
-    assert!(held.state.contains(b"n"));
-    let outcomes = held.apply(vec![
+    let mut replica = TestReplica::open(&engine, 3, "m", "z");
+    assert!(replica.state.contains(b"n"));
+    let outcomes = replica.apply(vec![
         (1, freeze()),
         (1, put("n", "late", 10)),
         (2, put("n", "frozen", 20)),
@@ -168,24 +168,24 @@ fn a_frozen_range_takes_nothing_until_it_is_thawed() {
     let refused = [OtherBounds; 4];
     assert_eq!(outcomes, [&[Applied][..], &refused[..]].concat());
     // Also after a restart.
-    for held in [&held, &TestReplica::open(&engine, 3, "m", "z")] {
-        assert!(held.state.is_frozen() && !held.state.contains(b"n"));
-        assert_eq!(held.get("n"), None);
+    for replica in [&replica, &TestReplica::open(&engine, 3, "m", "z")] {
+        assert!(replica.state.is_frozen() && !replica.state.contains(b"n"));
+        assert_eq!(replica.get("n"), None);
     }
-    let outcomes = held.apply(vec![(2, Body::Unfreeze), (3, put("n", "thawed", 30))]);
+    let outcomes = replica.apply(vec![(2, Body::Unfreeze), (3, put("n", "thawed", 30))]);
     assert_eq!(outcomes, [Applied, Applied]);
-    assert!(held.state.contains(b"n"));
-    assert_eq!(held.get("n").unwrap(), "thawed");
+    assert!(replica.state.contains(b"n"));
+    assert_eq!(replica.get("n").unwrap(), "thawed");
 }
 
 #[test]
-fn a_range_that_absorbs_another_has_all_of_it() {
+fn a_merge_takes_over_rows_intents_and_safe_point() {
     let engine = Arc::new(MemoryEngine::new());
     let (mut left, right) = mergeable_pair(&engine);
-    let elsewhere = LogPosition { term: 1, index: 2 };
+    let other_membership = LogPosition { term: 1, index: 2 };
     let outcomes = left.apply(vec![
         // Evaluated for a different membership.
-        (1, merge_right(&right, elsewhere)),
+        (1, merge_right(&right, other_membership)),
         (1, merge_right(&right, MEMBERS_AT)),
         // Evaluated before the merge.
         (1, put("c", "late", 30)),
@@ -193,16 +193,16 @@ fn a_range_that_absorbs_another_has_all_of_it() {
     ]);
     assert_eq!(outcomes, [OtherBounds, Applied, OtherBounds, Applied]);
     assert_eq!(left.reported(), ["Merged(3)"]);
-    for held in [&left, &TestReplica::open(&engine, 2, "a", "m")] {
+    for replica in [&left, &TestReplica::open(&engine, 2, "a", "m")] {
         let Descriptor {
             generation, span, ..
-        } = held.state.descriptor();
+        } = replica.state.descriptor();
         assert_eq!((generation, &span.end[..]), (3, &b"z"[..]));
-        assert_eq!(held.get("b").unwrap(), "left");
-        assert_eq!(held.get("n").unwrap(), "right");
-        assert_eq!(held.get("p").unwrap(), "one");
-        assert!(held.state.intents.has(b"q", Timestamp(20)).unwrap());
-        assert_eq!(held.state.safe_point(), Timestamp(7));
+        assert_eq!(replica.get("b").unwrap(), "left");
+        assert_eq!(replica.get("n").unwrap(), "right");
+        assert_eq!(replica.get("p").unwrap(), "one");
+        assert!(replica.state.intents.has(b"q", Timestamp(20)).unwrap());
+        assert_eq!(replica.state.safe_point(), Timestamp(7));
     }
     let stored = |key: Vec<u8>| engine.get(Space::Meta, &key).unwrap();
     assert!(
@@ -215,7 +215,7 @@ fn a_range_that_absorbs_another_has_all_of_it() {
 }
 
 #[test]
-fn a_range_is_not_absorbed_that_is_not_frozen_here() {
+fn a_merge_fails_if_the_local_right_replica_is_not_frozen() {
     let engine = Arc::new(MemoryEngine::new());
     let (mut left, mut right) = mergeable_pair(&engine);
     let body = merge_right(&right, MEMBERS_AT);
@@ -245,7 +245,7 @@ fn send(from: &TestReplica, to: &mut TestReplica) -> Result<(), pontoon_raft::St
 }
 
 #[test]
-fn a_snapshot_from_behind_the_merge_closes_what_was_absorbed() {
+fn a_snapshot_from_after_a_merge_removes_the_right_replica() {
     let (ahead, behind) = (Arc::new(MemoryEngine::new()), Arc::new(MemoryEngine::new()));
     let (mut left, right) = mergeable_pair(&ahead);
     let (mut left_behind, mut right_behind) = mergeable_pair(&behind);
@@ -288,7 +288,7 @@ fn a_snapshot_never_takes_the_keys_of_another_range() {
 #[test]
 fn a_frozen_range_stays_until_its_left_neighbour_here_has_the_outcome() {
     let engine = Arc::new(MemoryEngine::new());
-    let _held = mergeable_pair(&engine);
+    let _pair = mergeable_pair(&engine);
     let awaits_after = |key: Vec<u8>, value: Option<&'static str>| {
         let mut batch = WriteBatch::default();
         match value {

@@ -1,5 +1,5 @@
 //! Transaction pushes: a request that finds an intent, or needs a transaction's outcome, queries the range of
-//! the transaction's primary key and may roll the transaction back.
+//! the transaction's primary key (the written key that holds its record) and may roll the transaction back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::meta;
-use crate::mvcc::{self, Intent, Mark, Outcome as Ending, Record};
+use crate::mvcc::{self, Intent, Mark, Outcome, Record};
 use crate::range::command::{Body, ClearOpenMark, RecordChange, Resolve};
 use crate::range::intents::ForeignIntent;
 use crate::range::replica::{Refusal, Replica};
@@ -26,7 +26,7 @@ const PUSH_WAIT_MAX: Duration = Duration::from_millis(50);
 pub enum Status {
     /// Not decided.
     Pending,
-    /// Not decided; its commit timestamp will be above every timestamp issued so far.
+    /// Still writing intents; its commit timestamp will be above every timestamp issued so far.
     Open,
     /// An async commit that needs recovery, because its heartbeat expired or a rollback was requested. It is
     /// committed if all other keys have its intents too.
@@ -37,7 +37,7 @@ pub enum Status {
         others: Arc<[Bytes]>,
     },
     /// Committed or rolled back.
-    Ended(Ending),
+    Ended(Outcome),
     /// Unknown, and started before the safe point: it was rolled back, or its versions have been replaced and
     /// garbage collected.
     Forgotten,
@@ -47,7 +47,7 @@ impl Status {
     /// The status for a caller that found one of its intents: a forgotten commit has no intents left.
     pub fn for_found_intent(self) -> Self {
         match self {
-            Self::Forgotten => Self::Ended(Ending::RolledBack),
+            Self::Forgotten => Self::Ended(Outcome::RolledBack),
             known => known,
         }
     }
@@ -77,10 +77,10 @@ pub enum Probe {
     Never,
 }
 
-/// A command that writes a rollback record at `key` and, if `has` is set, removes the intent there.
-fn rollback(key: &Bytes, start: Timestamp, has: bool) -> Resolve {
+/// A command that writes a rollback record at `key` and, if `has_intent` is set, removes the intent there.
+fn rollback(key: &Bytes, start: Timestamp, has_intent: bool) -> Resolve {
     let record = Record {
-        outcome: Ending::RolledBack,
+        outcome: Outcome::RolledBack,
         spans: Vec::new(),
     };
     Resolve {
@@ -88,7 +88,7 @@ fn rollback(key: &Bytes, start: Timestamp, has: bool) -> Resolve {
         primary: key.clone(),
         record: RecordChange::Put(record.encode()),
         writes: Vec::new(),
-        removed: has.then(|| key.clone()).into_iter().collect(),
+        removed: has_intent.then(|| key.clone()).into_iter().collect(),
     }
 }
 
@@ -150,11 +150,11 @@ impl Replica {
         if intent.is_none() && start < self.state().safe_point() {
             return Ok(Evaluated::Done(Status::Forgotten));
         }
-        let has = intent.is_some();
+        let has_intent = intent.is_some();
         let mark = intent.map(|intent| intent.mark);
-        let spares = !may_roll_back || push == Push::EndUnlessOpen;
+        let spares_open = !may_roll_back || push == Push::EndUnlessOpen;
         match mark {
-            Some(Mark::Open) if spares => return Ok(Evaluated::Done(Status::Open)),
+            Some(Mark::Open) if spares_open => return Ok(Evaluated::Done(Status::Open)),
             _ if !may_roll_back => return Ok(Evaluated::Done(Status::Pending)),
             Some(Mark::Async { from, others }) if push != Push::EndFenced => {
                 return Ok(Evaluated::Done(Status::AsyncUndecided { from, others }));
@@ -162,9 +162,9 @@ impl Replica {
             _ => {}
         }
         if self.state().planted.has(Fault::UnreplicatedRollback) {
-            return Ok(Evaluated::Done(Status::Ended(Ending::RolledBack)));
+            return Ok(Evaluated::Done(Status::Ended(Outcome::RolledBack)));
         }
-        let resolve = rollback(primary, start, has);
+        let resolve = rollback(primary, start, has_intent);
         let resolve = match self.state().planted.has(Fault::ForgetsRollbacks) {
             true => Resolve {
                 record: RecordChange::Stays,
@@ -172,7 +172,7 @@ impl Replica {
             },
             false => resolve,
         };
-        let status = Status::Ended(Ending::RolledBack);
+        let status = Status::Ended(Outcome::RolledBack);
         // Visible data does not change, so readers need not wait.
         let body = Body::Resolve(resolve);
         Ok(Evaluated::Replicate(body, Timestamp::MAX, status))
@@ -219,11 +219,11 @@ impl Replica {
                 return Ok(Evaluated::Done(()));
             }
             let value = intent.value.as_deref();
-            let close = ClearOpenMark {
+            let clear = ClearOpenMark {
                 primary: primary.clone(),
                 intent: Intent::encode(start, primary, value, &Mark::None),
             };
-            Ok(Evaluated::Replicate(Body::ClearOpenMark(close), start, ()))
+            Ok(Evaluated::Replicate(Body::ClearOpenMark(clear), start, ()))
         };
         let keys = Arc::from([primary.clone()]);
         self.under_latches(&keys, evaluate).await
@@ -256,8 +256,8 @@ impl Replica {
         self.under_latches(&keys, evaluate).await
     }
 
-    /// The records in this range with their primary keys, up to `most`.
-    pub fn records(&self, most: usize) -> Result<Vec<(Bytes, Timestamp, Record)>, Error> {
+    /// The records in this range with their primary keys, up to `limit`.
+    pub fn records(&self, limit: usize) -> Result<Vec<(Bytes, Timestamp, Record)>, Error> {
         let span = self.state().descriptor().span;
         let (from, to) = (
             meta::record_bound(&span.start),
@@ -266,7 +266,7 @@ impl Replica {
         let snapshot = self.state().engine.snapshot();
         let mut rows = snapshot.scan(Space::Meta, &from, &to, false);
         let mut found = Vec::new();
-        while found.len() < most
+        while found.len() < limit
             && let Some((key, stored)) = rows.next()?
         {
             let (primary, start) = meta::decode_record(&key)?;

@@ -44,15 +44,15 @@ struct RecentWrite {
 /// The recently written keys.
 #[derive(Debug, Default)]
 pub(crate) struct RecentWrites {
-    /// The newest commit per key in the indexed prefix of `order`.
+    /// The newest commit per key in the indexed prefix of `writes`.
     newest: BTreeMap<Bytes, Timestamp>,
-    order: VecDeque<RecentWrite>,
-    /// Steps that scans of `order` may still take.
+    writes: VecDeque<RecentWrite>,
+    /// Steps that scans of `writes` may still take.
     budget: usize,
-    /// Bytes of the keys in `order`.
+    /// Bytes of the keys in `writes`.
     bytes: usize,
-    /// Length of the prefix of `order` indexed in `newest`. Commits only append; queries index lazily.
-    sorted: usize,
+    /// Length of the prefix of `writes` indexed in `newest`. Commits only append; queries index lazily.
+    indexed_len: usize,
     /// The cache covers every commit after this; `None` until the first validation enables it.
     since: Option<Timestamp>,
     /// The newest recorded commit.
@@ -85,7 +85,7 @@ impl RecentWrites {
         self.budget = STEPS_MAX.min(self.budget + keys.len() * STEPS_PER_KEY);
         for key in keys {
             self.bytes += key.len();
-            self.order.push_back(RecentWrite {
+            self.writes.push_back(RecentWrite {
                 // Copy the key: a slice would pin its whole command in memory.
                 key: Bytes::copy_from_slice(key),
                 hash: crc32c::crc32c(key),
@@ -93,13 +93,13 @@ impl RecentWrites {
                 ceiling: self.last,
             });
         }
-        while self.order.len() > KEYS_MAX || self.bytes > BYTES_MAX {
-            let Some(RecentWrite { key, commit, .. }) = self.order.pop_front() else {
+        while self.writes.len() > KEYS_MAX || self.bytes > BYTES_MAX {
+            let Some(RecentWrite { key, commit, .. }) = self.writes.pop_front() else {
                 break;
             };
             self.bytes -= key.len();
-            if self.sorted > 0 {
-                self.sorted -= 1;
+            if self.indexed_len > 0 {
+                self.indexed_len -= 1;
                 if self.newest.get(&key) == Some(&commit) {
                     self.newest.remove(&key);
                 }
@@ -122,7 +122,7 @@ impl RecentWrites {
 
     /// Whether a write after `at` matches; `None` when the budget ends first.
     fn scan(&mut self, at: Timestamp, matches: impl Fn(&RecentWrite) -> bool) -> Option<bool> {
-        let newest_first = self.order.iter().rev();
+        let newest_first = self.writes.iter().rev();
         for written in newest_first.take_while(|written| written.ceiling > at) {
             debug_assert!(written.commit <= written.ceiling);
             self.budget = self.budget.checked_sub(1)?;
@@ -134,11 +134,11 @@ impl RecentWrites {
     }
 
     fn sort(&mut self) {
-        for RecentWrite { key, commit, .. } in self.order.range(self.sorted..) {
+        for RecentWrite { key, commit, .. } in self.writes.range(self.indexed_len..) {
             let newest = self.newest.entry(key.clone()).or_default();
             *newest = (*newest).max(*commit);
         }
-        self.sorted = self.order.len();
+        self.indexed_len = self.writes.len();
     }
 
     /// Records that every commit applied so far is at or below `now`.
@@ -202,16 +202,16 @@ impl RecentWrites {
     /// Verifies the invariants.
     pub(crate) fn check(&self) -> Result<(), Violation> {
         let mut newest = Timestamp::ZERO;
-        for write in &self.order {
+        for write in &self.writes {
             newest = newest.max(write.commit);
             ensure(
                 newest <= write.ceiling && write.ceiling <= self.last,
                 "a ceiling bounds all earlier writes",
             )?;
         }
-        let bytes: usize = self.order.iter().map(|write| write.key.len()).sum();
+        let bytes: usize = self.writes.iter().map(|write| write.key.len()).sum();
         ensure(
-            bytes == self.bytes && self.sorted <= self.order.len(),
+            bytes == self.bytes && self.indexed_len <= self.writes.len(),
             "the counts of recent writes are exact",
         )
     }
@@ -252,9 +252,9 @@ mod tests {
         note(&mut recent, 9, &[1]);
         note(&mut recent, 3, &[2]);
         let point = ReadSpan::Point(key(1));
-        for asked in 0..=STEPS_PER_KEY {
+        for queries in 0..=STEPS_PER_KEY {
             assert_eq!(recent.written_after(&point, Timestamp(5)), Some(true));
-            assert_eq!(recent.newest.is_empty(), asked < STEPS_PER_KEY);
+            assert_eq!(recent.newest.is_empty(), queries < STEPS_PER_KEY);
         }
     }
 
@@ -322,7 +322,7 @@ mod tests {
     proptest! {
         /// Results reflect all commits, however queries and commits interleave.
         #[test]
-        fn answers_are_those_of_all_commits(
+        fn results_reflect_all_commits(
             steps in proptest::collection::vec((1..200_u64, 0..6_u8, 0..6_u8, any::<bool>()), 1..60)
         ) {
             let mut recent = RecentWrites::default();
@@ -350,7 +350,7 @@ mod tests {
 
         /// Only queries that reach back to evicted writes return `None`.
         #[test]
-        fn only_what_is_remembered_is_answered(
+        fn only_queries_that_reach_evicted_writes_are_unknown(
             first in 1..40_usize, asks in any::<bool>(), scans in any::<bool>()
         ) {
             let mut recent = RecentWrites::default();
@@ -369,7 +369,7 @@ mod tests {
                     prop_assert_eq!(recent.written_after(&read, Timestamp(9 + n)), Some(true));
                 }
             }
-            prop_assert!(recent.order.len() <= KEYS_MAX);
+            prop_assert!(recent.writes.len() <= KEYS_MAX);
             let newest = Timestamp(9 + commits as u64);
             let read = ReadSpan::Point(many[0].clone());
             prop_assert_eq!(recent.written_after(&read, newest), Some(false));

@@ -191,6 +191,7 @@ impl Replica {
         }
     }
 
+    /// Rejects a read below the safe point.
     pub(super) fn check_history(&self, at: Timestamp) -> Result<(), Error> {
         let safe_point = self.state.safe_point();
         if at < safe_point {
@@ -255,14 +256,14 @@ impl Replica {
         Ok(value)
     }
 
-    /// An intent in `span` of another transaction than `own` that may have committed below `at`.
+    /// An intent in `span` of another transaction than `own_txn` that may have committed below `at`.
     fn foreign_intent(
         &self,
         span: &ReadSpan,
-        own: Timestamp,
+        own_txn: Timestamp,
         at: Timestamp,
     ) -> Result<Option<ForeignIntent>, Error> {
-        self.state.intents.foreign(span, own, at)
+        self.state.intents.foreign(span, own_txn, at)
     }
 
     /// Waits until all commits that a read of `span` at `at` must see are applied; fails on a blocking
@@ -273,7 +274,7 @@ impl Replica {
     pub(super) async fn prepare_read(
         &self,
         span: &ReadSpan,
-        own: Timestamp,
+        own_txn: Timestamp,
         at: Timestamp,
     ) -> Result<(), Refusal> {
         if self.leadership().is_none() {
@@ -289,7 +290,7 @@ impl Replica {
         if self.state.planted.has(Fault::SkipIntents) {
             return Ok(());
         }
-        match self.foreign_intent(span, own, at)? {
+        match self.foreign_intent(span, own_txn, at)? {
             Some(foreign) => Err(Refusal::Intent(foreign)),
             None => Ok(()),
         }
@@ -387,17 +388,17 @@ impl Replica {
     }
 
     /// Checks that nothing in `reads` has a version newer than the read, up to `upto`, for the
-    /// transaction `own`.
+    /// transaction `own_txn`.
     pub async fn validate(
         &self,
         reads: &[ReadEntry],
-        own: Timestamp,
+        own_txn: Timestamp,
         upto: Timestamp,
         timestamps: &dyn TimestampSource,
     ) -> Result<(), Refusal> {
         let epoch = self.rows_epoch();
         for read in reads {
-            self.prepare_read(&read.span, own, upto).await?;
+            self.prepare_read(&read.span, own_txn, upto).await?;
             // Tombstones written since the read may have been collected: the safe point can pass a
             // transaction of another node.
             self.check_history(read.at)?;
@@ -490,9 +491,9 @@ impl Replica {
         if let Some(first) = keys.first() {
             self.state.load.note(first);
         }
-        let mut unknown = is_retry;
+        let mut may_have_committed = is_retry;
         for _ in 0..ATTEMPTS_MAX {
-            let attempt = if unknown {
+            let attempt = if may_have_committed {
                 let again = self.attempt(request, &keys, timestamps, true);
                 let again = self.runtime.timeout(self.time_limit, again).boxed().await;
                 again.unwrap_or(Err(Error::Ambiguous.into()))
@@ -504,15 +505,15 @@ impl Replica {
             match attempt {
                 Ok(Attempt::Committed(at)) => return Ok(at),
                 Ok(Attempt::Again) => self.runtime.sleep(RETRY).boxed().await,
-                Ok(Attempt::Unknown) => unknown = true,
+                Ok(Attempt::Unknown) => may_have_committed = true,
                 Err(
                     Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
                     | Refusal::NotLeader(_),
-                ) if unknown => return Err(Error::Ambiguous.into()),
+                ) if may_have_committed => return Err(Error::Ambiguous.into()),
                 Err(refusal) => return Err(refusal),
             }
         }
-        if unknown {
+        if may_have_committed {
             return Err(Error::Ambiguous.into());
         }
         let message = format!("range {} changes leaders too often", self.state.range);
@@ -635,25 +636,25 @@ impl Replica {
     /// Delays some proposals before they reach the log.
     #[cfg(test)]
     async fn delay_proposal(&self) {
-        let most = self.state.proposal_delay_ms.load(Ordering::Relaxed);
-        if most == 0 {
+        let delay_ms_max = self.state.proposal_delay_ms.load(Ordering::Relaxed);
+        if delay_ms_max == 0 {
             return;
         }
         let turn = self.state.delayed_proposals.fetch_add(1, Ordering::Relaxed);
         if turn.is_multiple_of(DELAY_EVERY) {
-            let wait = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) % most;
+            let wait = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) % delay_ms_max;
             self.runtime.sleep(Duration::from_millis(wait)).await;
         }
     }
 
     /// Refuses when one of `keys` has an intent of another transaction.
-    fn no_intent_on(&self, own: Timestamp, keys: &[Bytes]) -> Result<(), Refusal> {
+    fn no_intent_on(&self, own_txn: Timestamp, keys: &[Bytes]) -> Result<(), Refusal> {
         if self.state.intents.is_empty() {
             return Ok(());
         }
         for key in keys {
             let point = ReadSpan::Point(key.clone());
-            if let Some(foreign) = self.foreign_intent(&point, own, Timestamp::MAX)? {
+            if let Some(foreign) = self.foreign_intent(&point, own_txn, Timestamp::MAX)? {
                 return Err(Refusal::Intent(foreign));
             }
         }
@@ -699,7 +700,7 @@ impl Replica {
 
 /// Commands up to this size are acknowledged before they are applied. A stream of larger ones could build an
 /// unbounded apply backlog.
-const EARLY_BYTES_MAX: usize = 64 << 10;
+const EARLY_ACK_BYTES_MAX: usize = 64 << 10;
 
 /// Rejects a command with a key that exceeds the engine's limit.
 fn check_keys(body: &Body) -> Result<(), Error> {
@@ -721,7 +722,7 @@ async fn replicate(
     guard.in_flight(command.term);
     let encoded = command.encode();
     // A merge can be rejected on apply for reasons other than term and bounds.
-    let waits_for_apply = matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_BYTES_MAX;
+    let waits_for_apply = matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_ACK_BYTES_MAX;
     let proposed = if waits_for_apply {
         group.propose(encoded).await.map(Committed::Applied)
     } else {

@@ -1,8 +1,8 @@
 //! Raft snapshots: a replica's whole state, encoded for a peer that is too far behind.
 //!
 //! ```text
-//! window (8) ‖ announced (8) ‖ safe point (8) ‖ descriptor        the first chunk
-//! { space (1) ‖ key length (4) ‖ value length (4) ‖ key ‖ value }   the others
+//! oracle window (8) ‖ last catalog change (8) ‖ safe point (8) ‖ descriptor   the first chunk
+//! { space (1) ‖ key length (4) ‖ value length (4) ‖ key ‖ value }             the others
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -66,7 +66,7 @@ pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
     })
 }
 
-/// The keyspaces of a range with their bounds.
+/// The engine spans that hold a range's data: keyspace, tag in a chunk, start and end.
 pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 5] {
     [
         (Space::Kv, KV, span.start.to_vec(), span.end.to_vec()),

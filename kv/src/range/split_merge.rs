@@ -75,7 +75,7 @@ fn unavailable(message: String) -> Refusal {
 }
 
 impl Replica {
-    /// Gives the keys from `key` on to a new range, on every replica. Returns when that is applied
+    /// Gives the keys from `key` on to the new range `child`, on every replica. Returns when that is applied
     /// here.
     ///
     /// Invariant: no write to the moved keys is in flight: the split latches the whole range from evaluation
@@ -232,11 +232,11 @@ impl Replica {
             self.await_leadership().await?;
         }
         let span = self.state().descriptor().span;
-        let waits = !self.state().planted.has(Fault::SkipBounds);
-        let takes_turns = waits && !self.state().planted.has(Fault::OverlapsSplits);
+        let latches_span = !self.state().planted.has(Fault::SkipBounds);
+        let latches_bounds = latches_span && !self.state().planted.has(Fault::OverlapsSplits);
         let latches = LatchRequest {
-            writes: Arc::from_iter(takes_turns.then_some(BOUNDS_LATCH)),
-            reads: Vec::from_iter(waits.then(|| ReadSpan::Range(span.clone()))),
+            writes: Arc::from_iter(latches_bounds.then_some(BOUNDS_LATCH)),
+            reads: Vec::from_iter(latches_span.then(|| ReadSpan::Range(span.clone()))),
         };
         let guard = self.latched(latches).await;
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
@@ -260,7 +260,7 @@ impl Replica {
         guard: LatchGuard,
         leadership: Leadership,
         body: Body,
-        before: u64,
+        old_generation: u64,
     ) -> Result<(), Refusal> {
         match self.propose_latched(guard, leadership, body).await? {
             ProposalOutcome::Done => {}
@@ -268,7 +268,7 @@ impl Replica {
             ProposalOutcome::Unknown => return Err(Error::Ambiguous.into()),
         }
         let applied = async {
-            while self.state().descriptor.read().generation == before {
+            while self.state().descriptor.read().generation == old_generation {
                 self.runtime.sleep(APPLY_WAIT).await;
             }
         };

@@ -30,9 +30,10 @@ pub struct RangeState {
     pub(crate) locks: Arc<LockTable>,
     /// The term to which `locks` belong.
     pub(crate) locks_term: AtomicU64,
-    /// Locks handed over by the previous leader or the parent range, for this replica's next term as leader.
+    /// Locks handed over by the previous leader or by a split, for this replica's next term as leader.
     inherited: Mutex<MovedLocks>,
     pub(crate) recent: Mutex<RecentWrites>,
+    /// Track the keys written to spans, for cache invalidation.
     pub(crate) watches: Arc<Watches>,
     pub(crate) intents: Intents,
     /// Number of transaction records in the range. Exact, since a record is put only if absent and removed
@@ -40,8 +41,9 @@ pub struct RangeState {
     pub(crate) records: AtomicUsize,
     /// Heartbeats of the transactions whose primary key is in this range.
     pub(crate) heartbeats: TxnHeartbeats,
+    /// The fault that a test injects, if any.
     pub(crate) planted: Planted,
-    /// Not a bug: maximum delay between evaluating and proposing some commands, so that leadership can move
+    /// For tests: maximum delay between evaluating and proposing some commands, so that leadership can move
     /// away and back in between.
     #[cfg(test)]
     pub(crate) proposal_delay_ms: AtomicU64,
@@ -64,6 +66,7 @@ pub struct RangeState {
     /// each other.
     pub(crate) write_mutex: Mutex<()>,
     pub(crate) applied: Mutex<AppliedState>,
+    /// The last applied position that survives a power failure.
     pub(crate) durable: Mutex<Option<LogPosition>>,
     /// Bytes of rows written since the range was measured.
     pub(crate) written: AtomicU64,
@@ -114,14 +117,14 @@ impl RangeState {
     /// Loads the state of a replica from the engine, or creates it.
     pub fn open(
         engine: Arc<dyn Engine>,
-        beginning: InitialState,
+        initial_state: InitialState,
         events: UnboundedSender<ReplicaEvent>,
     ) -> Result<Arc<Self>, Error> {
-        let (InitialState::Empty(initial) | InitialState::Awaits(initial)) = &beginning;
+        let (InitialState::Empty(initial) | InitialState::Awaits(initial)) = &initial_state;
         let range = initial.range;
         let stored = engine.get(Space::Meta, &meta::descriptor(range))?;
         let (mut awaited, mut empty) = (None, false);
-        let descriptor = match (stored, beginning) {
+        let descriptor = match (stored, initial_state) {
             (Some(stored), _) => Descriptor::decode(&stored)?,
             (None, InitialState::Awaits(descriptor)) => {
                 awaited = Some(descriptor);
@@ -217,7 +220,7 @@ impl RangeState {
         Ok(())
     }
 
-    /// Extends the range after merges, which a split may have followed.
+    /// Extends the range after merges, which reach up to `end`; a split may have followed them.
     ///
     /// Invariant: intents are indexed before readers see their keys within the bounds, and dropped only after
     /// readers see them outside.
@@ -345,8 +348,8 @@ impl RangeState {
 
     /// Invalidates running reads and the closed timestamp before the rows are replaced or permanently
     /// removed.
-    pub(crate) fn invalidate_reads(&self, for_good: bool) {
-        self.removed.fetch_or(for_good, Ordering::AcqRel);
+    pub(crate) fn invalidate_reads(&self, is_removed: bool) {
+        self.removed.fetch_or(is_removed, Ordering::AcqRel);
         self.closed.store(0, Ordering::SeqCst);
         self.rows_epoch.fetch_add(1, Ordering::SeqCst);
     }
