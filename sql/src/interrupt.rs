@@ -1,7 +1,7 @@
 //! Cooperative interruption of the statement running on this thread.
 //!
 //! A statement is interrupted by a cancel request, by `statement_timeout`, or by a client disconnect. A
-//! waiting statement stops at once ([`Bounds::run`] in `session/cancel` drops the future); CPU-bound code
+//! waiting statement stops at once ([`Interrupts::run`] in `engine/cancel` drops the future); CPU-bound code
 //! stops only at an interrupt check. Every loop that input can make long therefore calls [`check`], or counts
 //! its steps with [`InterruptCounter`], and propagates the error:
 //!
@@ -18,8 +18,8 @@
 //! * [`InterruptCounter::step`] costs a nanosecond: it counts, and checks every few thousand steps.
 //! * [`sort_by`] is an interruptible sort.
 //! * [`catch_interrupt`] makes infallible code, such as value output, interruptible.
-//! * None of them takes a session: they use the thread-local that [`Bounds::sync_scope`] or `Bounds::run` sets.
-//!   Without it, as in unit tests, they always succeed.
+//! * None of them takes a session: they use the thread-local that [`Interrupts::sync_scope`] or
+//!   `Interrupts::run` sets. Without it, as in unit tests, they always succeed.
 //!
 //! A check only returns an error; the caller must propagate it to stop the statement.
 
@@ -38,7 +38,7 @@ use tokio::sync::Notify;
 use crate::error::{SqlError, SqlState};
 
 /// Cheap steps between two checks.
-const STEPS: u32 = 4_096;
+const STEPS_PER_CHECK: u32 = 4_096;
 /// Interval at which a CPU-bound statement checks for a client disconnect.
 const DISCONNECT_POLL_MS: u64 = 100;
 
@@ -48,7 +48,7 @@ thread_local! {
     static CATCHES: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The start of the clock of [`Flag::next_check_ms`].
+/// The start of the clock of [`CancelState::next_check_ms`].
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Fails with `57014` if the statement running on this thread is interrupted.
@@ -62,9 +62,9 @@ pub fn check() -> Result<(), SqlError> {
 /// Adds to the bytes allocated by this thread's statement; returns the previous total.
 pub(crate) fn count_allocated(bytes: usize) -> usize {
     CURRENT.with_borrow(|current| {
-        let flag = current.as_ref().map(|bounds| &bounds.cancel.0);
-        flag.map_or(0, |flag| {
-            flag.allocated_bytes.fetch_add(bytes, Atomic::Relaxed)
+        let state = current.as_ref().map(|current| &current.cancel.0);
+        state.map_or(0, |state| {
+            state.allocated_bytes.fetch_add(bytes, Atomic::Relaxed)
         })
     })
 }
@@ -92,7 +92,7 @@ impl InterruptCounter {
         self.0 = self
             .0
             .saturating_add(u32::try_from(count).unwrap_or(u32::MAX));
-        if self.0 < STEPS {
+        if self.0 < STEPS_PER_CHECK {
             return Ok(());
         }
         self.0 = 0;
@@ -135,12 +135,12 @@ pub(crate) fn push_escaped(text: &str, escape: impl Fn(char) -> Option<char>, ou
         steps.checkpoint();
         let (plain, special) = rest.split_at(at);
         out.push_str(plain);
-        let mut behind = special.chars();
-        if let Some(c) = behind.next() {
+        let mut remaining = special.chars();
+        if let Some(c) = remaining.next() {
             out.extend(escape(c));
             out.push(c);
         }
-        rest = behind.as_str();
+        rest = remaining.as_str();
     }
     out.push_str(rest);
 }
@@ -192,7 +192,7 @@ struct CancelState {
     hung_up: OnceLock<DisconnectProbe>,
     /// Time of the next disconnect check, in milliseconds since [`EPOCH`].
     next_check_ms: AtomicU64,
-    /// See [`count_allocated`].
+    /// Bytes that the statement has allocated, which determine when it next checks the memory limit.
     allocated_bytes: AtomicUsize,
 }
 
@@ -282,20 +282,20 @@ impl Interrupts {
         Ok(())
     }
 
-    /// Runs `body` with these bounds installed for [`check`].
+    /// Runs `body` with these interrupts installed for [`check`].
     pub(crate) fn sync_scope<T>(&self, body: impl FnOnce() -> T) -> T {
         let _restore = Restore(CURRENT.replace(Some(self.clone())));
         body()
     }
 
-    /// Installs these bounds during each poll of `work`.
+    /// Installs these interrupts during each poll of `work`.
     pub(crate) async fn scope<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         poll_fn(|cx| self.sync_scope(|| work.as_mut().poll(cx))).await
     }
 }
 
-/// Restores the previous bounds on drop, including during a panic.
+/// Restores the previous interrupts on drop, including during a panic.
 struct Restore(Option<Interrupts>);
 
 impl Drop for Restore {
@@ -347,13 +347,13 @@ mod tests {
         let cancelled = bounds(None);
         cancelled.cancel.cancel();
         let timed_out = bounds(Some(Instant::now()));
-        let alone = bounds(None);
-        alone.cancel.watch_client(Box::new(|| true));
+        let disconnected = bounds(None);
+        disconnected.cancel.watch_client(Box::new(|| true));
         let ended = |bounds: &Interrupts| bounds.sync_scope(endless).message.clone();
         assert_eq!(ended(&cancelled), "canceling statement due to user request");
         let late = "canceling statement due to statement timeout";
         assert_eq!(ended(&timed_out), late);
-        assert_eq!(ended(&alone), "canceling statement due to user request");
+        assert_eq!(ended(&disconnected), "canceling statement due to user request");
         assert!(check().is_ok(), "it is over");
     }
 
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn code_without_errors_is_left_where_it_is_caught() {
+    fn a_checkpoint_unwinds_only_inside_catch_interrupt() {
         let statement = bounds(None);
         statement.cancel.cancel();
         let count = || {
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_within_another_has_bounds_of_its_own() {
+    fn a_nested_statement_has_separate_interrupts() {
         let (outer, inner) = (bounds(None), bounds(None));
         inner.cancel.cancel();
         outer.sync_scope(|| {

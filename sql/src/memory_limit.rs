@@ -42,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Process memory above which large allocations are refused.
 static BYTES_MAX: AtomicUsize = AtomicUsize::new(usize::MAX);
 /// Bytes reserved but possibly not yet resident.
-static TAKEN: Mutex<usize> = Mutex::new(0);
+static RESERVED_BYTES: Mutex<usize> = Mutex::new(0);
 
 /// Sets the process memory above which large allocations are refused. The default is unlimited.
 pub fn set_limit(bytes: usize) {
@@ -66,7 +66,7 @@ pub struct Reservation(usize);
 impl Drop for Reservation {
     fn drop(&mut self) {
         if self.0 > 0 {
-            *TAKEN.lock() -= self.0;
+            *RESERVED_BYTES.lock() -= self.0;
         }
     }
 }
@@ -92,16 +92,16 @@ fn reserve_large(bytes: usize) -> Result<Reservation, SqlError> {
     }
     let since = Instant::now();
     loop {
-        let mut taken = TAKEN.lock();
+        let mut reserved = RESERVED_BYTES.lock();
         let Some(used) = used_bytes() else {
             return Ok(Reservation(0));
         };
-        let used = used.saturating_add(*taken);
+        let used = used.saturating_add(*reserved);
         if used.saturating_add(bytes) <= limit {
-            *taken += bytes;
+            *reserved += bytes;
             return Ok(Reservation(bytes));
         }
-        drop(taken);
+        drop(reserved);
         // Waiting on a session thread would block its other sessions.
         if scheduling::is_on_session_thread() || since.elapsed() > TIMEOUT {
             return Err(out_of_memory(bytes, used, limit));

@@ -28,15 +28,16 @@ const WRITE_BYTES: usize = 1 << 20;
 const READ_BYTES: usize = 256 << 10;
 
 /// Callback that reports free disk space.
-type SpillBudget = dyn Fn() -> DiskStats + Send + Sync;
+type DiskStatsFn = dyn Fn() -> DiskStats + Send + Sync;
 
 /// Creates spill files. Cheap to clone.
 #[derive(Clone)]
 pub struct SpillFiles(Arc<Shared>);
 
+/// The directory and the size limit that all spill files of a node share.
 struct Shared {
     scratch: Arc<dyn Scratch>,
-    disk_budget: Box<SpillBudget>,
+    disk_stats: Box<DiskStatsFn>,
     bytes_max: u64,
     /// Bytes of all files.
     used: AtomicU64,
@@ -51,14 +52,14 @@ impl SpillFiles {
 
     /// Files in memory, for tests.
     pub fn in_memory() -> Self {
-        let (scratch, disk_budget) = (Arc::new(MemoryScratch), Box::new(DiskStats::default));
-        Self::new(scratch, disk_budget, u64::MAX)
+        let (scratch, disk_stats) = (Arc::new(MemoryScratch), Box::new(DiskStats::default));
+        Self::new(scratch, disk_stats, u64::MAX)
     }
 
-    fn new(scratch: Arc<dyn Scratch>, disk_budget: Box<SpillBudget>, bytes_max: u64) -> Self {
+    fn new(scratch: Arc<dyn Scratch>, disk_stats: Box<DiskStatsFn>, bytes_max: u64) -> Self {
         Self(Arc::new(Shared {
             scratch,
-            disk_budget,
+            disk_stats,
             bytes_max,
             used: AtomicU64::new(0),
         }))
@@ -73,13 +74,13 @@ impl SpillFiles {
 impl Shared {
     /// Reserves disk space for a write.
     fn take(&self, bytes: u64) -> Result<(), SqlError> {
-        let disk_budget = (self.disk_budget)();
+        let disk_stats = (self.disk_stats)();
         // Commits are refused below the free-space floor; spilling stops at twice the floor.
-        let least = disk_budget
+        let free_bytes_min = disk_stats
             .floor_bytes
             .saturating_mul(2)
             .saturating_add(bytes);
-        if disk_budget.free_bytes.is_some_and(|free| free < least) {
+        if disk_stats.free_bytes.is_some_and(|free| free < free_bytes_min) {
             return Err(full());
         }
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|sum| *sum <= self.bytes_max);
@@ -108,7 +109,7 @@ fn full() -> SqlError {
 }
 
 /// Converts an IO error to an SQL error.
-fn failed(action: &str, error: &io::Error) -> SqlError {
+fn io_error(action: &str, error: &io::Error) -> SqlError {
     if error.kind() == io::ErrorKind::StorageFull {
         return full();
     }
@@ -121,7 +122,7 @@ fn failed(action: &str, error: &io::Error) -> SqlError {
 impl TempFileFactory for SpillFiles {
     fn create_temp_file(&self, _: &str) -> DfResult<Arc<dyn SpillFile>> {
         let file = self.0.scratch.create();
-        let file = file.map_err(|error| external(failed("create", &error)))?;
+        let file = file.map_err(|error| external(io_error("create", &error)))?;
         Ok(Arc::new(Spilled(Arc::new(Contents {
             files: Arc::clone(&self.0),
             file: RwLock::new(file),
@@ -137,6 +138,7 @@ fn external(error: SqlError) -> DataFusionError {
 /// One file.
 struct Spilled(Arc<Contents>);
 
+/// The state of one file, shared with its writer and its readers.
 struct Contents {
     files: Arc<Shared>,
     file: RwLock<Box<dyn ScratchFile>>,
@@ -150,7 +152,7 @@ impl Contents {
         // The reservation is released with the file, even if the write fails.
         self.length.fetch_add(length, Ordering::Relaxed);
         let written = self.file.write().append(bytes);
-        written.map_err(|error| failed("write to", &error))
+        written.map_err(|error| io_error("write to", &error))
     }
 }
 
@@ -180,7 +182,7 @@ impl SpillFile for Spilled {
                 let read = move || contents.file.read().read(at, length);
                 let read = tokio::task::spawn_blocking(read).await;
                 let read = read.map_err(io::Error::other).flatten();
-                let bytes = read.map_err(|error| external(failed("read", &error)))?;
+                let bytes = read.map_err(|error| external(io_error("read", &error)))?;
                 Ok::<_, DataFusionError>(Some((bytes, at + length as u64)))
             }
         })))
@@ -189,7 +191,7 @@ impl SpillFile for Spilled {
     fn open_writer(&self) -> DfResult<Box<dyn SpillWriter>> {
         Ok(Box::new(Writer {
             contents: Arc::clone(&self.0),
-            collected: Vec::with_capacity(WRITE_BYTES),
+            buffer: Vec::with_capacity(WRITE_BYTES),
         }))
     }
 }
@@ -197,26 +199,26 @@ impl SpillFile for Spilled {
 /// A buffered writer for a spill file.
 struct Writer {
     contents: Arc<Contents>,
-    collected: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.collected.len() + bytes.len() > WRITE_BYTES {
+        if self.buffer.len() + bytes.len() > WRITE_BYTES {
             self.flush()?;
         }
         if bytes.len() >= WRITE_BYTES {
             self.contents.append(bytes).map_err(io::Error::other)?;
         } else {
-            self.collected.extend_from_slice(bytes);
+            self.buffer.extend_from_slice(bytes);
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if !self.collected.is_empty() {
-            let written = self.contents.append(&self.collected);
-            self.collected.clear();
+        if !self.buffer.is_empty() {
+            let written = self.contents.append(&self.buffer);
+            self.buffer.clear();
             written.map_err(io::Error::other)?;
         }
         Ok(())
@@ -267,12 +269,12 @@ mod tests {
     #[test]
     fn files_are_limited_in_sum_and_leave_room_for_commits() {
         let with = |free, bytes_max| {
-            let disk_budget = move || DiskStats {
+            let disk_stats = move || DiskStats {
                 free_bytes: Some(free),
                 floor_bytes: 1_000,
                 ..DiskStats::default()
             };
-            SpillFiles::new(Arc::new(MemoryScratch), Box::new(disk_budget), bytes_max)
+            SpillFiles::new(Arc::new(MemoryScratch), Box::new(disk_stats), bytes_max)
         };
         let files = with(u64::MAX, 10);
         let first = written(&files, b"123456").unwrap();

@@ -129,8 +129,8 @@ fn references(p: &mut Parser<'_>, columns: Vec<Ident>) -> Parse<ConstraintKind> 
         if on_delete.is_none() && p.eat(&["on", "delete"]) {
             on_delete = Some(action(p)?);
         } else if on_update.is_none() && p.eat(&["on", "update"]) {
-            let (action, sets) = action(p)?;
-            if !sets.is_empty() {
+            let (action, set_columns) = action(p)?;
+            if !set_columns.is_empty() {
                 let words = action.words();
                 let message =
                     format!("a column list with {words} is only supported for ON DELETE actions");

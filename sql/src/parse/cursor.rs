@@ -204,7 +204,7 @@ impl<'a> Parser<'a> {
         char_position(self.peek().span.start)
     }
 
-    /// A name of a column, table or such.
+    /// A name of a column, table or other object (`ColId` of gram.y).
     pub(super) fn column_id(&mut self) -> Parse<Ident> {
         match &self.peek().token {
             Token::Word(w) if w.quote_style.is_some() || keywords::is_column_name(&w.value) => {
@@ -214,7 +214,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Any word, reserved ones included.
+    /// Any word, reserved ones included (`ColLabel` of gram.y).
     pub(super) fn label(&mut self) -> Parse<Ident> {
         let token = self.peek();
         match &token.token {

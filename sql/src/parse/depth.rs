@@ -44,30 +44,33 @@ pub fn too_repetitive() -> SqlError {
         .with_hint("Compute inner operands as columns of a subquery in FROM.")
 }
 
+/// The nesting within one pair of parentheses or brackets.
 #[derive(Clone, Copy, Default)]
 struct Level {
+    /// Operators of the current expression; each deepens the tree.
     operators: usize,
+    /// AND and OR of the current expression.
     chain: usize,
     /// Open CASE expressions, JOINs and set operations; a comma does not reset this count.
-    cases: usize,
+    constructs: usize,
 }
 
 /// Fails for a statement that nests deeper than the bounds.
 pub(crate) fn check(tokens: &[Lexed]) -> Result<(), SqlError> {
     let mut stack: Vec<Level> = vec![Level::default()];
-    let mut below = 0usize;
+    let mut outer_depth = 0usize;
     for lexed in tokens {
         let depth = stack.len();
         let Some(top) = stack.last_mut() else { break };
         match &lexed.token.token {
             Token::LParen | Token::LBracket => {
-                below += top.operators + top.cases;
+                outer_depth += top.operators + top.constructs;
                 stack.push(Level::default());
             }
             Token::RParen | Token::RBracket if depth > 1 => {
                 stack.pop();
                 if let Some(top) = stack.last_mut() {
-                    below = below.saturating_sub(top.operators + top.cases);
+                    outer_depth = outer_depth.saturating_sub(top.operators + top.constructs);
                     if matches!(lexed.token.token, Token::RBracket) {
                         top.operators += 1;
                     }
@@ -87,8 +90,8 @@ pub(crate) fn check(tokens: &[Lexed]) -> Result<(), SqlError> {
                     top.operators = 0;
                     top.chain = 0;
                 }
-                "case" | "join" | "union" | "except" | "intersect" => top.cases += 1,
-                "end" => top.cases = top.cases.saturating_sub(1),
+                "case" | "join" | "union" | "except" | "intersect" => top.constructs += 1,
+                "end" => top.constructs = top.constructs.saturating_sub(1),
                 "not" | "is" | "collate" | "at" | "like" | "ilike" | "in" | "between"
                 | "isnull" | "notnull" => top.operators += 1,
                 _ => {}
@@ -109,10 +112,10 @@ pub(crate) fn check(tokens: &[Lexed]) -> Result<(), SqlError> {
             | Token::CustomBinaryOperator(_) => top.operators += 1,
             _ => {}
         }
-        let (operators, cases, chain) = stack
+        let (operators, constructs, chain) = stack
             .last()
-            .map_or((0, 0, 0), |l| (l.operators, l.cases, l.chain));
-        if depth + below + operators + cases > DEPTH_MAX || chain > CHAIN_MAX {
+            .map_or((0, 0, 0), |l| (l.operators, l.constructs, l.chain));
+        if depth + outer_depth + operators + constructs > DEPTH_MAX || chain > CHAIN_MAX {
             return Err(too_deep());
         }
     }

@@ -104,6 +104,7 @@ pub(super) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
 /// Memory of an operand, with the spare capacity of the list that holds it.
 const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 
+/// An expression whose operators all have a binding power above `min`.
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Expr> {
     with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
@@ -430,12 +431,12 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
 fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
     /// Operands up to this length may always be copied.
     const COPIED_LENGTH_MAX: usize = 64 << 10;
-    let letters: usize = operands.iter().map(|e| e.to_string().len()).sum();
-    let copied = letters.saturating_sub(position.saturating_mul(8));
+    let text_bytes: usize = operands.iter().map(|e| e.to_string().len()).sum();
+    let copied = text_bytes.saturating_sub(position.saturating_mul(8));
     if copied > COPIED_LENGTH_MAX {
         return Err(super::depth::too_repetitive());
     }
-    crate::memory_limit::track_allocation(letters.min(COPIED_LENGTH_MAX) * size_of::<Expr>())
+    crate::memory_limit::track_allocation(text_bytes.min(COPIED_LENGTH_MAX) * size_of::<Expr>())
 }
 
 fn in_list(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {

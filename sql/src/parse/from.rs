@@ -203,6 +203,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     Ok(table(name, alias))
 }
 
+/// Whether a keyword starts a function with special SQL syntax. `paren`: a parenthesis follows it.
 fn special_call(word: &str, paren: bool) -> bool {
     match word {
         "current_date" | "current_user" | "session_user" | "user" | "current_role"
@@ -216,10 +217,10 @@ fn special_call(word: &str, paren: bool) -> bool {
 
 /// A table or function name; functions may have names that tables may not.
 fn qualified_any(p: &mut Parser<'_>) -> Parse<ObjectName> {
-    let calls = matches!(p.ahead(1), Token::LParen);
+    let is_call = matches!(p.ahead(1), Token::LParen);
     let function_word = match &p.peek().token {
         Token::Word(w) => {
-            calls && w.quote_style.is_none() && super::keywords::is_function_name(&w.value)
+            is_call && w.quote_style.is_none() && super::keywords::is_function_name(&w.value)
         }
         _ => false,
     };

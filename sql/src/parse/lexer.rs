@@ -39,12 +39,12 @@ struct Lexer<'a> {
 /// Tokenizes a text; comments and whitespace are dropped.
 pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let count = text.chars().count();
-    let granted = memory_limit::reserve(count * size_of::<(u32, char)>())?;
+    let reservation = memory_limit::reserve(count * size_of::<(u32, char)>())?;
     let mut chars = Vec::with_capacity(count);
     // No text is longer than 1 GiB.
     let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
     chars.extend(text.char_indices().map(narrow));
-    drop(granted);
+    drop(reservation);
     let mut lexer = Lexer { text, chars, at: 0 };
     let mut out =
         Vec::with_capacity((text.len() / 4).min(memory_limit::LARGE / size_of::<Lexed>()));
@@ -538,8 +538,8 @@ impl Lexer<'_> {
             text.push(c);
             self.at += 1;
         }
-        let free = |t: &str| t.contains(['~', '!', '@', '#', '^', '&', '|', '`', '?', '%']);
-        while text.len() > 1 && text.ends_with(['+', '-']) && !free(&text) {
+        let is_nonstandard = |t: &str| t.contains(['~', '!', '@', '#', '^', '&', '|', '`', '?', '%']);
+        while text.len() > 1 && text.ends_with(['+', '-']) && !is_nonstandard(&text) {
             text.pop();
             self.at -= 1;
         }

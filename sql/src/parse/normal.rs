@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_shows_no_constant_also_where_it_is_cut() {
+    fn constants_are_replaced_even_in_truncated_text() {
         assert_eq!(
             text("SELECT -1, a-2, $2, E'\\n'"),
             "SELECT $3, a-$4, $2, $5"

@@ -47,10 +47,10 @@ pub(super) fn extract_as_of(
     sql: &str,
     tokens: &[Lexed],
 ) -> Result<Option<(Vec<Lexed>, Expr)>, SqlError> {
-    let Some((at, inner)) = find(tokens) else {
+    let Some((at, in_parentheses)) = find(tokens) else {
         return Ok(None);
     };
-    if inner {
+    if in_parentheses {
         let position = tokens
             .get(at)
             .map_or(0, |l| char_position(l.token.span.start));
@@ -66,8 +66,8 @@ pub(super) fn extract_as_of(
         Ok((when, p.index()))
     })?;
     let before = tokens.get(..at).unwrap_or_default();
-    let behind = tokens.get(begin + used..).unwrap_or_default();
-    Ok(Some(([before, behind].concat(), when)))
+    let after = tokens.get(begin + used..).unwrap_or_default();
+    Ok(Some(([before, after].concat(), when)))
 }
 
 /// Recognizes SET TRANSACTION with only this clause, which does not parse once the clause is removed.

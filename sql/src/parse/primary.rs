@@ -163,7 +163,7 @@ fn parenthesised(p: &mut Parser<'_>) -> Parse<Expr> {
 
 /// Parses `type 'text'`, if present.
 fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
-    let multi = matches!(
+    let may_span_tokens = matches!(
         word,
         "double"
             | "timestamp"
@@ -180,10 +180,10 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
             | "float"
             | "interval"
     );
-    let direct = matches!(p.ahead(1), Token::SingleQuotedString(_));
+    let string_follows = matches!(p.ahead(1), Token::SingleQuotedString(_));
     let qualified =
         matches!(p.ahead(1), Token::Period) && matches!(p.ahead(3), Token::SingleQuotedString(_));
-    if !(direct || qualified || multi) || keywords::is_reserved(word) {
+    if !(string_follows || qualified || may_span_tokens) || keywords::is_reserved(word) {
         return Ok(None);
     }
     let parsed = p.attempt(|p| {
@@ -228,9 +228,9 @@ fn name_or_call(p: &mut Parser<'_>) -> Parse<Expr> {
         return p.unexpected();
     };
     let quoted = w.quote_style.is_some();
-    let calls = matches!(p.ahead(1), Token::LParen);
+    let is_call = matches!(p.ahead(1), Token::LParen);
     let allowed = quoted
-        || if calls {
+        || if is_call {
             keywords::is_function_name(&w.value)
         } else {
             keywords::is_column_name(&w.value)

@@ -34,8 +34,8 @@ pub(super) fn paren_is_query(p: &Parser<'_>) -> bool {
 }
 
 /// Looks through nested parentheses for a query, then checks the token after each closing one from the inside
-/// out; includes the outermost if `after`.
-fn paren_query(p: &Parser<'_>, after: bool) -> bool {
+/// out; includes the outermost if `checks_outermost`.
+fn paren_query(p: &Parser<'_>, checks_outermost: bool) -> bool {
     let start = p.index();
     let mut inner = start;
     while matches!(p.token_at(inner).token, Token::LParen) {
@@ -62,10 +62,10 @@ fn paren_query(p: &Parser<'_>, after: bool) -> bool {
             Token::RParen if depth > 0 => depth -= 1,
             Token::RParen => {
                 open -= 1;
-                if open == 0 && !after {
+                if open == 0 && !checks_outermost {
                     return true;
                 }
-                let goes_on = match &p.token_at(at + 1).token {
+                let continues_query = match &p.token_at(at + 1).token {
                     Token::RParen | Token::EOF | Token::SemiColon => true,
                     Token::Word(w) if w.quote_style.is_none() => matches!(
                         w.value.as_str(),
@@ -80,8 +80,8 @@ fn paren_query(p: &Parser<'_>, after: bool) -> bool {
                     ),
                     _ => false,
                 };
-                if !goes_on || open == 0 {
-                    return goes_on;
+                if !continues_query || open == 0 {
+                    return continues_query;
                 }
             }
             Token::EOF | Token::SemiColon => return true,

@@ -391,7 +391,7 @@ pub struct CreateIndex {
 /// A key of an index.
 #[derive(Debug, Clone)]
 pub struct IndexElement {
-    /// A column is an identifier.
+    /// The key expression; an identifier for a plain column.
     pub expr: Expr,
     /// Operator class.
     pub class: Option<Name>,
@@ -561,7 +561,7 @@ impl Deferral {
     }
 }
 
-/// The action on child rows when the parent row is deleted or its key is updated.
+/// The action on referencing (child) rows when the referenced (parent) row is deleted or its key changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReferentialAction {
     /// Fails, unless another parent row has the key when the constraint is checked.

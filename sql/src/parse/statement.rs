@@ -151,9 +151,9 @@ pub(crate) enum StatementClass {
     Bindable,
     /// Ends a transaction block or a part of it. A failed block accepts only these.
     EndsBlock,
-    /// Starts on the session thread: it is fast, or moves to the long-statement pool while it runs.
+    /// Starts on the thread that reads the socket: it is fast, or moves to the long-statement pool later.
     Short,
-    /// Runs on the long-statement pool.
+    /// Runs on the thread pool for long statements, where it does not block other sessions' sockets.
     Long,
 }
 
@@ -425,7 +425,7 @@ pub enum SetValue {
     String(String),
     /// A number.
     Number(String),
-    /// An interval in time zones, as text.
+    /// The INTERVAL of SET TIME ZONE, as text.
     Interval(String),
 }
 

@@ -7,16 +7,17 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Parse, Parser};
 use super::keywords;
 
-pub(super) fn named(name: &str, like: &Ident, modifiers: Vec<String>) -> DataType {
+/// A type of pg_catalog, located in the statement where `source` is.
+pub(super) fn named(name: &str, source: &Ident, modifiers: Vec<String>) -> DataType {
     let ident = Ident {
         value: name.to_owned(),
         quote_style: None,
-        span: like.span,
+        span: source.span,
     };
     let schema = Ident {
         value: "pg_catalog".to_owned(),
         quote_style: None,
-        span: like.span,
+        span: source.span,
     };
     DataType::Custom(
         ObjectName(vec![

@@ -22,7 +22,7 @@ use crate::types::{Datum, Oid};
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// In the form of `columns.tsv`.
+/// One line per view: `c` (pontoon_internal), name, OID, relkind; a tab; `name:type` of each column.
 pub(super) const COLUMNS: &str = "\
 c nodes 15001 v\tnode_id:int8 is_live:bool state:text roles:text locality:text rpc_address:text sql_address:text admin_address:text version:text replicas:int8 leads:int8 disk_bytes:int8 free_bytes:int8 data_bytes:int8 is_coordinator:bool
 c ranges 15002 v\trange_id:int8 start_key:text end_key:text schema_name:name table_name:name generation:int8 leader_node:int8 replicas:_int8 bytes:int8 settled:bool
@@ -59,8 +59,8 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
         };
         let locality = row.locality.iter().map(|(k, v)| format!("{k}={v}"));
         // Free space is unknown if the disk size is.
-        let disk = usage.disk_bytes > 0;
-        let of_disk = |bytes| if disk { number(bytes) } else { NULL };
+        let has_disk_size = usage.disk_bytes > 0;
+        let of_disk = |bytes| if has_disk_size { number(bytes) } else { NULL };
         vec![
             number(row.place.node.0),
             Datum::Bool(status.alive),
@@ -169,11 +169,11 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
     let mut add = |range: u64, what: String, why: String| {
         rows.push(vec![number(range), Datum::text(what), Datum::text(why)]);
     };
-    for begun in &overview.moves {
-        let is_moving = |range: &&RangeReport| range.descriptor.range == begun.range;
+    for range_move in &overview.moves {
+        let is_moving = |range: &&RangeReport| range.descriptor.range == range_move.range;
         let text = |key: &[u8]| storages.format_key(key, eval);
-        let what = describe_move(begun, overview.ranges.iter().find(is_moving), text);
-        add(begun.range, what, begun.why.clone());
+        let what = describe_move(range_move, overview.ranges.iter().find(is_moving), text);
+        add(range_move.range, what, range_move.why.clone());
     }
     for range in &overview.ranges {
         let number = range.descriptor.range;
@@ -184,8 +184,8 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
             };
             add(number, format!("{replica} catches up"), why);
         }
-        let begun = overview.moves.iter().any(|begun| begun.range == number);
-        if !range.settled && !begun {
+        let has_move = overview.moves.iter().any(|range_move| range_move.range == number);
+        if !range.settled && !has_move {
             let why = "its leader has not reported the end of a change";
             add(
                 number,
@@ -241,7 +241,7 @@ fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> 
 
 /// Describes a range change, including the nodes of the affected replicas.
 fn describe_move(
-    begun: &Move,
+    range_move: &Move,
     range: Option<&RangeReport>,
     text: impl Fn(&[u8]) -> String,
 ) -> String {
@@ -249,7 +249,7 @@ fn describe_move(
         let place = range.and_then(|range| range.membership.members.get(replica));
         place.map_or_else(String::new, |place| format!(" on {}", place.node))
     };
-    match &begun.what {
+    match &range_move.what {
         ChangeKind::Add(node) => format!("{node} gets a replica"),
         ChangeKind::Voters(voters) => {
             let each = voters

@@ -46,11 +46,11 @@ struct Constraint<'a> {
     expr: Option<&'a str>,
     valid: bool,
     deferral: Deferral,
-    /// A foreign key, with its parent.
+    /// A foreign key, with its parent: the referenced table.
     reference: Option<(&'a ForeignKeyDesc, &'a TableDesc)>,
 }
 
-/// The foreign keys of a table, each with its parent.
+/// The foreign keys of a table, each with the table that it references.
 pub(super) fn foreign_keys<'a>(
     s: &'a CatalogSnapshot,
     table: &'a TableDesc,
@@ -78,8 +78,8 @@ fn equalities(
     (key, parent): (&ForeignKeyDesc, &TableDesc),
     sides: fn(Oid, Oid) -> (Oid, Oid),
 ) -> Datum {
-    let operator = |(own, other): (&ColumnDesc, &ColumnDesc)| {
-        let (parent, child) = compared_types(other.ty.oid, own.ty.oid)?;
+    let operator = |(referencing, referenced): (&ColumnDesc, &ColumnDesc)| {
+        let (parent, child) = compared_types(referenced.ty.oid, referencing.ty.oid)?;
         let find = |types| {
             registry()
                 .operators_named("=")
@@ -201,7 +201,8 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-/// Dependent object, referenced object, dependency type.
+/// A row of pg_depend: catalog, OID and attnum of the dependent object, those of the referenced one,
+/// `deptype`.
 type Edge = (u32, Oid, i32, u32, Oid, i32, &'static str);
 
 fn edge_row(e: Edge) -> Row {
@@ -231,13 +232,13 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 0,
                 "n",
             ));
-            for (relation, columns, how) in [
+            for (relation, columns, deptype) in [
                 (&**table, &key.columns, "a"),
                 (parent, &key.parent_columns, "n"),
             ] {
                 let attnums = relation.columns_at(columns).map(|c| i32::from(c.attnum));
                 edges.extend(
-                    attnums.map(|n| (PG_CONSTRAINT, key.oid, 0, PG_CLASS, relation.oid, n, how)),
+                    attnums.map(|n| (PG_CONSTRAINT, key.oid, 0, PG_CLASS, relation.oid, n, deptype)),
                 );
             }
         }
@@ -248,9 +249,9 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             .owned_by
             .and_then(|(oid, i)| Some((s.tables.get(&oid)?, i)));
         if let Some((table, column)) = owner.and_then(|(t, i)| Some((t, t.columns.get(i)?))) {
-            let how = if column.identity.is_some() { "i" } else { "a" };
+            let deptype = if column.identity.is_some() { "i" } else { "a" };
             let attnum = i32::from(column.attnum);
-            edges.push((PG_CLASS, seq.oid, 0, PG_CLASS, table.oid, attnum, how));
+            edges.push((PG_CLASS, seq.oid, 0, PG_CLASS, table.oid, attnum, deptype));
         }
     }
     type_edges(s, &mut edges);

@@ -96,7 +96,7 @@ fn included(table: &TableDesc, index: &IndexDesc) -> String {
     format!(" INCLUDE ({})", names.join(", "))
 }
 
-/// CREATE INDEX.
+/// CREATE INDEX. `name` is the table's name as it is to be printed.
 pub(super) fn index_definition(table: &TableDesc, index: &IndexDesc, name: &str) -> String {
     let keys: Vec<String> = (0..index.columns.len())
         .filter_map(|i| index_column(table, index, i))
@@ -140,7 +140,7 @@ fn deferral_text(deferral: Deferral) -> &'static str {
     }
 }
 
-/// A foreign key whose parent is called `parent_name`.
+/// A foreign key whose referenced table, `parent`, is printed as `parent_name`.
 pub(super) fn foreign_key_constraint(
     table: &TableDesc,
     key: &ForeignKeyDesc,

@@ -184,7 +184,7 @@ fn shape(ty: PgType) -> Shape {
 }
 
 /// A column of any relation.
-struct Described<'a> {
+struct RelationColumn<'a> {
     schema: &'a str,
     table: &'a str,
     name: &'a str,
@@ -203,7 +203,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 s,
                 cx,
                 &search_path,
-                &Described {
+                &RelationColumn {
                     schema: v.schema,
                     table: v.name,
                     name,
@@ -221,7 +221,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 s,
                 cx,
                 &search_path,
-                &Described {
+                &RelationColumn {
                     schema: &table.schema_name,
                     table: &table.name,
                     name: &column.name,
@@ -257,7 +257,7 @@ fn column_row(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
     search_path: &[String],
-    d: &Described<'_>,
+    d: &RelationColumn<'_>,
 ) -> Row {
     let x = shape(d.ty);
     let identity = d.column.and_then(|c| c.identity);
@@ -643,7 +643,7 @@ fn collation_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rights = [
+    let privileges = [
         "INSERT",
         "SELECT",
         "UPDATE",
@@ -654,16 +654,16 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     ];
     let mut rows = Vec::new();
     for x in standard_tables(s) {
-        for right in rights {
+        for privilege in privileges {
             rows.push(vec![
                 Datum::text("postgres"),
                 Datum::text("postgres"),
                 catalog(s),
                 Datum::text(x.schema_name.as_str()),
                 Datum::text(x.name.as_str()),
-                Datum::text(right),
+                Datum::text(privilege),
                 yes_or_no(true),
-                yes_or_no(right == "SELECT"),
+                yes_or_no(privilege == "SELECT"),
             ]);
         }
     }
@@ -674,7 +674,7 @@ fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for x in standard_tables(s) {
         for (_, column) in x.live_columns() {
-            for right in ["INSERT", "SELECT", "UPDATE", "REFERENCES"] {
+            for privilege in ["INSERT", "SELECT", "UPDATE", "REFERENCES"] {
                 rows.push(vec![
                     Datum::text("postgres"),
                     Datum::text("postgres"),
@@ -682,7 +682,7 @@ fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                     Datum::text(x.schema_name.as_str()),
                     Datum::text(x.name.as_str()),
                     Datum::text(column.name.as_str()),
-                    Datum::text(right),
+                    Datum::text(privilege),
                     yes_or_no(true),
                 ]);
             }

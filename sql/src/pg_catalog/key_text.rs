@@ -15,7 +15,7 @@ use crate::table::key::{PRIMARY, index_span};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
-/// Tables by storage id.
+/// Tables by storage id, which is the table id in keys.
 pub(super) struct TablesByStorage<'a>(HashMap<u32, &'a Arc<TableDesc>>);
 
 /// A span formatted for display.
@@ -59,8 +59,8 @@ impl<'a> TablesByStorage<'a> {
 
     /// The table that a key belongs to.
     pub(super) fn table(&self, key: &[u8]) -> Option<&'a TableDesc> {
-        let (place, _) = split_prefix(key)?;
-        let table = self.0.get(&place.storage).copied()?;
+        let (ids, _) = split_prefix(key)?;
+        let table = self.0.get(&ids.storage).copied()?;
         Some(table.as_ref())
     }
 
@@ -72,15 +72,15 @@ impl<'a> TablesByStorage<'a> {
         if key == keys::END {
             return "end".to_owned();
         }
-        let Some((place, rest)) = split_prefix(key) else {
+        let Some((ids, rest)) = split_prefix(key) else {
             return hex(key);
         };
-        let mut text = format!("table {}", place.storage);
-        let Some(index) = place.index else {
+        let mut text = format!("table {}", ids.storage);
+        let Some(index) = ids.index else {
             return text;
         };
         let _ = write!(text, ", index {index}");
-        for value in values(self.0.get(&place.storage).copied(), index, rest, eval) {
+        for value in values(self.0.get(&ids.storage).copied(), index, rest, eval) {
             let _ = write!(text, ", {value}");
         }
         text
@@ -88,9 +88,9 @@ impl<'a> TablesByStorage<'a> {
 
     /// [`Self::format_key`] with the name of the table or index, where that is known: `inventory (17)`.
     pub(super) fn format_key_named(&self, key: &[u8], eval: &dyn EvalContext) -> String {
-        let known = split_prefix(key).and_then(|(place, rest)| {
-            let table = self.0.get(&place.storage).copied()?;
-            let index = place.index.unwrap_or(PRIMARY);
+        let known = split_prefix(key).and_then(|(ids, rest)| {
+            let table = self.0.get(&ids.storage).copied()?;
+            let index = ids.index.unwrap_or(PRIMARY);
             Some((table, index, relation_name(table, index)?, rest))
         });
         let Some((table, index, name, rest)) = known else {
@@ -148,11 +148,11 @@ fn values(
 ) -> Vec<String> {
     let mut values = Vec::new();
     for column in table.into_iter().flat_map(|table| columns(table, index)) {
-        let mut left = rest;
-        let Some(value) = column.read(&mut left).filter(|_| !rest.is_empty()) else {
+        let mut remaining = rest;
+        let Some(value) = column.read(&mut remaining).filter(|_| !rest.is_empty()) else {
             break;
         };
-        rest = left;
+        rest = remaining;
         let mut text = String::new();
         shown(&value, column.ty, eval, &mut text);
         values.push(text);
@@ -267,23 +267,23 @@ impl KeyColumn {
 fn bytes(from: &mut &[u8], desc: bool) -> Option<Vec<u8>> {
     let flip = |byte: u8| if desc { !byte } else { byte };
     let mut read = Vec::new();
-    let mut left = *from;
+    let mut remaining = *from;
     loop {
-        let (first, rest) = left.split_first()?;
-        left = rest;
+        let (first, rest) = remaining.split_first()?;
+        remaining = rest;
         if flip(*first) != 0 {
             read.push(flip(*first));
             continue;
         }
-        let (second, rest) = left.split_first()?;
-        left = rest;
+        let (second, rest) = remaining.split_first()?;
+        remaining = rest;
         match flip(*second) {
             0 => break,
             0xFF => read.push(0),
             _ => return None,
         }
     }
-    *from = left;
+    *from = remaining;
     Some(read)
 }
 
@@ -372,18 +372,18 @@ mod tests {
             text(&entry)
         );
         // A key of a dropped table.
-        let gone = key::prefix(99, 1);
+        let dropped = key::prefix(99, 1);
         assert_eq!(
-            text(&[&gone[..], &[1]].concat()),
+            text(&[&dropped[..], &[1]].concat()),
             "table 99, index 1, \\x01"
         );
-        assert!(storages.table(&gone).is_none());
+        assert!(storages.table(&dropped).is_none());
         let named = |key: &[u8]| storages.format_key_named(key, &FixedContext::UTC);
         assert_eq!(named(&whole), "t (17, 'it''s\0')");
         assert_eq!(named(&part[..9]), "t");
         assert_eq!(named(&part[..5]), "t");
         assert!(named(&entry).starts_with("i ('b', NULL, \\x01"));
-        assert_eq!(named(&gone), "table 99, index 1");
+        assert_eq!(named(&dropped), "table 99, index 1");
         assert_eq!(named(keys::END), "end");
         assert_eq!(storages.table(&whole).map(|t| t.name.as_str()), Some("t"));
         let within = |start: &[u8], end: &[u8]| {

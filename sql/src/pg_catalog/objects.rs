@@ -21,9 +21,9 @@ const PG_AM: u32 = 2601;
 const B_TREE: u32 = 403;
 
 /// oid, name, input type, family, default, key type: the b-tree operator classes of PostgreSQL 15.
-const OPCLASSES: &str = include_str!("opclass.tsv");
+const OPCLASS_TSV: &str = include_str!("opclass.tsv");
 /// oid, name: the b-tree operator families.
-const OPFAMILIES: &str = include_str!("opfamily.tsv");
+const OPFAMILY_TSV: &str = include_str!("opfamily.tsv");
 
 type Rows = Result<Vec<Row>, SqlError>;
 
@@ -36,7 +36,7 @@ struct OpClass {
     key: Oid,
 }
 
-static OPCLASS: LazyLock<Vec<OpClass>> = LazyLock::new(|| {
+static OPCLASSES: LazyLock<Vec<OpClass>> = LazyLock::new(|| {
     let parse = |line: &'static str| {
         let mut fields = line.split('\t');
         let mut next = || fields.next();
@@ -50,13 +50,13 @@ static OPCLASS: LazyLock<Vec<OpClass>> = LazyLock::new(|| {
             key: oid(next())?,
         })
     };
-    OPCLASSES.lines().filter_map(parse).collect()
+    OPCLASS_TSV.lines().filter_map(parse).collect()
 });
 
 /// The b-tree operator class that an index on a column of that type uses.
 pub(super) fn default_opclass(ty: Oid) -> Oid {
     let class_of = |ty: Oid| {
-        OPCLASS
+        OPCLASSES
             .iter()
             .find(|c| c.default && c.input == ty)
             .map(|c| c.oid)
@@ -86,7 +86,7 @@ pub(super) fn pg_opclass(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::Oid(c.key),
         ]
     };
-    Ok(OPCLASS.iter().map(row).collect())
+    Ok(OPCLASSES.iter().map(row).collect())
 }
 
 pub(super) fn pg_opfamily(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -100,7 +100,7 @@ pub(super) fn pg_opfamily(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             fixed_oid(10),
         ])
     };
-    Ok(OPFAMILIES.lines().filter_map(row).collect())
+    Ok(OPFAMILY_TSV.lines().filter_map(row).collect())
 }
 
 pub(super) fn pg_am(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

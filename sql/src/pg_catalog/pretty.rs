@@ -290,7 +290,7 @@ mod tests {
 
     /// Both forms as PostgreSQL 15 prints them.
     #[test]
-    fn as_postgresql() {
+    fn matches_postgresql() {
         for (canonical, expected) in [
             ("(quantity >= 0)", "quantity >= 0"),
             ("((a > 0) AND (b < 10))", "a > 0 AND b < 10"),
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_is_survived() {
+    fn malformed_text_does_not_panic() {
         for text in [
             "", "(", ")", "((", "'", "\"a", "a)b", "[(])", "::", "(é + 1)", "NOT",
         ] {

@@ -325,10 +325,10 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             rows.push(Attribute::plain(v.oid, name, PgType::new(*ty), attnum).row());
         }
     }
-    let stored = TABLES.iter().filter(|v| v.kind == 'r').map(|v| v.oid);
+    let catalogs = TABLES.iter().filter(|v| v.kind == 'r').map(|v| v.oid);
     let tables = s.tables.values();
     let tables = tables.filter(|t| t.kind == RelationKind::Table);
-    for relation in stored.chain(tables.map(|t| t.oid)) {
+    for relation in catalogs.chain(tables.map(|t| t.oid)) {
         for (attnum, name, ty) in SYSTEM_COLUMNS {
             let ty = PgType::new(Oid(*ty));
             let mut column = Attribute::plain(relation, name, ty, *attnum);

@@ -15,12 +15,12 @@ pub(super) fn text_or_null(s: Option<impl Into<Arc<str>>>) -> Datum {
     s.map_or(NULL, Datum::text)
 }
 
-/// A fixed oid.
+/// An OID given as a number, such as one that PostgreSQL assigns: 10 is the role `postgres`.
 pub(super) fn fixed_oid(oid: u32) -> Datum {
     Datum::Oid(Oid(oid))
 }
 
-/// No object.
+/// OID 0, PostgreSQL's `InvalidOid`: no object.
 pub(super) const NONE: Datum = Datum::Oid(Oid::INVALID);
 
 /// A count as int8.

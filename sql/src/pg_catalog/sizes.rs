@@ -14,7 +14,7 @@ use crate::types::registry::EvalContext;
 use crate::types::stored::StoredObject;
 use crate::types::{Datum, Oid};
 
-/// In the form of `columns.tsv`.
+/// The view: `c` (pontoon_internal), name, OID, relkind; a tab; `name:type` of each column.
 pub(super) const COLUMNS: &str = "c sizes 15006 v\tkind:text schema_name:name table_name:name \
 index_name:name row_bytes:int8 history_bytes:int8";
 
@@ -36,6 +36,7 @@ fn measure(cx: &dyn EvalContext, table: &TableDesc, id: u32) -> Result<StoredByt
 /// The parts of a table that a size function counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SizeParts {
+    /// The relation itself, without secondary indexes.
     Own,
     Indexes,
     Both,

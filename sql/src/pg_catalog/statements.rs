@@ -7,7 +7,7 @@ use crate::types::Datum;
 use crate::types::registry::EvalContext;
 use crate::types::statistics::StatementStatistics;
 
-/// In the form of `columns.tsv`.
+/// The view: `p` (pg_catalog), name, OID, relkind; a tab; `name:type` of each column.
 pub(super) const COLUMNS: &str = "p pg_stat_statements 15007 v\t\
 userid:oid dbid:oid toplevel:bool queryid:int8 query:text plans:int8 total_plan_time:float8 \
 min_plan_time:float8 max_plan_time:float8 mean_plan_time:float8 stddev_plan_time:float8 calls:int8 \

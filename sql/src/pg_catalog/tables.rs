@@ -9,13 +9,13 @@ use super::{
     relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::virtual_tables::{OfCatalog as RowsFn, VirtualRowSource, VirtualTable};
+use crate::catalog::virtual_tables::{OfCatalog, VirtualRowSource, VirtualTable};
 use crate::error::SqlError;
 use crate::types::Oid;
 use crate::types::registry::EvalContext;
 
-/// One line a table: p or i (the schema; c is pontoon_internal), name, oid, relkind; a tab;
-/// `name:type` of each column.
+/// One line per table: schema (`p` pg_catalog, `i` information_schema, `c` pontoon_internal), name, OID,
+/// relkind; a tab; `name:type` of each column.
 const COLUMNS: &str = include_str!("columns.tsv");
 
 /// Every virtual table.
@@ -114,7 +114,7 @@ fn empty(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError>
     Ok(Vec::new())
 }
 
-fn rows(schema: &str, name: &str) -> RowsFn {
+fn rows(schema: &str, name: &str) -> OfCatalog {
     if schema == "information_schema" {
         return information_schema::rows(name).unwrap_or(empty);
     }

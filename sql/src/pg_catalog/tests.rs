@@ -54,8 +54,8 @@ fn sample() -> CatalogSnapshot {
     let mut label = column(2, "Label", PgType::with_typmod(Oid::VARCHAR, 24));
     label.default = Some("'x'::character varying".to_owned());
     label.comment = Some("a label".to_owned());
-    let mut gone = column(3, "gone", PgType::new(Oid::TEXT));
-    gone.dropped = true;
+    let mut dropped_column = column(3, "gone", PgType::new(Oid::TEXT));
+    dropped_column.dropped = true;
     let price = column(
         4,
         "price",
@@ -87,7 +87,7 @@ fn sample() -> CatalogSnapshot {
         schema_name: "public".to_owned(),
         kind: RelationKind::Table,
         version: 1,
-        columns: vec![id, label, gone, price],
+        columns: vec![id, label, dropped_column, price],
         storage_key: vec![0],
         storage: 20_000,
         indexes: vec![

@@ -1,5 +1,6 @@
 //! Access path selection. Conditions of the form `column op value` become terms on the leading columns of the
-//! primary storage or of an index and, once the values are known, key spans.
+//! primary storage (the rows, keyed by primary key or row id) or of an index and, once the values are known,
+//! key spans.
 //!
 //! Invariant: the spans cover exactly the rows for which the consumed conditions are true, so a
 //! consumed condition is not evaluated again.
@@ -26,7 +27,7 @@ pub const UNKNOWN_ROWS: f64 = 1_000.0;
 /// Combinations of IN lists beyond this are not turned into keys.
 const COMBINATIONS_MAX: usize = 4_096;
 
-/// The constraint that a condition puts on one column.
+/// The constraint that a condition puts on one column. A bound's flag is true if it is inclusive.
 enum ColumnConstraint {
     Term(KeyTerm),
     Low(Expr, bool),
@@ -64,18 +65,19 @@ pub fn strip_casts(expr: &Expr) -> &Expr {
     }
 }
 
+/// The descriptor position of the column that a condition constrains, and how, if a key can enforce it.
 fn recognise(
     condition: &Expr,
-    local: &BTreeMap<ColId, usize>,
+    scan_columns: &BTreeMap<ColId, usize>,
 ) -> Option<(usize, ColumnConstraint)> {
     let column = |e: &Expr| match strip_casts(e) {
-        Expr::Column(id, ty) => local.get(id).map(|p| (*p, ty.oid)),
+        Expr::Column(id, ty) => scan_columns.get(id).map(|p| (*p, ty.oid)),
         _ => None,
     };
     let constant = |e: &Expr| {
         !e.has_subquery()
             && !free::is_volatile(e)
-            && !e.columns().iter().any(|id| local.contains_key(id))
+            && !e.columns().iter().any(|id| scan_columns.contains_key(id))
     };
     match condition {
         Expr::Call {
@@ -148,16 +150,17 @@ fn recognise(
     }
 }
 
-/// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `total` is the
-/// table's estimated row count. Also returns the estimated rows before the remaining conditions apply.
+/// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `scan_columns` has
+/// the descriptor position of each column; `table_rows` is an estimate. Also returns the estimated rows
+/// before the remaining conditions apply.
 pub fn choose(
     table: &Arc<TableDesc>,
-    local: &BTreeMap<ColId, usize>,
+    scan_columns: &BTreeMap<ColId, usize>,
     conditions: &mut Vec<Expr>,
-    total: f64,
+    table_rows: f64,
 ) -> (Access, f64) {
     let bounds: Vec<Option<(usize, ColumnConstraint)>> =
-        conditions.iter().map(|c| recognise(c, local)).collect();
+        conditions.iter().map(|c| recognise(c, scan_columns)).collect();
     let mut best: Option<(f64, f64, Candidate)> = None;
     let primary = std::iter::once(None);
     for index in primary.chain(
@@ -167,17 +170,17 @@ pub fn choose(
             .filter(|i| !key::is_primary(i))
             .map(Some),
     ) {
-        let Some(candidate) = candidate(table, index, &bounds, total) else {
+        let Some(candidate) = candidate(table, index, &bounds, table_rows) else {
             continue;
         };
-        let fetch = if index.is_some() { 2.0 } else { 1.0 };
-        let cost = candidate.rows * fetch;
+        let reads_per_row = if index.is_some() { 2.0 } else { 1.0 };
+        let cost = candidate.rows * reads_per_row;
         if best.as_ref().is_none_or(|(c, ..)| cost < *c) {
             best = Some((cost, candidate.rows, candidate));
         }
     }
-    let Some((_, rows, candidate)) = best.filter(|(cost, ..)| *cost < total.max(4.0)) else {
-        return (Access::Full, total);
+    let Some((_, rows, candidate)) = best.filter(|(cost, ..)| *cost < table_rows.max(4.0)) else {
+        return (Access::Full, table_rows);
     };
     let mut kept = Vec::with_capacity(conditions.len());
     let mut consumed = Vec::new();
@@ -205,6 +208,7 @@ struct Candidate {
     equal: Vec<KeyTerm>,
     range: Option<KeyRange>,
     unique: bool,
+    /// The positions of the conditions that the keys enforce.
     consumed: BTreeSet<usize>,
     rows: f64,
 }
@@ -213,14 +217,14 @@ fn candidate(
     table: &TableDesc,
     index: Option<&Arc<IndexDesc>>,
     bounds: &[Option<(usize, ColumnConstraint)>],
-    total: f64,
+    table_rows: f64,
 ) -> Option<Candidate> {
     let columns: Vec<usize> = match index {
         Some(index) => index.columns.iter().map(|c| c.column).collect(),
         None => table.storage_key.clone(),
     };
     let (mut equal, mut consumed, mut range) = (Vec::new(), BTreeSet::new(), None);
-    let (mut rows, mut alternatives, mut nulls) = (total, 1.0, false);
+    let (mut rows, mut alternatives, mut nulls) = (table_rows, 1.0, false);
     for column in &columns {
         let term = bounds.iter().enumerate().find_map(|(i, b)| match b {
             Some((p, ColumnConstraint::Term(term))) if p == column => Some((i, term)),
@@ -279,7 +283,7 @@ fn candidate(
     let rows = if unique {
         alternatives
     } else {
-        (rows * alternatives).clamp(1.0, total.max(1.0))
+        (rows * alternatives).clamp(1.0, table_rows.max(1.0))
     };
     Some(Candidate {
         index: index.cloned(),

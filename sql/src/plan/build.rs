@@ -25,7 +25,7 @@ use super::{empty, prune, semi};
 /// Maximum subqueries per filter that become semi joins; each deepens the plan by one level.
 const SEMI_JOINS_MAX: usize = 100;
 
-/// Row count estimate for a table by storage id, if available.
+/// Row count estimate for a table by storage id (its id in keys), if available.
 pub type Sizes<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 
 /// Builds a plan that produces at least `wanted`.
@@ -310,12 +310,12 @@ fn table_scan(
     mut conditions: Vec<Expr>,
     sizes: &Sizes<'_>,
 ) -> Plan {
-    let local: BTreeMap<_, _> = columns.iter().map(|(p, c)| (c.id, *p)).collect();
-    let total = sizes(table.storage).unwrap_or(UNKNOWN_ROWS).max(1.0);
+    let scan_columns: BTreeMap<_, _> = columns.iter().map(|(p, c)| (c.id, *p)).collect();
+    let table_rows = sizes(table.storage).unwrap_or(UNKNOWN_ROWS).max(1.0);
     let above = extract(&mut conditions, |c| {
         c.has_subquery() || free::is_volatile(c)
     });
-    let (access, rows) = access::choose(table, &local, &mut conditions, total);
+    let (access, rows) = access::choose(table, &scan_columns, &mut conditions, table_rows);
     let rows = (rows * 0.3_f64.powi(i32::try_from(conditions.len()).unwrap_or(3))).max(1.0);
     let scan = TableScan {
         table: Arc::clone(table),

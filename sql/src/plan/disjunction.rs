@@ -37,7 +37,7 @@ pub(super) fn implied(condition: &Expr, columns: &BTreeSet<ColId>) -> Option<Exp
     let Expr::Or(branches) = condition else {
         return None;
     };
-    let about = |branch: &Expr| {
+    let restriction = |branch: &Expr| {
         let mut own = conjuncts_of(branch);
         own.retain(|c| {
             let used = free::of_expr(c);
@@ -48,7 +48,7 @@ pub(super) fn implied(condition: &Expr, columns: &BTreeSet<ColId>) -> Option<Exp
         });
         (!own.is_empty()).then(|| all_of(own))
     };
-    let branches: Option<Vec<Expr>> = branches.iter().map(about).collect();
+    let branches: Option<Vec<Expr>> = branches.iter().map(restriction).collect();
     branches.map(Expr::Or)
 }
 

@@ -68,30 +68,30 @@ pub fn of_rel(rel: &Rel) -> BTreeSet<ColId> {
 
 /// The CTEs that a relation reads and does not compute itself.
 pub fn ctes_of(rel: &Rel) -> BTreeSet<u32> {
-    fn expr(e: &Expr, used: &mut BTreeSet<u32>, made: &mut BTreeSet<u32>) {
+    fn expr(e: &Expr, used: &mut BTreeSet<u32>, defined: &mut BTreeSet<u32>) {
         if let Expr::Subquery(query) = e {
-            walk(&query.rel, used, made);
+            walk(&query.rel, used, defined);
         }
-        e.for_each_child(&mut |c| expr(c, used, made));
+        e.for_each_child(&mut |c| expr(c, used, defined));
     }
-    fn walk(rel: &Rel, used: &mut BTreeSet<u32>, made: &mut BTreeSet<u32>) {
+    fn walk(rel: &Rel, used: &mut BTreeSet<u32>, defined: &mut BTreeSet<u32>) {
         match rel {
             Rel::CteRef { cte, .. } => {
                 used.insert(*cte);
             }
             Rel::With { cte, .. } => {
-                made.insert(*cte);
+                defined.insert(*cte);
             }
             _ => {}
         }
-        with_stack(|| parts(rel, &mut |e| expr(e, used, made), &mut |_| {}));
+        with_stack(|| parts(rel, &mut |e| expr(e, used, defined), &mut |_| {}));
         parts(rel, &mut |_| {}, &mut |input| {
-            with_stack(|| walk(input, used, made));
+            with_stack(|| walk(input, used, defined));
         });
     }
-    let (mut used, mut made) = (BTreeSet::new(), BTreeSet::new());
-    walk(rel, &mut used, &mut made);
-    &used - &made
+    let (mut used, mut defined) = (BTreeSet::new(), BTreeSet::new());
+    walk(rel, &mut used, &mut defined);
+    &used - &defined
 }
 
 /// The subqueries of an expression, not those within them.

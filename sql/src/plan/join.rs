@@ -35,11 +35,11 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
         return build(leaf, pending.into_iter().map(|(c, _)| c).collect(), sizes);
     }
     // Volatile conditions and those with subqueries over several leaves stay on top.
-    let own = take_leaf_conditions(&mut pending, &outputs);
+    let by_leaf = take_leaf_conditions(&mut pending, &outputs);
     let mut remaining: Vec<Option<(&Rel, Vec<Expr>, Plan)>> = leaves
         .iter()
-        .zip(own)
-        .map(|(rel, own)| Some((*rel, own.clone(), build(rel, own, sizes))))
+        .zip(by_leaf)
+        .map(|(rel, leaf_filter)| Some((*rel, leaf_filter.clone(), build(rel, leaf_filter, sizes))))
         .collect();
     let rows = |entry: &Option<(&Rel, Vec<Expr>, Plan)>| {
         entry.as_ref().map_or(f64::MAX, |(_, _, p)| p.rows)
@@ -80,26 +80,26 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_
             }
         }
         let Some((_, _, next)) = best else { break };
-        let Some((rel, own, right)) = remaining.get_mut(next).and_then(Option::take) else {
+        let Some((rel, leaf_filter, right)) = remaining.get_mut(next).and_then(Option::take) else {
             break;
         };
         let output = outputs.get(next).cloned().unwrap_or_default();
         let both = &joined_columns | &output;
         let mut usable = Vec::new();
         pending.retain(|(c, used)| {
-            let now = !used.is_empty()
+            let is_usable = !used.is_empty()
                 && used.is_subset(&both)
                 && !c.has_subquery()
                 && !free::is_volatile(c);
-            if now {
+            if is_usable {
                 usable.push(c.clone());
             }
-            !now
+            !is_usable
         });
         current = combine(
             current,
             rel,
-            own,
+            leaf_filter,
             right,
             (&joined_columns, &output),
             usable,
@@ -128,14 +128,14 @@ fn take_leaf_conditions(
     pending: &mut Vec<(Expr, BTreeSet<ColId>)>,
     outputs: &[BTreeSet<ColId>],
 ) -> Vec<Vec<Expr>> {
-    let mut own: Vec<Vec<Expr>> = vec![Vec::new(); outputs.len()];
+    let mut by_leaf: Vec<Vec<Expr>> = vec![Vec::new(); outputs.len()];
     pending.retain(|(c, used)| {
         if used.is_empty() || free::is_volatile(c) {
             return true;
         }
         match outputs.iter().position(|o| used.is_subset(o)) {
             Some(i) => {
-                if let Some(list) = own.get_mut(i) {
+                if let Some(list) = by_leaf.get_mut(i) {
                     list.push(c.clone());
                 }
                 false
@@ -143,7 +143,7 @@ fn take_leaf_conditions(
             None => true,
         }
     });
-    own
+    by_leaf
 }
 
 /// Adds the per-leaf conditions implied by an OR over several leaves.
@@ -252,15 +252,15 @@ pub(super) fn equality(
         return None;
     }
     let (in_a, in_b) = (a.columns(), b.columns());
-    let touches = |used: &BTreeSet<ColId>, l: &BTreeSet<ColId>, r: &BTreeSet<ColId>| {
+    let uses_only = |used: &BTreeSet<ColId>, l: &BTreeSet<ColId>, r: &BTreeSet<ColId>| {
         !used.is_disjoint(l) && used.is_disjoint(r)
     };
-    if touches(&in_a, left, right) && touches(&in_b, right, left) {
+    if uses_only(&in_a, left, right) && uses_only(&in_b, right, left) {
         Some(JoinKey {
             left: a.clone(),
             right: b.clone(),
         })
-    } else if touches(&in_a, right, left) && touches(&in_b, left, right) {
+    } else if uses_only(&in_a, right, left) && uses_only(&in_b, left, right) {
         Some(JoinKey {
             left: b.clone(),
             right: a.clone(),
@@ -274,7 +274,7 @@ pub(super) fn equality(
 fn combine(
     current: Plan,
     rel: &Rel,
-    mut own: Vec<Expr>,
+    mut leaf_filter: Vec<Expr>,
     right: Plan,
     (joined_columns, output): (&BTreeSet<ColId>, &BTreeSet<ColId>),
     usable: Vec<Expr>,
@@ -282,8 +282,8 @@ fn combine(
 ) -> Plan {
     // Look-up: the right side's scan takes its key from the left row.
     if matches!(rel, Rel::Scan { .. }) && !usable.is_empty() && current.rows <= 100.0 {
-        own.extend(usable.iter().cloned());
-        let lookup = build(rel, own, sizes);
+        leaf_filter.extend(usable.iter().cloned());
+        let lookup = build(rel, leaf_filter, sizes);
         if is_lookup(&lookup) && lookup.rows * current.rows < right.rows {
             let columns = [current.columns.as_slice(), &lookup.columns].concat();
             let rows = (current.rows * lookup.rows).max(1.0);
@@ -343,28 +343,28 @@ pub(super) fn join(
         !used.is_disjoint(side) && used.is_disjoint(other)
     };
     // Push down WHERE conditions on the preserved side and ON conditions on the other side.
-    let (mut left_own, mut right_own) = (Vec::new(), Vec::new());
+    let (mut left_filter, mut right_filter) = (Vec::new(), Vec::new());
     if matches!(kind, JoinKind::Inner | JoinKind::Left) {
-        left_own = extract(&mut conditions, |c| {
+        left_filter = extract(&mut conditions, |c| {
             movable(c) && within(c, &left_ids, &right_ids)
         });
-        right_own = extract(&mut on_conditions, |c| {
+        right_filter = extract(&mut on_conditions, |c| {
             movable(c) && within(c, &right_ids, &left_ids)
         });
     }
     if kind == JoinKind::Right {
-        right_own = extract(&mut conditions, |c| {
+        right_filter = extract(&mut conditions, |c| {
             movable(c) && within(c, &right_ids, &left_ids)
         });
-        left_own = extract(&mut on_conditions, |c| {
+        left_filter = extract(&mut on_conditions, |c| {
             movable(c) && within(c, &left_ids, &right_ids)
         });
     }
     if kind == JoinKind::Inner {
         on_conditions.append(&mut conditions);
     }
-    let left_plan = build(left, left_own, sizes);
-    let mut right_plan = build(right, right_own.clone(), sizes);
+    let left_plan = build(left, left_filter, sizes);
+    let mut right_plan = build(right, right_filter.clone(), sizes);
     let mut lateral = lateral;
     if kind == JoinKind::Left
         && !lateral
@@ -374,11 +374,11 @@ pub(super) fn join(
             .iter()
             .all(|c| !c.has_subquery() && !free::is_volatile(c))
     {
-        let own = right_own
+        let leaf_filter = right_filter
             .into_iter()
             .chain(on_conditions.iter().cloned())
             .collect();
-        let lookup = build(right, own, sizes);
+        let lookup = build(right, leaf_filter, sizes);
         if is_lookup(&lookup) && lookup.rows * left_plan.rows < right_plan.rows {
             right_plan = lookup;
             on_conditions.clear();

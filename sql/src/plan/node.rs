@@ -229,7 +229,7 @@ pub struct TableScan {
 pub enum Access {
     /// All rows.
     Full,
-    /// Some keys of the primary storage or of a secondary index.
+    /// Some keys of the primary storage (the rows, keyed by primary key or row id) or of a secondary index.
     Key(KeyAccess),
     /// One plan fragment's share of a full or key scan.
     Part(SpanPart),

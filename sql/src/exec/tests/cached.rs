@@ -27,14 +27,15 @@ fn row_of(a: i32, c: i64) -> Vec<Datum> {
     vec![Datum::Int4(a), Datum::text("b"), Datum::Int8(c), d]
 }
 
-struct Bench {
+struct Fixture {
     db: Database,
     scan: TableScan,
     rng: SmallRng,
+    /// The last value written to column `c`; each write has a new one.
     next: i64,
 }
 
-impl Bench {
+impl Fixture {
     fn new(seed: u64) -> Self {
         let mut db = Database::new();
         let cache = ColumnCache::with_chunks(1 << 20, 8, 1);
@@ -133,38 +134,38 @@ impl Bench {
 #[tokio::test]
 async fn reads_match_the_transactions_view() {
     for seed in 0..12 {
-        let mut bench = Bench::new(seed);
+        let mut fixture = Fixture::new(seed);
         // Transactions that stay open for a while: some read at an old timestamp, some have
         // writes of their own.
         let mut open: Vec<ExecContext> = Vec::new();
         for _ in 0..400 {
-            match bench.rng.random_range(0..10) {
+            match fixture.rng.random_range(0..10) {
                 0..3 => {
-                    let cx = bench.db.context(Vec::new()).await;
-                    bench.write(&cx);
+                    let cx = fixture.db.context(Vec::new()).await;
+                    fixture.write(&cx);
                     cx.txn.commit().await.expect("commit");
                 }
-                3 if open.len() < 4 => open.push(bench.db.context(Vec::new()).await),
+                3 if open.len() < 4 => open.push(fixture.db.context(Vec::new()).await),
                 4 if !open.is_empty() => {
-                    let n = bench.rng.random_range(0..open.len());
-                    bench.write(&open[n].clone());
+                    let n = fixture.rng.random_range(0..open.len());
+                    fixture.write(&open[n].clone());
                 }
                 5 if !open.is_empty() => {
-                    let n = bench.rng.random_range(0..open.len());
+                    let n = fixture.rng.random_range(0..open.len());
                     let _ = open.swap_remove(n).txn.commit().await;
                 }
                 6..8 if !open.is_empty() => {
-                    let n = bench.rng.random_range(0..open.len());
-                    bench.check(&open[n].clone()).await;
+                    let n = fixture.rng.random_range(0..open.len());
+                    fixture.check(&open[n].clone()).await;
                 }
                 _ => {
-                    let cx = bench.db.context(Vec::new()).await;
-                    bench.check(&cx).await;
+                    let cx = fixture.db.context(Vec::new()).await;
+                    fixture.check(&cx).await;
                 }
             }
         }
         assert!(
-            bench.db.runtime.column_cache().memory() > 0,
+            fixture.db.runtime.column_cache().memory() > 0,
             "nothing was kept"
         );
     }
@@ -172,21 +173,21 @@ async fn reads_match_the_transactions_view() {
 
 /// A read through the cache is validated as any other is.
 #[tokio::test]
-async fn a_read_of_kept_columns_is_validated() {
-    let mut bench = Bench::new(1);
-    let cx = bench.db.context(Vec::new()).await;
+async fn a_cached_read_is_validated_at_commit() {
+    let mut fixture = Fixture::new(1);
+    let cx = fixture.db.context(Vec::new()).await;
     for _ in 0..30 {
-        bench.write(&cx);
+        fixture.write(&cx);
     }
     cx.txn.commit().await.expect("commit");
-    let fill = bench.db.context(Vec::new()).await;
-    bench.read_all(&fill).await;
-    assert!(bench.db.runtime.column_cache().memory() > 0);
+    let fill = fixture.db.context(Vec::new()).await;
+    fixture.read_all(&fill).await;
+    assert!(fixture.db.runtime.column_cache().memory() > 0);
 
-    let reader = bench.db.context(Vec::new()).await;
-    bench.read_all(&reader).await;
-    let writer = bench.db.context(Vec::new()).await;
-    bench.write(&writer);
+    let reader = fixture.db.context(Vec::new()).await;
+    fixture.read_all(&reader).await;
+    let writer = fixture.db.context(Vec::new()).await;
+    fixture.write(&writer);
     writer.txn.commit().await.expect("commit");
     // The reader writes an unrelated key after reading the rows that the other transaction changed.
     let elsewhere = pontoon_kv::Key::from(key::prefix(16_999, key::PRIMARY));

@@ -17,7 +17,7 @@ use super::setup::*;
 use super::writes::{filled, insert, row};
 
 /// Runs a relation by the row engine and through DataFusion; both must give `expected` (sorted).
-async fn both(db: &Database, rel: Rel, columns: &[Column], expected: &[&str]) {
+async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[&str]) {
     let cx = db.context(Vec::new()).await;
     let plan = Arc::new(build::plan(&rel, columns, &|_| None).unwrap());
     let rows = collect_by_rows(&plan, columns, &cx).await.expect("rows");
@@ -74,7 +74,7 @@ async fn filters_and_expressions() {
             (op("+", col(&c[2]), col(&c[2])), twice.clone()),
         ],
     };
-    both(&db, rel, &[c[0].clone(), twice], &["2|40", "3|20", "4|-"]).await;
+    check_engines(&db, rel, &[c[0].clone(), twice], &["2|40", "3|20", "4|-"]).await;
 }
 
 #[tokio::test]
@@ -87,13 +87,13 @@ async fn joins() {
         (join(kind, l, r, on), vec![lc[0].clone(), rc[1].clone()])
     };
     let (rel, columns) = make(JoinKind::Inner);
-    both(&db, rel, &columns, &["1|one", "3|x", "3|y"]).await;
+    check_engines(&db, rel, &columns, &["1|one", "3|x", "3|y"]).await;
     let (rel, columns) = make(JoinKind::Left);
-    both(&db, rel, &columns, &["1|one", "2|-", "3|x", "3|y", "4|-"]).await;
+    check_engines(&db, rel, &columns, &["1|one", "2|-", "3|x", "3|y", "4|-"]).await;
     let (rel, columns) = make(JoinKind::Right);
-    both(&db, rel, &columns, &["-|z", "1|one", "3|x", "3|y"]).await;
+    check_engines(&db, rel, &columns, &["-|z", "1|one", "3|x", "3|y"]).await;
     let (rel, columns) = make(JoinKind::Full);
-    both(
+    check_engines(
         &db,
         rel,
         &columns,
@@ -118,11 +118,11 @@ async fn grouping_by_numeric_ignores_scale() {
             (call_agg("sum", vec![col(&c[0])]), sum.clone()),
         ],
     };
-    both(&db, rel, &[count, sum], &["1|1", "1|4", "2|5"]).await;
+    check_engines(&db, rel, &[count, sum], &["1|1", "1|4", "2|5"]).await;
 }
 
 #[tokio::test]
-async fn count_without_columns_and_of_nothing() {
+async fn count_star_over_all_rows_and_over_no_rows() {
     let (db, t) = filled().await;
     let mut ids = Ids::new();
     let (scan, c) = ids.scan(&t);
@@ -134,7 +134,7 @@ async fn count_without_columns_and_of_nothing() {
         grouping: Vec::new(),
         calls: vec![(call_agg("count", Vec::new()), count.clone())],
     };
-    both(
+    check_engines(
         &db,
         aggregate(scan.clone()),
         std::slice::from_ref(&count),
@@ -142,7 +142,7 @@ async fn count_without_columns_and_of_nothing() {
     )
     .await;
     let none = filter(scan, op(">", col(&c[3]), numeric("100")));
-    both(&db, aggregate(none), std::slice::from_ref(&count), &["0"]).await;
+    check_engines(&db, aggregate(none), std::slice::from_ref(&count), &["0"]).await;
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn correlated_and_plain_subqueries() {
         ty: BOOL,
     }));
     let rel = filter(scan.clone(), exists);
-    both(&db, rel, &c[..1], &["1", "3"]).await;
+    check_engines(&db, rel, &c[..1], &["1", "3"]).await;
     // NOT IN with a NULL in the list is never true.
     let ne = op("<>", col(&c[0]), col(&ic[0]));
     let Expr::Call { function, .. } = ne else {
@@ -176,7 +176,7 @@ async fn correlated_and_plain_subqueries() {
         },
         ty: BOOL,
     }));
-    both(&db, filter(scan, not_in), &c[..1], &[]).await;
+    check_engines(&db, filter(scan, not_in), &c[..1], &[]).await;
 }
 
 #[tokio::test]
@@ -197,22 +197,22 @@ async fn unions_and_limits() {
         columns: vec![out.clone()],
     };
     let columns = [out.clone()];
-    both(&db, make(SetOp::Union, false), &columns, &["-", "10", "20"]).await;
-    both(
+    check_engines(&db, make(SetOp::Union, false), &columns, &["-", "10", "20"]).await;
+    check_engines(
         &db,
         make(SetOp::Union, true),
         &columns,
         &["-", "-", "10", "10", "10", "10", "20", "20"],
     )
     .await;
-    both(&db, make(SetOp::Except, true), &columns, &[]).await;
+    check_engines(&db, make(SetOp::Except, true), &columns, &[]).await;
     let top = Rel::Limit {
         input: Box::new(sort(make(SetOp::Union, true), vec![asc(col(&out))])),
         limit: Some(big(3)),
         offset: Some(big(2)),
         with_ties: None,
     };
-    both(&db, top, &columns, &["10", "10", "20"]).await;
+    check_engines(&db, top, &columns, &["10", "10", "20"]).await;
 }
 
 #[tokio::test]
@@ -227,7 +227,7 @@ async fn key_access_equals_full_scan() {
     // The same condition on a column, and on an expression that cannot use an index.
     for (position, value) in [(0, 150), (2, 3), (2, 10)] {
         for name in ["=", "<", "<=", ">", ">="] {
-            let make = |hidden: bool| {
+            let make = |defeats_index: bool| {
                 let mut ids = Ids::new();
                 let (scan, c) = ids.scan(&t);
                 let (zero, constant) = if position == 0 {
@@ -236,7 +236,7 @@ async fn key_access_equals_full_scan() {
                     (big(0), big(value.into()))
                 };
                 let left = col(&c[position]);
-                let left = if hidden { op("+", left, zero) } else { left };
+                let left = if defeats_index { op("+", left, zero) } else { left };
                 query(filter(scan, op(name, left, constant)), &c)
             };
             let by_key = db.run(make(false)).await.expect("key").sorted();
@@ -292,6 +292,6 @@ async fn correlated_exists_is_a_join() {
             plan.contains(if negated { "Anti" } else { "Semi" }),
             "{plan}"
         );
-        both(&db, rel, &c[..1], expected).await;
+        check_engines(&db, rel, &c[..1], expected).await;
     }
 }

@@ -1,5 +1,5 @@
-//! Differential tests: parses and binds SQL, runs it on both engines and the point path, and compares the
-//! results with each other and with a few known answers. The sqllogictest cases cover PostgreSQL
+//! Differential tests: parses and binds SQL, runs it on both engines and the fast path for key access, and
+//! compares the results with each other and with a few known answers. The sqllogictest cases cover PostgreSQL
 //! compatibility.
 
 use std::sync::Arc;
@@ -244,12 +244,12 @@ async fn known_answers() {
 }
 
 /// Joins without a key in the plan of a query.
-fn loops(plan: &Plan) -> usize {
+fn nested_loop_joins(plan: &Plan) -> usize {
     let own = match &plan.op {
         Op::Join { keys, lateral, .. } => usize::from(keys.is_empty() && !lateral),
         _ => 0,
     };
-    own + children(plan).into_iter().map(loops).sum::<usize>()
+    own + children(plan).into_iter().map(nested_loop_joins).sum::<usize>()
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn equalities_become_keys_of_joins() {
             panic!("{sql}")
         };
         let plan = build::plan(&query.rel, &query.columns, &|_| None).unwrap();
-        assert_eq!(loops(&plan), 0, "{sql}: {plan:#?}");
+        assert_eq!(nested_loop_joins(&plan), 0, "{sql}: {plan:#?}");
     }
 }
 

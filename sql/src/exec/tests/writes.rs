@@ -32,6 +32,7 @@ pub(crate) fn row(a: i32, b: &str, c: i64, d: &str) -> Vec<Expr> {
     vec![int(a), text(b), big(c), numeric(d)]
 }
 
+/// A database with four rows in [`table`].
 pub(crate) async fn filled() -> (Database, Arc<TableDesc>) {
     let (db, t) = (Database::new(), table());
     let rows = vec![
@@ -129,12 +130,13 @@ fn update(t: &Arc<TableDesc>, set: usize, value: Expr, where_a: Option<Expr>) ->
     }
 }
 
+/// A reference to the table's column `n`, for the `value` of [`update`].
 fn position(n: u32, ty: crate::types::PgType) -> Expr {
     Expr::Column(crate::bind::tree::ColId(n), ty)
 }
 
 #[tokio::test]
-async fn update_moves_rows_and_entries() {
+async fn update_moves_rows_and_index_entries() {
     for fast in [true, false] {
         let (db, t) = filled().await;
         let by_key = update(
@@ -178,7 +180,7 @@ async fn update_moves_rows_and_entries() {
 }
 
 #[tokio::test]
-async fn delete_removes_entries() {
+async fn delete_removes_index_entries() {
     for fast in [true, false] {
         let (db, t) = filled().await;
         let mut ids = Ids::new();

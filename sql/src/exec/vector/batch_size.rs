@@ -51,11 +51,11 @@ pub(super) fn with_batch_limit<const N: usize>(
     make: impl Fn([Operator; N]) -> Result<Operator, SqlError> + Send + Sync + 'static,
 ) -> Result<Operator, SqlError> {
     let unlimited = make(inputs.clone())?;
-    if !inputs.iter().any(|input| may_be_long(&input.schema())) {
+    if !inputs.iter().any(|input| has_variable_width(&input.schema())) {
         return Ok(unlimited);
     }
     let schema = unlimited.schema();
-    let (runtime, make, own) = (Arc::clone(runtime), Arc::new(make), Arc::clone(&schema));
+    let (runtime, make, output_schema) = (Arc::clone(runtime), Arc::new(make), Arc::clone(&schema));
     let start = move |streams| {
         let (runtime, make) = (Arc::clone(&runtime), Arc::clone(&make));
         let started = async move {
@@ -65,7 +65,7 @@ pub(super) fn with_batch_limit<const N: usize>(
             operator.execute(0, runtime.task_context_for(rows))
         };
         let batches = stream::once(started).try_flatten();
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
     };
     Ok(CustomExec::plan(
         "limited",
@@ -75,7 +75,7 @@ pub(super) fn with_batch_limit<const N: usize>(
     ))
 }
 
-fn may_be_long(schema: &SchemaRef) -> bool {
+fn has_variable_width(schema: &SchemaRef) -> bool {
     let mut fields = schema.fields().iter();
     fields.any(|field| matches!(field.data_type(), DataType::Utf8 | DataType::Binary))
 }
@@ -83,13 +83,13 @@ fn may_be_long(schema: &SchemaRef) -> bool {
 /// Reads ahead to measure row width. Returns operators that replay the inputs, and the batch size in rows.
 async fn measure(
     runtime: &Runtime,
-    mut kept: Vec<SendableRecordBatchStream>,
+    mut buffered: Vec<SendableRecordBatchStream>,
 ) -> Result<(Vec<Operator>, usize)> {
-    let streamed = kept.pop().ok_or_else(|| into_datafusion(unexpected()))?;
+    let streamed = buffered.pop().ok_or_else(|| into_datafusion(unexpected()))?;
     // Accounts for these rows until the operator reserves their memory.
     let reserved = MemoryConsumer::new("build side").register(runtime.task_context().memory_pool());
     let (mut inputs, mut row_bytes, mut has_empty) = (Vec::new(), 0, false);
-    for mut input in kept {
+    for mut input in buffered {
         let mut batches = Vec::new();
         while let Some(batch) = input.try_next().await? {
             for column in batch.columns() {

@@ -55,17 +55,17 @@ pub fn bridge(
     by_batch: bool,
 ) -> Arc<dyn ExecutionPlan> {
     let schema = schema_of(&plan.columns);
-    let (execs, names): (Vec<_>, Vec<_>) = inputs
+    let (execs, ctes): (Vec<_>, Vec<_>) = inputs
         .into_iter()
         .map(|i| (i.exec, (i.cte, i.columns)))
         .unzip();
-    let (names, plan) = (Arc::new(names), Arc::new(plan));
+    let (ctes, plan) = (Arc::new(ctes), Arc::new(plan));
     let (executor, start_schema) = (Arc::clone(executor), Arc::clone(&schema));
     let start = move |streams: Vec<SendableRecordBatchStream>| {
         let running = Running {
             executor: Arc::clone(&executor),
             plan: Arc::clone(&plan),
-            input_ctes: Arc::clone(&names),
+            input_ctes: Arc::clone(&ctes),
             streams,
             by_batch,
             started: false,
@@ -82,6 +82,7 @@ pub fn bridge(
     CustomExec::plan("rows", schema, execs, Arc::new(start))
 }
 
+/// The state of a bridged operator's output stream.
 struct Running {
     executor: Arc<Executor>,
     plan: Arc<Plan>,

@@ -20,15 +20,15 @@ use super::chunk::Chunk;
 /// Rows of a chunk.
 const CHUNK_ROWS: usize = 65_536;
 /// Tables with fewer rows are not cached.
-const KEPT_ROWS_MIN: usize = 1_000;
+const CACHED_ROWS_MIN: usize = 1_000;
 
-/// Cached chunks by storage id.
+/// Cached chunks by storage id (`storage`): the id in a table's keys, which TRUNCATE replaces.
 #[derive(Debug)]
 pub struct ColumnCache {
     budget: usize,
     chunk_rows: usize,
     rows_min: usize,
-    held: Mutex<CachedTables>,
+    cached: Mutex<CachedTables>,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ struct CachedTables {
 #[derive(Debug, Default)]
 struct Table {
     by_start: BTreeMap<Key, Arc<Chunk>>,
-    used: u64,
+    last_used: u64,
 }
 
 /// The result of a lookup at the start of a span.
@@ -57,7 +57,7 @@ pub enum ChunkLookup {
 impl ColumnCache {
     /// Creates a cache of `budget` bytes.
     pub fn new(budget: usize) -> Self {
-        Self::with_chunks(budget, CHUNK_ROWS, KEPT_ROWS_MIN)
+        Self::with_chunks(budget, CHUNK_ROWS, CACHED_ROWS_MIN)
     }
 
     /// Creates a cache of `budget` bytes with `chunk_rows` rows per chunk, for tables of at least `rows_min`.
@@ -66,7 +66,7 @@ impl ColumnCache {
             budget,
             chunk_rows: chunk_rows.max(1),
             rows_min,
-            held: Mutex::default(),
+            cached: Mutex::default(),
         }
     }
 
@@ -82,15 +82,15 @@ impl ColumnCache {
 
     /// Whether there are chunks of a table.
     pub fn has(&self, storage: u32) -> bool {
-        let held = self.held.lock();
-        held.tables
+        let cached = self.cached.lock();
+        cached.tables
             .get(&storage)
             .is_some_and(|table| !table.by_start.is_empty())
     }
 
     /// Bytes held.
     pub fn memory(&self) -> usize {
-        self.held.lock().memory
+        self.cached.lock().memory
     }
 
     /// Looks up a table's columns at the start of `span`, which must not be empty.
@@ -101,13 +101,13 @@ impl ColumnCache {
         positions: &[usize],
         span: &Span,
     ) -> ChunkLookup {
-        let mut held = self.held.lock();
-        held.now += 1;
-        let now = held.now;
-        let Some(table) = held.tables.get_mut(&storage) else {
+        let mut cached = self.cached.lock();
+        cached.now += 1;
+        let now = cached.now;
+        let Some(table) = cached.tables.get_mut(&storage) else {
             return ChunkLookup::Nothing(span.end.clone());
         };
-        table.used = now;
+        table.last_used = now;
         let below = table.by_start.range::<Key, _>(..=&span.start).next_back();
         if let Some((_, chunk)) = below
             && chunk.span().end > span.start
@@ -123,25 +123,25 @@ impl ColumnCache {
 
     /// The columns cached for a table, which a new chunk should also include.
     pub fn positions_of(&self, storage: u32) -> Vec<usize> {
-        let held = self.held.lock();
-        let chunks = held.tables.get(&storage).map(|t| t.by_start.values());
+        let cached = self.cached.lock();
+        let chunks = cached.tables.get(&storage).map(|t| t.by_start.values());
         let last = chunks.and_then(|mut chunks| chunks.next_back());
         last.map_or_else(Vec::new, |chunk| chunk.positions().collect())
     }
 
     /// Removes overlapping chunks, and inserts `chunk` if the budget allows.
     pub fn keep(&self, storage: u32, chunk: Chunk) {
-        let mut held = self.held.lock();
-        held.remove_span(storage, chunk.span());
-        while held.memory + chunk.memory() > self.budget {
-            if !held.evict(storage) {
+        let mut cached = self.cached.lock();
+        cached.remove_span(storage, chunk.span());
+        while cached.memory + chunk.memory() > self.budget {
+            if !cached.evict(storage) {
                 return;
             }
         }
-        held.memory += chunk.memory();
-        let now = held.now;
-        let table = held.tables.entry(storage).or_default();
-        table.used = now;
+        cached.memory += chunk.memory();
+        let now = cached.now;
+        let table = cached.tables.entry(storage).or_default();
+        table.last_used = now;
         table
             .by_start
             .insert(chunk.span().start.clone(), Arc::new(chunk));
@@ -149,8 +149,8 @@ impl ColumnCache {
 
     /// Removes a stale chunk.
     pub fn drop_chunk(&self, storage: u32, chunk: &Arc<Chunk>) {
-        let mut held = self.held.lock();
-        let Some(table) = held.tables.get_mut(&storage) else {
+        let mut cached = self.cached.lock();
+        let Some(table) = cached.tables.get_mut(&storage) else {
             return;
         };
         let start = &chunk.span().start;
@@ -160,7 +160,7 @@ impl ColumnCache {
             .is_some_and(|c| Arc::ptr_eq(c, chunk))
         {
             table.by_start.remove(start);
-            held.memory -= chunk.memory();
+            cached.memory -= chunk.memory();
         }
     }
 }
@@ -170,24 +170,24 @@ impl CachedTables {
         let Some(table) = self.tables.get_mut(&storage) else {
             return;
         };
-        let touched: Vec<Key> = table
+        let overlapping: Vec<Key> = table
             .by_start
             .range::<Key, _>(..&span.end)
             .rev()
             .take_while(|(_, chunk)| chunk.span().end > span.start)
             .map(|(start, _)| start.clone())
             .collect();
-        for start in touched {
+        for start in overlapping {
             if let Some(removed) = table.by_start.remove(&start) {
                 self.memory -= removed.memory();
             }
         }
     }
 
-    /// Evicts the least recently used table other than `but`; returns whether there was one.
-    fn evict(&mut self, but: u32) -> bool {
-        let others = self.tables.iter().filter(|(storage, _)| **storage != but);
-        let Some(oldest) = others.min_by_key(|(_, table)| table.used).map(|(s, _)| *s) else {
+    /// Evicts the least recently used table other than `except`; returns whether there was one.
+    fn evict(&mut self, except: u32) -> bool {
+        let others = self.tables.iter().filter(|(storage, _)| **storage != except);
+        let Some(oldest) = others.min_by_key(|(_, table)| table.last_used).map(|(s, _)| *s) else {
             return false;
         };
         if let Some(removed) = self.tables.remove(&oldest) {

@@ -278,23 +278,23 @@ impl ChunkBuilder {
 
 /// Values in batches of [`BATCH_ROWS`], the last of which may be shorter.
 fn batches_of(parts: &[ArrayRef]) -> Result<Vec<ArrayRef>, ArrowError> {
-    let (mut batches, mut begun, mut rows) = (Vec::new(), Vec::new(), 0);
+    let (mut batches, mut pending, mut rows) = (Vec::new(), Vec::new(), 0);
     for part in parts {
         let mut from = 0;
         while from < part.len() {
             let length = (BATCH_ROWS - rows).min(part.len() - from);
-            begun.push(part.slice(from, length).to_data());
+            pending.push(part.slice(from, length).to_data());
             from += length;
             rows += length;
             if rows == BATCH_ROWS {
-                batches.push(joined(&begun, rows)?);
-                begun.clear();
+                batches.push(joined(&pending, rows)?);
+                pending.clear();
                 rows = 0;
             }
         }
     }
     if rows > 0 {
-        batches.push(joined(&begun, rows)?);
+        batches.push(joined(&pending, rows)?);
     }
     Ok(batches)
 }

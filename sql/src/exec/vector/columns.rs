@@ -1,4 +1,4 @@
-//! [`ColumnReader`]: the rows of an access as columns, from the cache and from the store.
+//! [`ColumnReader`]: the rows of a table scan as columns, from the cache and from the store.
 //!
 //! Spans of the primary storage are served from the [`ColumnCache`] where possible. Misses are read from the
 //! store and, during a full scan, added to the cache. Either way the reader returns the rows visible to the
@@ -42,7 +42,9 @@ pub struct ColumnReader {
     txn: Txn,
     runtime: Arc<Runtime>,
     layout: Arc<Layout>,
+    /// The table's id in keys.
     storage: u32,
+    /// The columns to read, by position in the table's descriptor.
     positions: Vec<usize>,
     /// Spans of the table not read yet, in order.
     spans: VecDeque<Span>,
@@ -60,7 +62,7 @@ struct StoreRead {
     pending_chunk: Option<PendingChunk>,
 }
 
-/// A chunk under construction, and the watch on its span and the unread remainder.
+/// A chunk under construction, and the watch that tracks writes to its span and to the unread remainder.
 struct PendingChunk {
     builder: ChunkBuilder,
     bytes: usize,
@@ -103,7 +105,7 @@ impl ColumnReader {
             Access::Part(part) => part.is_full_scan,
             Access::Key(_) => false,
         };
-        let keeps = reads_all
+        let fills_cache = reads_all
             && cx.runtime.row_estimate(storage).is_none_or(|rows| {
                 let least = cx.runtime.column_cache().rows_min();
                 rows >= least as f64
@@ -117,7 +119,7 @@ impl ColumnReader {
             spans,
             store,
             ready: VecDeque::new(),
-            fills_cache: keeps,
+            fills_cache,
         }
     }
 
@@ -177,7 +179,7 @@ impl ColumnReader {
 
     /// Begins to read a span from the store.
     fn open(&mut self, span: Span) {
-        let kept = if self.fills_cache {
+        let pending = if self.fills_cache {
             // Before the scan begins, so that no write comes between the two.
             self.txn.watch(&span).map(|watch| {
                 let mut positions = self.runtime.column_cache().positions_of(self.storage);
@@ -201,7 +203,7 @@ impl ColumnReader {
         let rows = RowReader::new(self.txn.clone(), self.storage, keys, false, options);
         self.store = Some(StoreRead {
             rows,
-            pending_chunk: kept,
+            pending_chunk: pending,
         });
     }
 
@@ -210,18 +212,18 @@ impl ColumnReader {
             return Ok(None);
         };
         let Some(block) = store.rows.next().await? else {
-            if let Some(kept) = self.store.take().and_then(StoreRead::into_pending_chunk) {
-                self.keep_last(kept)?;
+            if let Some(pending) = self.store.take().and_then(StoreRead::into_pending_chunk) {
+                self.keep_last(pending)?;
             }
             return Ok(None);
         };
         let rows = block.len();
-        let Some(kept) = &mut store.pending_chunk else {
+        let Some(pending) = &mut store.pending_chunk else {
             let values = (0..rows).map(|i| block.value(i));
             let arrays = decode(&self.layout, values, &self.positions)?;
             return Ok(Some(Columns { arrays, rows }));
         };
-        let positions = kept.builder.positions();
+        let positions = pending.builder.positions();
         let values = (0..rows).map(|i| block.value(i));
         let decoded = decode(&self.layout, values, positions)?;
         let wanted = self.positions.iter().filter_map(|p| {
@@ -232,17 +234,17 @@ impl ColumnReader {
         let Block::Batch(batch) = &block else {
             return Err(SqlError::internal("a scan of a span has no keys"));
         };
-        kept.builder
+        pending.builder
             .push(batch.iter().map(|(key, _)| key), &decoded);
-        kept.bytes += batch.bytes();
+        pending.bytes += batch.bytes();
         if store.rows.saw_newer_version() {
             // The watch may have missed these newer commits.
             store.pending_chunk = None;
-        } else if kept.builder.len() >= self.runtime.column_cache().chunk_rows()
-            || kept.bytes >= CHUNK_BYTES_MAX
+        } else if pending.builder.len() >= self.runtime.column_cache().chunk_rows()
+            || pending.bytes >= CHUNK_BYTES_MAX
         {
             let (last, _) = batch.row(rows.saturating_sub(1));
-            if let Some(chunk) = kept.close(last)? {
+            if let Some(chunk) = pending.close(last)? {
                 self.runtime.column_cache().keep(self.storage, chunk);
             }
         }
@@ -250,12 +252,12 @@ impl ColumnReader {
     }
 
     /// Caches the final chunk, which extends to the end of its span.
-    fn keep_last(&self, mut kept: PendingChunk) -> Result<(), SqlError> {
+    fn keep_last(&self, mut pending: PendingChunk) -> Result<(), SqlError> {
         let cache = self.runtime.column_cache();
         // Cache it if it is large enough or the tail of an already cached table.
-        let rows = kept.builder.len();
+        let rows = pending.builder.len();
         if rows >= cache.rows_min() || (rows > 0 && cache.has(self.storage)) {
-            let chunk = kept.builder.finish(kept.watch)?;
+            let chunk = pending.builder.finish(pending.watch)?;
             cache.keep(self.storage, chunk);
         }
         Ok(())

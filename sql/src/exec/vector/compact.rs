@@ -26,12 +26,12 @@ const SMALL_BYTES: usize = 16 << 10;
 /// An operator that compacts each batch of `input`.
 pub(super) fn compacted(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = input.schema();
-    let own = Arc::clone(&schema);
+    let output_schema = Arc::clone(&schema);
     let start = move |streams: Vec<SendableRecordBatchStream>| {
         let batches = futures::stream::iter(streams)
             .flatten()
             .map(|batch| compact(batch?));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
     };
     CustomExec::plan("compact", schema, vec![input], Arc::new(start))
 }

@@ -346,8 +346,8 @@ impl Evaluator {
             let next = if undecided_count == rows || is_infallible(item) {
                 booleans(&self.array(item, batch)?)?.clone()
             } else {
-                let some = filter_record_batch(batch, &undecided).map_err(from_arrow)?;
-                let found = self.array(item, &some)?;
+                let subset = filter_record_batch(batch, &undecided).map_err(from_arrow)?;
+                let found = self.array(item, &subset)?;
                 booleans(&scattered(&found, &undecided)?)?.clone()
             };
             let joined = if decisive {
@@ -374,18 +374,18 @@ impl Evaluator {
         let null = build_array(oid, std::iter::once(&Datum::Null))?;
         let mut parts: Vec<ArrayRef> = vec![null];
         let mut places = vec![(0_usize, 0_usize); rows];
-        let mut open: Vec<usize> = (0..rows).collect();
+        let mut unmatched: Vec<usize> = (0..rows).collect();
         let always = Expr::Const(Datum::Bool(true), crate::types::PgType::new(Oid::BOOL));
         let last = otherwise.map(|o| (&always, o));
         for (condition, result) in whens.iter().map(|(c, r)| (c, r)).chain(last) {
-            if open.is_empty() {
+            if unmatched.is_empty() {
                 break;
             }
-            let some = take_rows(batch, &open)?;
-            let truth = self.array(condition, &some)?;
+            let subset = take_rows(batch, &unmatched)?;
+            let truth = self.array(condition, &subset)?;
             let truth = booleans(&truth)?;
             let (mut hit, mut rest) = (Vec::new(), Vec::new());
-            for (i, row) in open.iter().enumerate() {
+            for (i, row) in unmatched.iter().enumerate() {
                 if truth.is_valid(i) && truth.value(i) {
                     &mut hit
                 } else {
@@ -393,7 +393,7 @@ impl Evaluator {
                 }
                 .push(*row);
             }
-            open = rest;
+            unmatched = rest;
             if hit.is_empty() {
                 continue;
             }
@@ -484,7 +484,7 @@ fn compared(
     right_single: bool,
 ) -> Result<Value, SqlError> {
     // Zero and minus zero are equal, and NaN is larger than all: not Arrow's total order.
-    let (left, right) = (&without_minus_zero(left), &without_minus_zero(right));
+    let (left, right) = (&canonical_floats(left), &canonical_floats(right));
     let kernel = match comparison {
         Comparison::Eq => cmp::eq,
         Comparison::Ne => cmp::neq,
@@ -501,7 +501,7 @@ fn compared(
     Ok(Value::Column(Arc::new(done.map_err(from_arrow)?)))
 }
 
-fn without_minus_zero(array: &ArrayRef) -> ArrayRef {
+fn canonical_floats(array: &ArrayRef) -> ArrayRef {
     // Adding zero turns -0 into +0; NaN is canonicalized to its positive form.
     if let Some(floats) = array.as_any().downcast_ref::<Float64Array>() {
         Arc::new(floats.unary::<_, arrow::datatypes::Float64Type>(|v| {

@@ -39,7 +39,7 @@ pub struct VectorExpr {
     id: u64,
 }
 
-static NEXT: AtomicU64 = AtomicU64::new(0);
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 impl VectorExpr {
     /// An expression over the evaluator's columns.
@@ -52,7 +52,7 @@ impl VectorExpr {
             evaluator,
             expr,
             form,
-            id: NEXT.fetch_add(1, Ordering::Relaxed),
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
         })
     }
 }

@@ -19,14 +19,14 @@ pub(super) fn filter(
     predicate: Arc<dyn PhysicalExpr>,
 ) -> Arc<dyn ExecutionPlan> {
     let schema = input.schema();
-    let own = Arc::clone(&schema);
+    let output_schema = Arc::clone(&schema);
     let start = move |inputs: Vec<SendableRecordBatchStream>| {
         let predicate = Arc::clone(&predicate);
         let batches = stream::iter(inputs)
             .flatten()
             .map(move |batch| batch_filter(&batch?, &predicate))
             .try_filter(|batch| future::ready(batch.num_rows() > 0));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
     };
     CustomExec::plan("filter", schema, vec![input], Arc::new(start))
 }

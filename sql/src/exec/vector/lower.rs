@@ -197,16 +197,16 @@ fn operator<'a>(
 
 /// Computes the rows of a recursive WITH, without its body.
 async fn run_recursive_cte(executor: &Arc<Executor>, plan: &Plan) -> Result<(), SqlError> {
-    let mut only = plan.clone();
-    only.columns.clear();
-    if let Op::With { body, .. } = &mut only.op {
+    let mut without_body = plan.clone();
+    without_body.columns.clear();
+    if let Op::With { body, .. } = &mut without_body.op {
         **body = Plan {
             op: Op::Unit,
             columns: Vec::new(),
             rows: 1.0,
         };
     }
-    executor.run(&only, None, None).await?;
+    executor.run(&without_body, None, None).await?;
     Ok(())
 }
 
@@ -306,11 +306,11 @@ async fn push_down_limit(
     keys: &[SortKey],
     wanted: Option<u64>,
 ) -> Result<Option<Lowered>, SqlError> {
-    let Some(most) = wanted else {
+    let Some(rows_max) = wanted else {
         return Ok(None);
     };
     let (sorts, keys) = (!keys.is_empty(), keys.to_vec());
-    let wanted = RequestedResult::TopN(Top { keys, limit: most });
+    let wanted = RequestedResult::TopN(Top { keys, limit: rows_max });
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
         Some(Distribution::Scan(distributed)) if !sorts => {
@@ -330,12 +330,12 @@ async fn gather_unordered(
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     match distribution {
         Distribution::Scan(distributed) => {
-            let here = distributed
+            let local = distributed
                 .local_fragment()
                 .lowered(&executor.cx, &distributed.rows_read)
                 .await?;
             let remotes = remote_fragments(executor, &distributed).await?;
-            Ok(remote::gather(executor, &distributed, here, remotes))
+            Ok(remote::gather(executor, &distributed, local, remotes))
         }
         Distribution::Shuffled(shuffled) => Ok(remote::shuffle(
             executor,
@@ -405,11 +405,11 @@ pub fn with_columns(
     lowered: Lowered,
     columns: &[Column],
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
-    let Lowered { exec, columns: has } = lowered;
-    if has.iter().map(|c| c.id).eq(columns.iter().map(|c| c.id)) {
+    let Lowered { exec, columns: produced } = lowered;
+    if produced.iter().map(|c| c.id).eq(columns.iter().map(|c| c.id)) {
         return Ok(exec);
     }
-    let order = column_positions(&Slots::new(&has), columns)?;
+    let order = column_positions(&Slots::new(&produced), columns)?;
     let projections = order.into_iter().zip(columns).map(|(at, column)| {
         let alias = format!("c{}", column.id.0);
         ProjectionExpr {

@@ -20,7 +20,7 @@ use super::leaf::CustomExec;
 /// Wraps `exec` with a yield and interrupt check per batch.
 pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = exec.schema();
-    let (eval, own) = (Arc::clone(&cx.eval), Arc::clone(&schema));
+    let (eval, output_schema) = (Arc::clone(&cx.eval), Arc::clone(&schema));
     let start = move |inputs: Vec<SendableRecordBatchStream>| {
         let eval = Arc::clone(&eval);
         let batches = futures::stream::iter(inputs).flatten().then(move |batch| {
@@ -31,7 +31,7 @@ pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn 
                 batch
             }
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
     };
     CustomExec::plan("pass-through", schema, vec![exec], Arc::new(start))
 }

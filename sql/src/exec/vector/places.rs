@@ -41,8 +41,8 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
                 _ => (input, Vec::new()),
             };
             match limit_plus_offset(limit.as_ref(), offset.as_ref(), &executor.cx.params) {
-                Some(most) => {
-                    let wanted = RequestedResult::TopN(Top { keys, limit: most });
+                Some(rows_max) => {
+                    let wanted = RequestedResult::TopN(Top { keys, limit: rows_max });
                     place_as(executor, rows, wanted, Some(rows))
                 }
                 None => assign_fragments(executor, rows),
@@ -54,7 +54,7 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
             ..
         } => assign_fragments(executor, left),
         Op::Join { .. } => match explain_distribution(executor, plan, RequestedResult::Joined)? {
-            Some(needs) => place_all(executor, needs),
+            Some(broadcasts) => place_all(executor, broadcasts),
             None => place_all(executor, children(plan)),
         },
         Op::With {
@@ -80,7 +80,7 @@ fn place_as(
     below: Option<&Plan>,
 ) -> Result<(), SqlError> {
     match explain_distribution(executor, plan, wanted)? {
-        Some(needs) => place_all(executor, needs),
+        Some(broadcasts) => place_all(executor, broadcasts),
         None => below.map_or(Ok(()), |below| assign_fragments(executor, below)),
     }
 }

@@ -89,9 +89,9 @@ pub(super) fn distinct_on(
 /// The rows of all `inputs`, one after the other, as `columns`.
 fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
     let schema = schema_of(columns);
-    let own = Arc::clone(&schema);
+    let output_schema = Arc::clone(&schema);
     let start = move |streams: Vec<SendableRecordBatchStream>| {
-        let schema = Arc::clone(&own);
+        let schema = Arc::clone(&output_schema);
         let batches = futures::stream::iter(streams).flatten().map(move |batch| {
             let batch = batch?;
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
@@ -102,7 +102,7 @@ fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
             )
             .map_err(|e| into_datafusion(from_arrow(e)))
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
     };
     let inputs = inputs.into_iter().map(|input| input.exec).collect();
     Lowered {
@@ -120,7 +120,7 @@ fn filter_rows(
     right: Option<Lowered>,
 ) -> Lowered {
     let schema = left.exec.schema();
-    let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
+    let (executor, output_schema) = (Arc::clone(executor), Arc::clone(&schema));
     let start = move |streams: Vec<SendableRecordBatchStream>| {
         let mut streams = streams.into_iter();
         let state = FilterState {
@@ -129,13 +129,13 @@ fn filter_rows(
             positions: positions.clone(),
             left: streams.next(),
             right: streams.next(),
-            keys_held: 0,
+            keys_reserved: 0,
         };
         let batches = try_unfold(state, |mut state| async move {
             let batch = state.next().await.map_err(into_datafusion)?;
             Ok(batch.map(|batch| (batch, state)))
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
     };
     let inputs = [Some(left.exec), right.map(|right| right.exec)];
     let inputs = inputs.into_iter().flatten().collect();
@@ -152,7 +152,7 @@ struct FilterState {
     /// Each side is dropped when exhausted, which frees its operators' memory.
     left: Option<SendableRecordBatchStream>,
     right: Option<SendableRecordBatchStream>,
-    keys_held: usize,
+    keys_reserved: usize,
 }
 
 impl FilterState {
@@ -189,9 +189,9 @@ impl FilterState {
     }
 
     fn reserve_new_keys(&mut self) -> Result<(), SqlError> {
-        let before = std::mem::replace(&mut self.keys_held, self.row_filter.key_count());
+        let before = std::mem::replace(&mut self.keys_reserved, self.row_filter.key_count());
         self.executor
-            .reserve_rows(self.keys_held - before, self.positions.len())
+            .reserve_rows(self.keys_reserved - before, self.positions.len())
     }
 }
 

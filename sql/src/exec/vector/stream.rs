@@ -81,6 +81,7 @@ impl RowSource for StartedStream {
 
 struct Batches {
     stream: SendableRecordBatchStream,
+    /// For each result column, its position in the stream's batches.
     order: Vec<usize>,
     executor: Arc<Executor>,
 }

@@ -30,22 +30,22 @@ pub enum SumKind {
 }
 
 /// sum or avg of integers or numeric, with a numeric result.
-pub fn exact_aggregate(what: SumKind) -> Arc<AggregateUDF> {
+pub fn exact_aggregate(kind: SumKind) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(ExactAggregate {
-        what,
+        kind,
         signature: Signature::any(1, Volatility::Immutable),
     }))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ExactAggregate {
-    what: SumKind,
+    kind: SumKind,
     signature: Signature,
 }
 
 impl AggregateUDFImpl for ExactAggregate {
     fn name(&self) -> &str {
-        match self.what {
+        match self.kind {
             SumKind::Sum => "exact_sum",
             SumKind::Average => "exact_avg",
         }
@@ -70,7 +70,7 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         Ok(Box::new(SingleSum {
-            what: self.what,
+            kind: self.kind,
             sum: NumericSum::default(),
         }))
     }
@@ -81,17 +81,17 @@ impl AggregateUDFImpl for ExactAggregate {
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         Ok(Box::new(GroupedSums {
-            what: self.what,
+            kind: self.kind,
             sums: Vec::new(),
         }))
     }
 }
 
-fn result(what: SumKind, sum: &NumericSum) -> Result<Option<Vec<u8>>> {
+fn result(kind: SumKind, sum: &NumericSum) -> Result<Option<Vec<u8>>> {
     if sum.count() == 0 {
         return Ok(None);
     }
-    let value = match what {
+    let value = match kind {
         SumKind::Sum => sum.total(),
         SumKind::Average => sum.average(),
     };
@@ -177,7 +177,7 @@ fn total_of(integers: &[i64]) -> i128 {
 /// The accumulator for an ungrouped aggregate.
 #[derive(Debug)]
 struct SingleSum {
-    what: SumKind,
+    kind: SumKind,
     sum: NumericSum,
 }
 
@@ -203,7 +203,7 @@ impl Accumulator for SingleSum {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Binary(result(self.what, &self.sum)?))
+        Ok(ScalarValue::Binary(result(self.kind, &self.sum)?))
     }
 
     fn size(&self) -> usize {
@@ -241,7 +241,7 @@ fn merge(states: &[ArrayRef], mut take: impl FnMut(usize, Numeric, u64)) -> Resu
 /// A sum for each group.
 #[derive(Debug)]
 struct GroupedSums {
-    what: SumKind,
+    kind: SumKind,
     sums: Vec<NumericSum>,
 }
 
@@ -257,9 +257,9 @@ impl GroupsAccumulator for GroupedSums {
         let Some(array) = values.first() else {
             return Ok(());
         };
-        let taken = |row| filter.is_none_or(|f| f.is_valid(row) && f.value(row));
+        let passes_filter = |row| filter.is_none_or(|f| f.is_valid(row) && f.value(row));
         for_each_number(array, |row, number| {
-            let group = groups.get(row).filter(|_| taken(row));
+            let group = groups.get(row).filter(|_| passes_filter(row));
             match group.and_then(|group| self.sums.get_mut(*group)) {
                 Some(sum) => number.add_to(sum),
                 None => Ok(()),
@@ -270,7 +270,7 @@ impl GroupsAccumulator for GroupedSums {
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
         let mut built = BinaryBuilder::new();
         for sum in emit_to.take_needed(&mut self.sums) {
-            built.append_option(result(self.what, &sum)?);
+            built.append_option(result(self.kind, &sum)?);
         }
         Ok(Arc::new(built.finish()))
     }
@@ -309,7 +309,7 @@ impl GroupsAccumulator for GroupedSums {
         let rows = values.first().map_or(0, Array::len);
         let groups: Vec<usize> = (0..rows).collect();
         let mut each_row = Self {
-            what: self.what,
+            kind: self.kind,
             sums: Vec::new(),
         };
         each_row.update_batch(values, &groups, filter, rows)?;

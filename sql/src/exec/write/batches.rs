@@ -104,23 +104,23 @@ impl<'a> BatchedWrite<'a> {
     }
 
     async fn read_ahead(&mut self) -> Result<Vec<Vec<Datum>>, SqlError> {
-        let (mut piece, mut counted, mut bytes) = (Vec::new(), 0, 0);
-        while piece.len() < READ_AHEAD_ROWS
+        let (mut buffered, mut counted, mut bytes) = (Vec::new(), 0, 0);
+        while buffered.len() < READ_AHEAD_ROWS
             && bytes < BATCH_BYTES
             && let Some(source) = &mut self.source
         {
             match source.next().await? {
-                Some(RowBatch::Rows(rows)) => piece.extend(rows),
+                Some(RowBatch::Rows(rows)) => buffered.extend(rows),
                 Some(RowBatch::Columns { columns, rows }) => {
-                    vector::rows_of(&columns, rows, self.wanted, &mut piece)?;
+                    vector::rows_of(&columns, rows, self.wanted, &mut buffered)?;
                 }
                 None => self.source = None,
             }
-            let new = piece.iter().skip(counted).flatten();
+            let new = buffered.iter().skip(counted).flatten();
             bytes += new.map(Datum::memory).sum::<usize>();
-            counted = piece.len();
+            counted = buffered.len();
         }
-        Ok(piece)
+        Ok(buffered)
     }
 
     /// Applies the changes of one batch.
@@ -164,10 +164,10 @@ impl<'a> BatchedWrite<'a> {
 
     /// Fails if the rows of RETURNING exceed the memory limit.
     pub(super) fn check_returning_memory(&self, rows: usize, width: usize) -> Result<(), SqlError> {
-        let most = self.cx.runtime.memory_max();
-        if rows.saturating_mul(24 + width * 24) > most {
+        let bytes_max = self.cx.runtime.memory_max();
+        if rows.saturating_mul(24 + width * 24) > bytes_max {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                .with_detail(format!("The rows of RETURNING exceed {most} bytes.")));
+                .with_detail(format!("The rows of RETURNING exceed {bytes_max} bytes.")));
         }
         Ok(())
     }

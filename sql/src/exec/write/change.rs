@@ -64,7 +64,7 @@ struct Added<'a> {
     key: Key,
     value: Value,
     /// The unique index that this key enforces, and its row.
-    exclusive: Option<(&'a IndexDesc, &'a [Datum])>,
+    unique: Option<(&'a IndexDesc, &'a [Datum])>,
 }
 
 /// Changes as keys of the store.
@@ -122,17 +122,17 @@ impl<'a> KeyChanges<'a> {
         self.added.push(Added {
             key: row_key.clone(),
             value,
-            exclusive: primary.map(|index| (&**index, row)),
+            unique: primary.map(|index| (&**index, row)),
         });
         for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
             let (key, value) = key::index_entry(table, index, row, &row_key)?;
             key::check_length(table, Some(index), &key)?;
             memory_limit::track_allocation(key.len())?;
-            let exclusive = key::omits_row_key(index, row).then_some((&**index, row));
+            let unique = key::omits_row_key(index, row).then_some((&**index, row));
             self.added.push(Added {
                 key,
                 value,
-                exclusive,
+                unique,
             });
         }
         Ok(())
@@ -172,22 +172,22 @@ pub async fn apply(
         added,
         removes_keys,
     } = KeyChanges::of(table, changes, cx)?;
-    let check: Vec<Key> = added
+    let new_unique_keys: Vec<Key> = added
         .iter()
-        .filter(|a| a.exclusive.is_some() && !removed.contains_key(&a.key))
+        .filter(|a| a.unique.is_some() && !removed.contains_key(&a.key))
         .map(|a| a.key.clone())
         .collect();
-    locks.extend(check.iter().cloned());
+    locks.extend(new_unique_keys.iter().cloned());
     let strength = match removes_keys {
         true => LockStrength::Update,
         false => LockStrength::NoKeyUpdate,
     };
     lock_as(cx, &locks, strength).await?;
-    let mut taken: HashSet<Key> = HashSet::with_capacity(check.len());
-    if !check.is_empty() {
-        let found = cx.txn.multi_get(&check).await?;
+    let mut taken: HashSet<Key> = HashSet::with_capacity(new_unique_keys.len());
+    if !new_unique_keys.is_empty() {
+        let found = cx.txn.multi_get(&new_unique_keys).await?;
         taken.extend(
-            check
+            new_unique_keys
                 .into_iter()
                 .zip(found)
                 .filter_map(|(k, v)| v.map(|_| k)),
@@ -196,7 +196,7 @@ pub async fn apply(
     let mut steps = InterruptCounter::default();
     for a in &added {
         steps.step()?;
-        if let Some((index, row)) = a.exclusive
+        if let Some((index, row)) = a.unique
             && !taken.insert(a.key.clone())
         {
             let values = values_at(row, &index.positions());

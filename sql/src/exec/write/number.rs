@@ -1,4 +1,4 @@
-//! Ids of rows that have no primary key.
+//! Ids of rows that have no primary key, drawn from the timestamp oracle.
 
 use pontoon_kv::{RowNumbers, Txn};
 
@@ -12,7 +12,7 @@ const ORACLE_ID_BIT: u64 = 1 << 62;
 
 /// Ids for new rows of a table: unique in the cluster and increasing in insertion order.
 pub(super) struct RowIds {
-    /// The column, unless the table has none.
+    /// The position of the hidden row id column, if the table has one.
     position: Option<usize>,
     numbers: RowNumbers,
 }

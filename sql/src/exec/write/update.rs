@@ -83,10 +83,10 @@ pub async fn update(
     let mut batches = BatchedWrite::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
-        let (changes, kept) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
+        let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
         batches.apply(table, &changes).await?;
         returned.count += changes.len();
-        return_updated(update, &changes, &kept, &slots, &cx, &mut returned.rows)?;
+        return_updated(update, &changes, &source_rows, &slots, &cx, &mut returned.rows)?;
         batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
     batches.end()?;
@@ -103,7 +103,7 @@ fn changes_of(
     cx: &ExecContext,
 ) -> Result<(Vec<RowChange>, Vec<Vec<Datum>>), SqlError> {
     let table: &Arc<TableDesc> = &update.table;
-    let (mut changes, mut kept) = (Vec::with_capacity(sources.len()), Vec::new());
+    let (mut changes, mut source_rows) = (Vec::with_capacity(sources.len()), Vec::new());
     let mut steps = InterruptCounter::default();
     for source in sources {
         steps.steps(source.len())?;
@@ -124,17 +124,17 @@ fn changes_of(
             new: Some(new),
         });
         if update.returning.is_some() {
-            kept.push(source);
+            source_rows.push(source);
         }
     }
-    Ok((changes, kept))
+    Ok((changes, source_rows))
 }
 
 /// Evaluates RETURNING on the changed rows and appends the results.
 fn return_updated(
     update: &BoundUpdate,
     changes: &[RowChange],
-    kept: &[Vec<Datum>],
+    source_rows: &[Vec<Datum>],
     slots: &Slots,
     cx: &ExecContext,
     rows: &mut Vec<Vec<Datum>>,
@@ -144,7 +144,7 @@ fn return_updated(
     };
     let columns = update.returning_row.iter().map(|(_, c)| c.clone());
     let new_slots = Slots::new(&columns.collect::<Vec<_>>());
-    for (change, source) in changes.iter().zip(kept) {
+    for (change, source) in changes.iter().zip(source_rows) {
         let new = change.new.as_deref().unwrap_or_default();
         let row: Vec<Datum> = update
             .returning_row

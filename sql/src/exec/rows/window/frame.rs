@@ -22,9 +22,9 @@ enum Bound {
     /// The row itself or its peers.
     Current,
     /// An offset in rows or peer groups.
-    Count { count: usize, before: bool },
+    Count { count: usize, preceding: bool },
     /// A RANGE offset from the value of the sort key.
-    Value { offset: Datum, before: bool },
+    Value { offset: Datum, preceding: bool },
 }
 
 /// The frame clause of a call, its offsets computed.
@@ -64,7 +64,7 @@ impl Executor {
         which: &str,
         outer: Option<&Env<'_>>,
     ) -> Result<Bound, SqlError> {
-        let (expr, before) = match bound {
+        let (expr, preceding) = match bound {
             FrameBound::UnboundedPreceding | FrameBound::UnboundedFollowing => {
                 return Ok(Bound::Unbounded);
             }
@@ -80,7 +80,7 @@ impl Executor {
             ));
         }
         if unit == FrameUnit::Range {
-            return Ok(Bound::Value { offset, before });
+            return Ok(Bound::Value { offset, preceding });
         }
         let count = offset
             .as_i64()
@@ -91,7 +91,7 @@ impl Executor {
                     format!("frame {which} offset must not be negative"),
                 )
             })?;
-        Ok(Bound::Count { count, before })
+        Ok(Bound::Count { count, preceding })
     }
 
     async fn offset(&self, expr: &Expr, outer: Option<&Env<'_>>) -> Result<Datum, SqlError> {
@@ -130,9 +130,9 @@ impl<'a> Frames<'a> {
             Bound::Unbounded => 0,
             Bound::Current if frame.unit == FrameUnit::Rows => at,
             Bound::Current => self.partition.peers_of(at).start,
-            Bound::Count { count, before } => self.counted(frame.unit, at, *count, *before).start,
-            Bound::Value { offset, before } => {
-                self.head = self.by_value(frame, at, self.head, (offset, *before, true), cx)?;
+            Bound::Count { count, preceding } => self.counted(frame.unit, at, *count, *preceding).start,
+            Bound::Value { offset, preceding } => {
+                self.head = self.by_value(frame, at, self.head, (offset, *preceding, true), cx)?;
                 self.head
             }
         };
@@ -140,9 +140,9 @@ impl<'a> Frames<'a> {
             Bound::Unbounded => self.partition.rows.len(),
             Bound::Current if frame.unit == FrameUnit::Rows => at + 1,
             Bound::Current => self.partition.peers_of(at).end,
-            Bound::Count { count, before } => self.counted(frame.unit, at, *count, *before).end,
-            Bound::Value { offset, before } => {
-                self.tail = self.by_value(frame, at, self.tail, (offset, *before, false), cx)?;
+            Bound::Count { count, preceding } => self.counted(frame.unit, at, *count, *preceding).end,
+            Bound::Value { offset, preceding } => {
+                self.tail = self.by_value(frame, at, self.tail, (offset, *preceding, false), cx)?;
                 self.tail
             }
         };
@@ -150,14 +150,14 @@ impl<'a> Frames<'a> {
     }
 
     /// The row or peer group at offset `count`; an empty range at the partition's edge if out of bounds.
-    fn counted(&self, unit: FrameUnit, at: usize, count: usize, before: bool) -> Range<usize> {
+    fn counted(&self, unit: FrameUnit, at: usize, count: usize, preceding: bool) -> Range<usize> {
         let rows = self.partition.rows.len();
         let from = if unit == FrameUnit::Rows {
             at
         } else {
             self.partition.group_of(at)
         };
-        let place = if before {
+        let place = if preceding {
             match from.checked_sub(count) {
                 Some(place) => place,
                 None => return 0..0,
@@ -178,26 +178,26 @@ impl<'a> Frames<'a> {
         frame: &Frame,
         at: usize,
         from: usize,
-        (offset, before, start): (&Datum, bool, bool),
+        (offset, preceding, start): (&Datum, bool, bool),
         cx: &dyn EvalContext,
     ) -> Result<usize, SqlError> {
         check_offset(offset)?;
         let keys = &self.partition.keys;
         let current = keys.get(at).unwrap_or(&Datum::Null);
         let edge = Edge {
-            subtract: before != frame.descending,
+            subtract: preceding != frame.descending,
             less: start == frame.descending,
         };
         for (i, key) in keys.iter().enumerate().skip(from) {
             // NULLs are peers of each other and lie beyond every offset of a value.
-            let goes_on = match (key.is_null(), current.is_null()) {
+            let is_before_edge = match (key.is_null(), current.is_null()) {
                 (false, false) => in_range(key, current, offset, edge, cx)? != start,
                 (key, current) if frame.nulls_first && start => key && !current,
                 (key, _) if frame.nulls_first => key,
                 (key, current) if start => !key && current,
                 (_, current) => current,
             };
-            if !goes_on {
+            if !is_before_edge {
                 return Ok(i);
             }
         }

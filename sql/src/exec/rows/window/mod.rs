@@ -24,7 +24,7 @@ use frame::{Frame, Frames};
 const PAUSE_ROWS: usize = 1_024;
 
 /// A row's partition and sort keys.
-struct Keyed {
+struct RowKeys {
     /// Partition and order as bytes.
     partition: Vec<u8>,
     order: Vec<u8>,
@@ -48,7 +48,7 @@ struct Partition {
 
 impl Partition {
     /// Sorts the rows of a partition.
-    fn new(mut members: Vec<Keyed>) -> Result<Self, SqlError> {
+    fn new(mut members: Vec<RowKeys>) -> Result<Self, SqlError> {
         interrupt::sort_by(&mut members, |a, b| a.order.cmp(&b.order))?;
         let mut groups: Vec<Range<usize>> = Vec::new();
         let mut peers = Vec::with_capacity(members.len());
@@ -138,7 +138,7 @@ impl Executor {
         columns: &[Column],
         call: &WindowCall,
         outer: Option<&Env<'_>>,
-    ) -> Result<Vec<Keyed>, SqlError> {
+    ) -> Result<Vec<RowKeys>, SqlError> {
         let slots = Slots::new(columns);
         let order = call.order.iter().map(|k| &k.expr);
         let needed = Subqueries::of(call.partition.iter().chain(order));
@@ -165,7 +165,7 @@ impl Executor {
             }
             memory_limit::track_allocation(order.len())?;
             let owned = order.capacity();
-            let place = Keyed {
+            let place = RowKeys {
                 partition: self.key_of(&call.partition, &env)?,
                 order,
                 key: first.unwrap_or_default(),
@@ -194,11 +194,11 @@ impl Executor {
             let env = Env::new(&slots, row, outer);
             let results = needed.run(self, &env).await?;
             let env = env.with(&results);
-            let taken = match &call.filter {
+            let passes_filter = match &call.filter {
                 Some(filter) => matches!(self.eval(filter, &env)?, Datum::Bool(true)),
                 None => true,
             };
-            args.push(if taken {
+            args.push(if passes_filter {
                 let values = call.args.iter().map(|a| self.eval(a, &env));
                 Some(values.collect::<Result<Values, _>>()?)
             } else {
@@ -217,7 +217,7 @@ impl Executor {
     ) -> Result<Vec<Datum>, SqlError> {
         let frame = self.frame_of(call, outer).await?;
         let args = self.window_args(rows, columns, call, outer).await?;
-        let mut partitions: HashMap<Vec<u8>, Vec<Keyed>> = HashMap::new();
+        let mut partitions: HashMap<Vec<u8>, Vec<RowKeys>> = HashMap::new();
         for mut keyed in self.window_keys(rows, columns, call, outer).await? {
             let partition = std::mem::take(&mut keyed.partition);
             partitions.entry(partition).or_default().push(keyed);
@@ -259,7 +259,7 @@ impl Executor {
         let mut covered = 0..0;
         let mut last: Option<(Range<usize>, Datum)> = None;
         let mut frames = Frames::new(frame, partition);
-        let mut taken = 0;
+        let mut rows_aggregated = 0;
         for at in 0..partition.rows.len() {
             let frame = frames.of(at, cx)?;
             if let Some((before, value)) = &last
@@ -274,8 +274,8 @@ impl Executor {
                 covered = frame.start..frame.start;
             }
             for i in covered.end..frame.end {
-                taken += 1;
-                if taken % PAUSE_ROWS == 0 {
+                rows_aggregated += 1;
+                if rows_aggregated % PAUSE_ROWS == 0 {
                     self.pause().await?;
                 }
                 if let Some(values) = partition.args_at(i, args)

@@ -104,12 +104,12 @@ impl Call<'_> {
             )
         })?;
         let count = self.partition.rows.len();
-        let (small, large) = (count / buckets, count % buckets);
-        let boundary = large * (small + 1);
+        let (bucket_rows, larger_buckets) = (count / buckets, count % buckets);
+        let boundary = larger_buckets * (bucket_rows + 1);
         let bucket = if at < boundary {
-            at / (small + 1)
+            at / (bucket_rows + 1)
         } else {
-            large + (at - boundary) / small.max(1)
+            larger_buckets + (at - boundary) / bucket_rows.max(1)
         };
         Ok(Datum::Int4(i32::try_from(bucket + 1).unwrap_or(i32::MAX)))
     }
