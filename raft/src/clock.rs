@@ -83,6 +83,7 @@ impl Clock for SimClock {
     clippy::disallowed_methods,
     reason = "a paused runtime's clock is the simulated one"
 )]
+/// The time of tokio's clock, which is simulated on a paused runtime.
 pub(crate) fn runtime_now() -> Instant {
     Instant::now()
 }

@@ -1,4 +1,4 @@
-//! Host configuration: timers and limits.
+//! Timers and limits of a host, which runs the Raft replicas of one store.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl Timing {
         }
     }
 
-    /// [`Self::lease_ms`].
+    /// How long a leader may serve reads after sending a message that a quorum acknowledged.
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
     }
@@ -78,7 +78,7 @@ pub struct HostConfig {
     /// Byte limit on the retained log of a group: older entries are purged once durable in the state machine.
     /// A peer that lags further needs a snapshot. A single replica retains a few MiB at most.
     pub log_bytes_kept: u64,
-    /// The interval between supervisor rounds.
+    /// The interval between rounds of the supervisor, which reopens failed replicas and compacts logs.
     pub supervise_ms: u64,
     /// A group that is idle for this long becomes quiescent; 0 disables quiescence.
     pub quiesce_after_ms: u64,

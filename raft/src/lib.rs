@@ -9,7 +9,7 @@
 //!  |                |                   |  \--messages--> Transport --> Host of another node
 //!  |                |                   \--committed--> StateMachine (the caller's)
 //!  |                \--leadership(), read_barrier(): may this replica serve reads?
-//!  \--supervises: reopens what died, purges what is durable
+//!  \--supervises: reopens failed replicas, purges logs
 //! ```
 //!
 //! Time, randomness, network and disk are reached through [`Clock`], a seed, [`Transport`] and

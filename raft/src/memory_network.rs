@@ -138,27 +138,27 @@ impl MemoryNetwork {
         let mut state = self.state.lock();
         state.sent += 1;
         let (from, to) = (envelope.from.place.node, envelope.to.place.node);
-        let there = state
+        let outbound = state
             .links
             .get(&(from, to))
             .copied()
             .unwrap_or(state.default_link);
-        let back = state
+        let inbound = state
             .links
             .get(&(to, from))
             .copied()
             .unwrap_or(state.default_link);
-        let host = if there.down {
+        let host = if outbound.down {
             None
         } else {
             state.hosts.get(&to).cloned()
         };
         Delivery {
             host,
-            delay: state.draw_delay(there) + state.queue((from, to), there, envelope),
-            reply_delay: state.draw_delay(back),
-            lost: state.draw_loss(there),
-            reply_lost: back.down || state.draw_loss(back),
+            delay: state.draw_delay(outbound) + state.queue((from, to), outbound, envelope),
+            reply_delay: state.draw_delay(inbound),
+            lost: state.draw_loss(outbound),
+            reply_lost: inbound.down || state.draw_loss(inbound),
         }
     }
 }
@@ -172,7 +172,7 @@ impl State {
     }
 
     /// The queueing and transmission delay of a message.
-    fn queue(&mut self, line: (NodeId, NodeId), link: Link, envelope: &Envelope) -> Duration {
+    fn queue(&mut self, endpoints: (NodeId, NodeId), link: Link, envelope: &Envelope) -> Duration {
         let bytes = match &envelope.body {
             Request::Append(append) => append
                 .entries
@@ -189,9 +189,9 @@ impl State {
             return Duration::ZERO;
         }
         let now = runtime_now();
-        let free = self.busy_until.entry(line).or_insert(now);
-        *free = (*free).max(now) + Duration::from_millis(time_ms);
-        free.saturating_duration_since(now)
+        let idle_at = self.busy_until.entry(endpoints).or_insert(now);
+        *idle_at = (*idle_at).max(now) + Duration::from_millis(time_ms);
+        idle_at.saturating_duration_since(now)
     }
 
     fn draw_loss(&mut self, link: Link) -> bool {

@@ -116,7 +116,7 @@ pub trait StateMachine: Send + 'static {
     fn install_snapshot(
         &mut self,
         state: AppliedState,
-        pieces: &mut dyn SpooledSnapshot,
+        chunks: &mut dyn SpooledSnapshot,
     ) -> Result<(), StorageError>;
 }
 
@@ -153,7 +153,7 @@ impl SnapshotSource for CopiedSnapshot {
 /// The chunks of a snapshot. Dropping an unsealed snapshot deletes it.
 pub trait SpooledSnapshot: Send + 'static {
     /// Appends a chunk. May block on the disk.
-    fn append(&mut self, piece: Bytes) -> Result<(), StorageError>;
+    fn append(&mut self, chunk: Bytes) -> Result<(), StorageError>;
 
     /// Makes the snapshot durable and returns the non-zero number that identifies it.
     fn seal(&mut self) -> Result<u64, StorageError>;

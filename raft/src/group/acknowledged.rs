@@ -29,12 +29,13 @@ struct State {
     peers: BTreeMap<ReplicaId, Peer>,
 }
 
+/// What one peer has acknowledged.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     /// The last entry that the peer has acknowledged.
     upto: LogPosition,
     /// The peer lacks an entry at or below `upto`.
-    has_lost: bool,
+    has_lost_entries: bool,
 }
 
 impl Acknowledged {
@@ -47,8 +48,8 @@ impl Acknowledged {
                 ..State::default()
             };
         }
-        let has_lost = false;
-        let known = state.peers.entry(peer).or_insert(Peer { upto, has_lost });
+        let has_lost_entries = false;
+        let known = state.peers.entry(peer).or_insert(Peer { upto, has_lost_entries });
         known.upto = known.upto.max(upto);
     }
 
@@ -63,7 +64,7 @@ impl Acknowledged {
         let Some(known) = known.filter(|known| missing.index <= known.upto.index) else {
             return false;
         };
-        known.has_lost = true;
+        known.has_lost_entries = true;
         true
     }
 
@@ -71,7 +72,7 @@ impl Acknowledged {
     pub(super) fn lost_by(&self, term: u64, peer: ReplicaId) -> Option<LogPosition> {
         let state = self.state.lock();
         let known = state.peers.get(&peer).filter(|_| state.term == term)?;
-        known.has_lost.then_some(known.upto)
+        known.has_lost_entries.then_some(known.upto)
     }
 
     /// Forgets what a peer has acknowledged.

@@ -37,6 +37,7 @@ pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Applier {
     inner: Arc<Mutex<Inner>>,
     progress: Arc<Mutex<Progress>>,
+    /// Receives the applied position and membership, for the lock-free leadership check.
     cell: Arc<LeaderCell>,
     panicked: Arc<AtomicBool>,
 }
@@ -44,7 +45,7 @@ pub(crate) struct Applier {
 /// A state machine.
 pub(super) struct Inner {
     pub(super) machine: Box<dyn StateMachine>,
-    /// Dropped with the state machine; see [`super::handle::GroupInner::machine_alive`].
+    /// Dropped with the state machine. The group opens no second one while its `Weak` to this is alive.
     _alive: Arc<()>,
 }
 
@@ -244,7 +245,7 @@ impl Applier {
         &self,
         position: Option<LogPosition>,
         membership: Membership,
-        mut pieces: Box<dyn SpooledSnapshot>,
+        mut chunks: Box<dyn SpooledSnapshot>,
     ) -> Result<(), io::Error> {
         let state = AppliedState {
             position,
@@ -254,7 +255,7 @@ impl Applier {
         let memberships = VecDeque::from([membership.clone()]);
         let install = move || {
             let mut inner = inner.lock();
-            inner.machine.install_snapshot(state, &mut *pieces)?;
+            inner.machine.install_snapshot(state, &mut *chunks)?;
             *progress.lock() = Progress {
                 applied: position,
                 memberships,

@@ -14,7 +14,7 @@ fn progress(running: &Running) -> (&dyn GroupLog, Option<LogPosition>) {
 }
 
 impl Group {
-    /// Verifies the invariants of this replica; see [`crate::invariant`].
+    /// Verifies this replica's log against its state machine. Exact only on a single-threaded runtime.
     pub fn check(&self) -> Result<(), Violation> {
         let Some(running) = self.inner.running() else {
             return Ok(());
@@ -52,13 +52,13 @@ impl Group {
             !(one.leads && two.leads && one.term == two.term),
             "a term has one leader",
         )?;
-        let ((_, Some(applied)), (log, Some(further))) = (progress(&ours), progress(&theirs))
+        let ((_, Some(applied)), (log, Some(their_applied))) = (progress(&ours), progress(&theirs))
         else {
             return Ok(());
         };
         // Until a snapshot has replaced it, a log can still hold entries that were never committed.
         let is_comparable =
-            applied.index <= further.index && log.position(further.index) == Some(further);
+            applied.index <= their_applied.index && log.position(their_applied.index) == Some(their_applied);
         ensure(
             !is_comparable
                 || log

@@ -1,4 +1,4 @@
-//! Converts between openraft's types and this crate's.
+//! Converts between openraft's types and this crate's. `raft_*` and `log_id` return openraft's.
 //!
 //! openraft counts log entries from 0, [`LogPosition`] from 1: the first entry of a log has index
 //! 0 there and 1 here.

@@ -40,6 +40,7 @@ pub(crate) struct Core {
     pub(crate) panicked: Panicked,
     pub(crate) log: Arc<dyn GroupLog>,
     pub(crate) applier: Applier,
+    /// The snapshot that this replica is receiving or installing.
     pub(crate) staging: Mutex<Staging>,
     /// Until this instant the replica neither grants votes nor campaigns.
     pub(crate) vote_guard: Option<Instant>,
@@ -67,8 +68,8 @@ impl From<Fatal<Types>> for CoreFailure {
         match error {
             Fatal::StorageError(_) => {
                 // openraft offers the cause only as text, behind its own types.
-                let before = format!("{}: ", std::any::type_name::<std::io::Error>());
-                let cause = reason.split_once(&before).map(|(_, cause)| cause);
+                let cause_prefix = format!("{}: ", std::any::type_name::<std::io::Error>());
+                let cause = reason.split_once(&cause_prefix).map(|(_, cause)| cause);
                 Self::Storage(cause.unwrap_or(&reason).to_owned())
             }
             Fatal::Panicked => Self::Panic(reason),
@@ -224,11 +225,11 @@ impl Core {
                 Ok(Err(_)) => return Err(BarrierError::NoQuorum),
                 Err(_) => return Err(BarrierError::Stopped),
             }
-            let same = match group.cell.view() {
+            let leads_same_term = match group.cell.view() {
                 CellView::Sole(now) | CellView::Leased(now) => now == term,
                 CellView::NotServing => false,
             };
-            if same {
+            if leads_same_term {
                 return Ok(Leadership { term });
             }
         }
@@ -277,7 +278,7 @@ impl Core {
                 (ChangeMembers::AddNodes(node), true)
             }
             MemberChange::Voters(voters) => (ChangeMembers::ReplaceAllVoters(ids(voters)), false),
-            MemberChange::RemoveLearners(gone) => (ChangeMembers::RemoveNodes(ids(gone)), false),
+            MemberChange::RemoveLearners(learners) => (ChangeMembers::RemoveNodes(ids(learners)), false),
         };
         let conditions = only_if.map(|position| Precondition::LastMembershipLogId {
             last_membership_log_id: Some(convert::log_id(position)),
@@ -289,8 +290,8 @@ impl Core {
     fn voter(&self, replica: ReplicaId) -> Option<Peer> {
         let metrics = self.metrics.borrow_watched();
         let members = &metrics.membership_config;
-        let votes = members.voter_ids().any(|id| id == replica.0);
-        let place = *members.get_node(&replica.0).filter(|_| votes)?;
+        let is_voter = members.voter_ids().any(|id| id == replica.0);
+        let place = *members.get_node(&replica.0).filter(|_| is_voter)?;
         Some(Peer { replica, place })
     }
 

@@ -97,13 +97,16 @@ pub(crate) struct HostContext {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) seed: u64,
     pub(crate) seeds_issued: AtomicU64,
-    pub(crate) transfers: Arc<AtomicU64>,
+    /// The id of the next outgoing snapshot transfer.
+    pub(crate) next_transfer_id: Arc<AtomicU64>,
     /// One permit for each snapshot that is being sent.
     pub(crate) snapshot_permits: Arc<Semaphore>,
+    /// Stores the chunks of incoming snapshots.
     pub(crate) spool: Arc<dyn SnapshotSpool>,
     pub(crate) counters: Arc<Counters>,
+    /// Detects suspensions of the machine, which invalidate leases.
     pub(crate) suspensions: Suspensions,
-    /// See [`crate::Host::keep_logs_short`].
+    /// Set while the disk is low on space: logs retain almost no applied entries.
     pub(crate) keeps_logs_short: AtomicBool,
 }
 
@@ -125,7 +128,7 @@ impl HostContext {
     }
 }
 
-/// How a replica runs: under openraft or in single-replica mode.
+/// How a replica runs: under openraft (`Core`), or without it as the only member of its group.
 #[derive(Clone)]
 pub(crate) enum Running {
     Core(Arc<Core>),
@@ -137,15 +140,17 @@ pub(crate) struct GroupInner {
     pub(crate) id: GroupId,
     pub(crate) me: Peer,
     pub(crate) host_context: Arc<HostContext>,
+    /// The led term and the applied position, readable without a lock.
     pub(crate) cell: Arc<LeaderCell>,
     pub(crate) factory: MachineFactory,
     /// Set if the replica joins an existing group: it starts from a snapshot that this callback accepts, not
     /// from the log.
     pub(crate) snapshot_filter: Option<SnapshotFilter>,
+    /// `None` while the replica is down.
     pub(crate) running: RwLock<Option<Running>>,
     /// Set when the group must not become quiescent.
     pub(crate) stays_awake: AtomicBool,
-    /// See [`Group::pause_following`].
+    /// Set while the disk is full: the replica refuses entries and snapshots from its leader.
     pub(crate) is_paused: AtomicBool,
     /// Set when the group is closed on purpose: it must not be reopened.
     pub(crate) closed: AtomicBool,
@@ -157,7 +162,7 @@ pub(crate) struct GroupInner {
     /// Consecutive failures to reopen the group.
     pub(crate) reopen_failures: AtomicU32,
     /// Rounds of the supervisor until the next attempt.
-    pub(crate) reopen_wait: AtomicU32,
+    pub(crate) reopen_wait_rounds: AtomicU32,
     /// The last panics of the state machine.
     pub(crate) panics: Mutex<Panics>,
 }

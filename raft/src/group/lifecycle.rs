@@ -53,7 +53,7 @@ impl GroupInner {
             machine_alive: Mutex::default(),
             starting: tokio::sync::Mutex::new(false),
             reopen_failures: AtomicU32::new(0),
-            reopen_wait: AtomicU32::new(0),
+            reopen_wait_rounds: AtomicU32::new(0),
             panics: Mutex::default(),
         }
     }
@@ -100,13 +100,13 @@ impl GroupInner {
 
     /// Counts rounds of the supervisor down; true when the next attempt is due.
     fn restart_is_due(&self, rounds_max: u32) -> bool {
-        let wait = self.reopen_wait.load(Ordering::Relaxed);
+        let wait = self.reopen_wait_rounds.load(Ordering::Relaxed);
         if wait > 0 {
-            self.reopen_wait.store(wait - 1, Ordering::Relaxed);
+            self.reopen_wait_rounds.store(wait - 1, Ordering::Relaxed);
             return false;
         }
         let failures = self.reopen_failures.load(Ordering::Relaxed).min(16);
-        self.reopen_wait
+        self.reopen_wait_rounds
             .store((1_u32 << failures).min(rounds_max), Ordering::Relaxed);
         true
     }
@@ -257,26 +257,26 @@ impl GroupInner {
             Arc::clone(&unsynced),
             Arc::clone(&running),
         );
-        let pace = Arc::new(AppendPacer::new(applier.membership()));
+        let pacer = Arc::new(AppendPacer::new(applier.membership()));
         let network = Network {
             group: self.id,
             from: self.me,
             transport: Arc::clone(&self.host_context.transport),
-            next_transfer_id: Arc::clone(&self.host_context.transfers),
+            next_transfer_id: Arc::clone(&self.host_context.next_transfer_id),
             snapshot_permits: Arc::clone(&self.host_context.snapshot_permits),
             counters: Arc::clone(&self.host_context.counters),
-            pace: Arc::clone(&pace),
+            pacer: Arc::clone(&pacer),
             acknowledged: Arc::default(),
             unanswered: Arc::new(Unanswered::new(
                 self.host_context.config.timing.reply_timeout(),
             )),
-            time_limit: self.host_context.config.timing.vote_guard_duration(),
+            append_timeout: self.host_context.config.timing.vote_guard_duration(),
         };
         let adapter = LogAdapter {
             log: Arc::clone(&log),
             cell: Arc::clone(&self.cell),
             unsynced,
-            pace,
+            pacer,
             counters: Arc::clone(&self.host_context.counters),
         };
         let raft_config = Arc::clone(&self.host_context.raft_config);
@@ -289,7 +289,7 @@ impl GroupInner {
         running.store(true, Ordering::Release);
 
         let me = self.me.replica.0;
-        let sole = raft
+        let is_sole_voter = raft
             .with_raft_state(move |state| {
                 let voters: Vec<_> = state.membership_state.effective().voter_ids().collect();
                 voters == [me]
@@ -297,12 +297,12 @@ impl GroupInner {
             .await
             .map_err(|error| fatal(error.to_string()))?;
         // No other leader's lease can depend on a sole voter.
-        let vote_guard = (voted && !sole)
+        let vote_guard = (voted && !is_sole_voter)
             .then(|| Instant::now() + self.host_context.config.timing.vote_guard_duration());
         if vote_guard.is_none() {
             raft.runtime_config().elect(true);
         }
-        if sole {
+        if is_sole_voter {
             let elected = raft.trigger().elect(false).await;
             elected.map_err(|error| fatal(error.to_string()))?;
         }

@@ -29,13 +29,16 @@ const REPLICATION_BYTES_MAX: usize = 2 << 20;
 #[derive(Clone)]
 pub(crate) struct LogAdapter {
     pub(super) log: Arc<dyn GroupLog>,
+    /// Receives votes and memberships before they take effect, for the leadership check.
     pub(super) cell: Arc<LeaderCell>,
+    /// The appends that are not durable yet; the state machine waits for them.
     pub(super) unsynced: Arc<Unsynced>,
-    pub(super) pace: Arc<AppendPacer>,
+    pub(super) pacer: Arc<AppendPacer>,
     pub(super) counters: Arc<Counters>,
 }
 
 impl LogAdapter {
+    /// Reads `from..to` in openraft's indexes, which start at 0; those of the log start at 1.
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<RaftEntry>, io::Error> {
         let entries = self
             .log
@@ -126,7 +129,7 @@ impl RaftLogStorage<Types> for LogAdapter {
                 let membership = Membership::decode(bytes).map_err(malformed)?;
                 self.cell
                     .on_membership_appended(entry.position.index, &membership);
-                self.pace.set_members(membership);
+                self.pacer.set_members(membership);
             }
         }
         if let Some(first) = entries.first() {

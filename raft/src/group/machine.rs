@@ -122,8 +122,8 @@ impl RaftStateMachine<Types> for Machine {
             entries.push(entry);
             responders.push(responder);
             if entries.len() >= BATCH_ENTRIES_MAX || bytes >= BATCH_BYTES_MAX {
-                let answers = std::mem::take(&mut responders);
-                self.apply_batch(&mut entries, answers, bytes).await?;
+                let batch_responders = std::mem::take(&mut responders);
+                self.apply_batch(&mut entries, batch_responders, bytes).await?;
                 bytes = 0;
             }
         }
@@ -143,13 +143,13 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &Meta, data: SnapshotData) -> Result<(), io::Error> {
-        let pieces = match data {
-            SnapshotData::Staged(pieces) => pieces,
+        let chunks = match data {
+            SnapshotData::Staged(chunks) => chunks,
             // Only openraft's storage test suite installs a local snapshot.
             SnapshotData::Live(source) => {
-                let mut pieces = MemorySpool::default().begin(GroupId(0))?;
-                source.write(&mut |piece| pieces.append(piece))?;
-                pieces
+                let mut chunks = MemorySpool::default().begin(GroupId(0))?;
+                source.write(&mut |chunk| chunks.append(chunk))?;
+                chunks
             }
             SnapshotData::Metadata => {
                 return Err(io::Error::other(
@@ -162,7 +162,7 @@ impl RaftStateMachine<Types> for Machine {
         if let Some(position) = position {
             self.expect_snapshot(position).await?;
         }
-        self.applier.install(position, membership, pieces).await
+        self.applier.install(position, membership, chunks).await
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {

@@ -64,18 +64,20 @@ pub(crate) struct Network {
     pub(crate) next_transfer_id: Arc<AtomicU64>,
     pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
-    pub(super) pace: Arc<AppendPacer>,
+    pub(super) pacer: Arc<AppendPacer>,
+    /// What each peer has acknowledged, to detect one that has lost entries.
     pub(super) acknowledged: Arc<Acknowledged>,
+    /// The peers with an outstanding reply; one that is overdue gets probes instead of appends.
     pub(super) unanswered: Arc<Unanswered>,
     /// Timeout of an append request, on top of its transfer time.
-    pub(super) time_limit: Duration,
+    pub(super) append_timeout: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, place: &Place) -> Connection {
-        self.pace.forget(ReplicaId(target));
+        self.pacer.forget(ReplicaId(target));
         Connection {
             group: self.group,
             from: self.from,
@@ -87,10 +89,10 @@ impl RaftNetworkFactory<Types> for Network {
             next_transfer_id: Arc::clone(&self.next_transfer_id),
             snapshot_permits: Arc::clone(&self.snapshot_permits),
             counters: Arc::clone(&self.counters),
-            pace: Arc::clone(&self.pace),
+            pacer: Arc::clone(&self.pacer),
             acknowledged: Arc::clone(&self.acknowledged),
             unanswered: Arc::clone(&self.unanswered),
-            time_limit: self.time_limit,
+            append_timeout: self.append_timeout,
         }
     }
 }
@@ -104,10 +106,10 @@ pub(crate) struct Connection {
     next_transfer_id: Arc<AtomicU64>,
     snapshot_permits: Arc<Semaphore>,
     counters: Arc<Counters>,
-    pace: Arc<AppendPacer>,
+    pacer: Arc<AppendPacer>,
     acknowledged: Arc<Acknowledged>,
     unanswered: Arc<Unanswered>,
-    time_limit: Duration,
+    append_timeout: Duration,
 }
 
 impl Connection {
@@ -148,7 +150,7 @@ impl Connection {
     /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`.
     async fn report_log_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
         let lost = Request::LogLost(LogLost { term, acknowledged });
-        let reported = self.call(lost, RPCTypes::AppendEntries, self.time_limit);
+        let reported = self.call(lost, RPCTypes::AppendEntries, self.append_timeout);
         if let Ok(Reply::LogLost { confirmed: false }) = reported.await {
             // The peer has the entries again, or never lost them.
             self.acknowledged.forget(self.to.replica);
@@ -172,7 +174,7 @@ impl Connection {
     async fn ask_vote(
         &self,
         request: RaftVoteRequest<Types>,
-        pre: bool,
+        is_pre_vote: bool,
         option: &RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = VoteRequest {
@@ -180,7 +182,7 @@ impl Connection {
             last: request.last_log_id.as_ref().map(convert::position),
             transfer: request.leadership_transfer,
         };
-        let body = if pre {
+        let body = if is_pre_vote {
             Request::PreVote(request)
         } else {
             Request::Vote(request)
@@ -202,7 +204,7 @@ impl Connection {
         chunk: SnapshotChunk,
     ) -> Result<Option<RaftVote>, StreamingError<Types>> {
         let mut tries = 0;
-        let ttl = CHUNK_TIMEOUT + time_for(chunk.data.len());
+        let ttl = CHUNK_TIMEOUT + transfer_time(chunk.data.len());
         loop {
             let sent = self.call(
                 Request::Snapshot(chunk.clone()),
@@ -248,7 +250,7 @@ impl Connection {
             position,
             membership,
         } = source.state();
-        let mut pieces = SnapshotChunks::read(source);
+        let mut chunks = SnapshotChunks::read(source);
         let mut next = SnapshotChunk {
             vote: convert::vote(&vote),
             transfer: self.next_transfer_id.fetch_add(1, Ordering::Relaxed),
@@ -259,8 +261,8 @@ impl Connection {
             checksum: 0,
             last: false,
         };
-        let broken = |error| StreamingError::Network(NetworkError::new(&error));
-        while let Some(data) = pieces.next().await.map_err(broken)? {
+        let read_error = |error| StreamingError::Network(NetworkError::new(&error));
+        while let Some(data) = chunks.next().await.map_err(read_error)? {
             next.checksum = crc32c::crc32c(&data);
             next.data = data;
             if let Some(vote) = self.send_chunk(next.clone()).await? {
@@ -292,32 +294,32 @@ enum SnapshotChunks {
 impl SnapshotChunks {
     fn read(source: Box<dyn SnapshotSource>) -> Self {
         if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
-            let mut pieces = VecDeque::new();
-            let outcome = source.write(&mut |piece| {
-                pieces.push_back(piece);
+            let mut chunks = VecDeque::new();
+            let outcome = source.write(&mut |chunk| {
+                chunks.push_back(chunk);
                 Ok(())
             });
-            return Self::Buffered(pieces, outcome);
+            return Self::Buffered(chunks, outcome);
         }
-        let (sender, pieces) = mpsc::channel(SNAPSHOT_READ_AHEAD);
+        let (sender, chunks) = mpsc::channel(SNAPSHOT_READ_AHEAD);
         tokio::task::spawn_blocking(move || {
             let given_up = |_| StorageError::new("snapshot was given up");
             let outcome =
-                source.write(&mut |piece| sender.blocking_send(Ok(piece)).map_err(given_up));
+                source.write(&mut |chunk| sender.blocking_send(Ok(chunk)).map_err(given_up));
             if let Err(error) = outcome {
                 let _ = sender.blocking_send(Err(error));
             }
         });
-        Self::Reading(pieces)
+        Self::Reading(chunks)
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, StorageError> {
         match self {
-            Self::Buffered(pieces, outcome) => match pieces.pop_front() {
-                Some(piece) => Ok(Some(piece)),
+            Self::Buffered(chunks, outcome) => match chunks.pop_front() {
+                Some(chunk) => Ok(Some(chunk)),
                 None => std::mem::replace(outcome, Ok(())).map(|()| None),
             },
-            Self::Reading(pieces) => pieces.recv().await.transpose(),
+            Self::Reading(chunks) => chunks.recv().await.transpose(),
         }
     }
 }
@@ -327,7 +329,7 @@ fn unexpected_reply() -> RPCError<Types> {
 }
 
 /// The time allowed for a peer to receive and persist `bytes` bytes.
-fn time_for(bytes: usize) -> Duration {
+fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis(bytes as u64 / BYTES_PER_MS_MIN)
 }
 
@@ -350,19 +352,19 @@ impl RaftNetworkV2<Types> for Connection {
             return Err(self.report_log_loss(term, acknowledged).await);
         }
         if self.unanswered.note_append(self.to.replica, runtime_now()) {
-            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.time_limit);
+            let probe = self.call(Request::Wake, RPCTypes::AppendEntries, self.append_timeout);
             probe.await?;
         }
         // openraft's timeout is one heartbeat interval, regardless of latency and request size, so it is
         // ignored. openraft times out heartbeats itself.
         let bytes = request.entries.iter().map(|entry| entry.payload.bytes());
-        let ttl = self.time_limit + time_for(bytes.sum());
+        let ttl = self.append_timeout + transfer_time(bytes.sum());
         let last = request.entries.last().map(|entry| entry.position);
         let body = Request::Append(request);
         match self.call(body, RPCTypes::AppendEntries, ttl).await? {
             Reply::Append(AppendReply::Stored) => {
                 if let Some(last) = last {
-                    self.pace.note_stored(self.to.replica, last.index);
+                    self.pacer.note_stored(self.to.replica, last.index);
                     self.acknowledged.note(term, self.to.replica, last);
                 }
                 Ok(AppendEntriesResponse::Success)
@@ -385,7 +387,7 @@ impl RaftNetworkV2<Types> for Connection {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        let requests = paced(input, Arc::clone(&self.pace), self.to.replica);
+        let requests = paced(input, Arc::clone(&self.pacer), self.to.replica);
         stream_append_sequential(self, requests, option)
     }
 

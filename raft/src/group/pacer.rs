@@ -5,7 +5,7 @@
 //!   index advances. Under load, new entries follow moments later and would wait for its response: without
 //!   pacing, one message in four is empty and delays another.
 //! * **Appends to followers outside the quorum are batched.** With three members a commit needs one follower.
-//!   The one that is further behind receives its entries up to [`LAG`] later, many per request. If the faster
+//!   The slower one receives its entries up to [`BATCH_DELAY`] later, many per request. If the faster
 //!   follower stops responding, the other overtakes it with its next response and is no longer delayed.
 //!
 //! Invariant (no false acknowledgements): a superseded request gets no response. openraft learns the peer's
@@ -29,7 +29,7 @@ use crate::membership::Membership;
 /// How long a commit-only request waits to be superseded.
 const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(10);
 /// Delay between a response and the next request for a peer outside the quorum.
-const LAG: Duration = Duration::from_millis(4);
+const BATCH_DELAY: Duration = Duration::from_millis(4);
 /// A request with this many entries indicates a backlog, so the next one is not delayed.
 const MANY_ENTRIES: usize = 64;
 /// The same for bytes of commands.
@@ -54,9 +54,9 @@ struct PacerState {
 impl AppendPacer {
     /// For a group with these members.
     pub(super) fn new(membership: Membership) -> Self {
-        let pace = Self::default();
-        pace.set_members(membership);
-        pace
+        let pacer = Self::default();
+        pacer.set_members(membership);
+        pacer
     }
 
     /// Replaces the voter sets.
@@ -78,21 +78,21 @@ impl AppendPacer {
     pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
         let PacerState { configs, stored } = &*self.state.lock();
         let rank = |replica| stored.get(&replica).map(|index| (*index, replica));
-        let in_front = |config: &BTreeSet<ReplicaId>| {
+        let voters_ahead = |config: &BTreeSet<ReplicaId>| {
             let others = config.iter().filter(|other| **other != peer);
             others.filter(|other| rank(**other) > rank(peer)).count()
         };
         let needed = |config: &BTreeSet<ReplicaId>| config.len() / 2;
         configs
             .iter()
-            .all(|config| in_front(config) >= needed(config))
+            .all(|config| voters_ahead(config) >= needed(config))
     }
 }
 
 /// Applies pacing to the request stream of a peer.
 pub(super) fn paced<S>(
     requests: S,
-    pace: Arc<AppendPacer>,
+    pacer: Arc<AppendPacer>,
     peer: ReplicaId,
 ) -> BoxStream<'static, Appends>
 where
@@ -103,11 +103,11 @@ where
     unfold(
         (requests.fuse(), is_urgent),
         move |(mut requests, is_urgent)| {
-            let pace = Arc::clone(&pace);
+            let pacer = Arc::clone(&pacer);
             async move {
-                if !is_urgent && pace.can_wait(peer) {
+                if !is_urgent && pacer.can_wait(peer) {
                     // Sleep before pulling the request, so that it includes entries appended meanwhile.
-                    tokio::time::sleep(LAG).await;
+                    tokio::time::sleep(BATCH_DELAY).await;
                 }
                 let first = requests.next().await?;
                 let request = if first.entries.is_empty() {
@@ -115,8 +115,8 @@ where
                 } else {
                     first
                 };
-                let more_behind = is_full(&request);
-                Some((request, (requests, more_behind)))
+                let has_backlog = is_full(&request);
+                Some((request, (requests, has_backlog)))
             }
         },
     )
@@ -133,12 +133,12 @@ fn is_full(request: &Appends) -> bool {
     request.entries.len() >= MANY_ENTRIES || bytes.sum::<usize>() >= MANY_BYTES
 }
 
-/// Returns the empty request `notice`, or a later one that supersedes it within the delay.
-async fn coalesce_commit_only<S>(notice: Appends, requests: &mut Fuse<S>) -> Appends
+/// Returns the empty request `commit_only`, or a later one that supersedes it within the delay.
+async fn coalesce_commit_only<S>(commit_only: Appends, requests: &mut Fuse<S>) -> Appends
 where
     S: Stream<Item = Appends> + Unpin,
 {
-    let mut request = notice;
+    let mut request = commit_only;
     let mut delay = pin!(tokio::time::sleep(COMMIT_ONLY_DELAY));
     while request.entries.is_empty() {
         let later = tokio::select! {
@@ -197,49 +197,49 @@ mod tests {
 
     fn stream_of(
         requests: mpsc::Receiver<Appends>,
-        pace: &Arc<AppendPacer>,
+        pacer: &Arc<AppendPacer>,
     ) -> BoxStream<'static, Appends> {
         let next = |mut requests: mpsc::Receiver<Appends>| async {
             requests.recv().await.map(|request| (request, requests))
         };
-        paced(unfold(requests, next).boxed(), Arc::clone(pace), PEER)
+        paced(unfold(requests, next).boxed(), Arc::clone(pacer), PEER)
     }
 
     #[test]
     fn appends_outside_the_quorum_can_wait() {
         let (a, b, c) = (ReplicaId(2), ReplicaId(3), ReplicaId(4));
-        let pace = AppendPacer::new(members(&[&[1, 2, 3]]));
-        assert!(!pace.can_wait(a) && !pace.can_wait(b), "nothing is known");
-        pace.note_stored(a, 5);
-        assert!(!pace.can_wait(a) && pace.can_wait(b));
-        pace.note_stored(b, 5);
+        let pacer = AppendPacer::new(members(&[&[1, 2, 3]]));
+        assert!(!pacer.can_wait(a) && !pacer.can_wait(b), "nothing is known");
+        pacer.note_stored(a, 5);
+        assert!(!pacer.can_wait(a) && pacer.can_wait(b));
+        pacer.note_stored(b, 5);
         assert_ne!(
-            pace.can_wait(a),
-            pace.can_wait(b),
+            pacer.can_wait(a),
+            pacer.can_wait(b),
             "one of two that are level"
         );
-        pace.note_stored(b, 9);
+        pacer.note_stored(b, 9);
         assert!(
-            pace.can_wait(a) && !pace.can_wait(b),
+            pacer.can_wait(a) && !pacer.can_wait(b),
             "the other has failed to answer"
         );
-        pace.forget(b);
-        assert!(!pace.can_wait(a), "a new connection proves nothing");
+        pacer.forget(b);
+        assert!(!pacer.can_wait(a), "a new connection proves nothing");
         // Two of five, or one of each of two sets.
-        pace.set_members(members(&[&[1, 2, 3, 4, 5]]));
-        pace.note_stored(b, 9);
-        assert!(!pace.can_wait(a) && !pace.can_wait(b) && pace.can_wait(c));
-        pace.set_members(members(&[&[1, 2, 3], &[1, 2, 4]]));
-        assert!(!pace.can_wait(a), "the second set has nobody else in front");
-        assert!(pace.can_wait(c));
+        pacer.set_members(members(&[&[1, 2, 3, 4, 5]]));
+        pacer.note_stored(b, 9);
+        assert!(!pacer.can_wait(a) && !pacer.can_wait(b) && pacer.can_wait(c));
+        pacer.set_members(members(&[&[1, 2, 3], &[1, 2, 4]]));
+        assert!(!pacer.can_wait(a), "the second set has nobody else in front");
+        assert!(pacer.can_wait(c));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_can_wait_gets_many_at_once() {
-        let pace = Arc::new(AppendPacer::new(members(&[&[1, 2, 3]])));
+    async fn appends_outside_the_quorum_are_delayed_unless_there_is_a_backlog() {
+        let pacer = Arc::new(AppendPacer::new(members(&[&[1, 2, 3]])));
         let (send, requests) = mpsc::channel(4);
-        let mut sent = stream_of(requests, &pace);
-        pace.note_stored(ReplicaId(3), 7);
+        let mut sent = stream_of(requests, &pacer);
+        pacer.note_stored(ReplicaId(3), 7);
         for each in [
             request(1, 1),
             request(2, 200),
@@ -252,19 +252,19 @@ mod tests {
             sent.next().now_or_never().is_some(),
             "the first is a question"
         );
-        let early = LAG - Duration::from_millis(1);
+        let early = BATCH_DELAY - Duration::from_millis(1);
         assert!(timeout(early, sent.next()).await.is_err(), "it waits");
         assert_eq!(sent.next().await.unwrap().entries.len(), 200);
         assert!(
             sent.next().now_or_never().is_some(),
             "there was more behind"
         );
-        pace.note_stored(PEER, 203);
+        pacer.note_stored(PEER, 203);
         assert!(sent.next().now_or_never().is_some(), "it is in front");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_notice_gives_way_to_entries() {
+    async fn entries_supersede_a_commit_only_request() {
         let (send, requests) = mpsc::channel(4);
         let mut sent = stream_of(requests, &Arc::default());
         for each in [request(2, 0), request(2, 0), request(2, 3)] {
@@ -275,14 +275,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_notice_goes_alone_when_nothing_follows() {
+    async fn a_commit_only_request_is_sent_after_the_delay() {
         let (send, requests) = mpsc::channel(4);
         let mut sent = stream_of(requests, &Arc::default());
         send.send(request(2, 0)).await.unwrap();
         let early = COMMIT_ONLY_DELAY - Duration::from_millis(1);
         assert!(timeout(early, sent.next()).await.is_err(), "it waits");
-        let notice = timeout(Duration::from_millis(2), sent.next()).await;
-        assert!(notice.unwrap().unwrap().entries.is_empty());
+        let commit_only = timeout(Duration::from_millis(2), sent.next()).await;
+        assert!(commit_only.unwrap().unwrap().entries.is_empty());
         // A later request is not lost.
         send.send(request(2, 1)).await.unwrap();
         assert_eq!(sent.next().await.unwrap().entries.len(), 1);

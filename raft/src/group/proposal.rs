@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn commitment_counts_in_the_named_term_only() {
+    fn a_commit_is_reported_only_in_the_early_ack_term() {
         let proposal = Proposal::new(3);
         let mut responder = ProposalResponder::new(&proposal);
         responder.on_commit(at(4));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_that_is_dropped_says_so() {
+    fn dropping_the_responder_notifies_the_proposer() {
         let proposal = Proposal::<u8>::new(0);
         let responder = ProposalResponder::new(&proposal);
         assert_eq!(next_event(&proposal), "none");

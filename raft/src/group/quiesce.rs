@@ -114,7 +114,7 @@ impl Core {
         let last = self.fully_applied_end()?;
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
-        let uniform = membership.membership().get_joint_config().len() == 1
+        let is_membership_stable = membership.membership().get_joint_config().len() == 1
             && *membership == metrics.committed_membership_config;
         let leads = metrics.current_term == term && metrics.state == ServerState::Leader;
         let matched = metrics.replication.as_ref()?;
@@ -130,7 +130,7 @@ impl Core {
             replica: ReplicaId(*id),
             place: *place,
         });
-        (leads && uniform && is_replicated).then(|| (Quiesce { term, last }, others.collect()))
+        (leads && is_membership_stable && is_replicated).then(|| (Quiesce { term, last }, others.collect()))
     }
 }
 
@@ -157,11 +157,11 @@ impl GroupInner {
             core.resume_timers();
             return;
         };
-        let asked = self.send(leader, Request::Wake);
+        let reply = self.send(leader, Request::Wake);
         let timing = self.host_context.config.timing;
         let core = Arc::clone(core);
         crate::shell::spawn_task(async move {
-            if let Ok(Reply::Wake { leads: true }) = asked.await {
+            if let Ok(Reply::Wake { leads: true }) = reply.await {
                 // Wait for the leader's heartbeat, which wakes this replica.
                 tokio::time::sleep(Duration::from_millis(timing.heartbeat_ms * 2)).await;
             }
@@ -208,16 +208,16 @@ impl GroupInner {
         } else {
             quiescence.rounds.fetch_add(1, Ordering::Relaxed) + 1
         };
-        let passed_ms = u64::from(rounds) * config.supervise_ms.max(1);
+        let idle_ms = u64::from(rounds) * config.supervise_ms.max(1);
         if core.is_quiescent() && core.leader_hint().is_none() {
             core.resume_timers();
         } else if core.is_quiescent() {
             let spread_ms = self.id.0 % PROBE_SPREAD * config.supervise_ms;
-            if self.cell.led_term() == 0 && passed_ms >= PROBE_MS + spread_ms {
+            if self.cell.led_term() == 0 && idle_ms >= PROBE_MS + spread_ms {
                 quiescence.rounds.store(0, Ordering::Relaxed);
                 self.probe(core);
             }
-        } else if passed_ms >= config.quiesce_after_ms
+        } else if idle_ms >= config.quiesce_after_ms
             && let CellView::Leased(term) = self.cell.view()
             && let Some((quiesce, others)) = core.quiesce_request(term)
         {
@@ -232,13 +232,13 @@ impl GroupInner {
         if !core.stop_timers() {
             return;
         }
-        let asked = others.into_iter();
-        let asked = join_all(asked.map(|other| self.send(other, Request::Quiesce(quiesce))));
+        let others = others.into_iter();
+        let replies = join_all(others.map(|other| self.send(other, Request::Quiesce(quiesce))));
         let core = Arc::clone(core);
         crate::shell::spawn_task(async move {
             let agreed =
                 |answer: &Result<Reply, _>| matches!(answer, Ok(Reply::Quiesce { agreed: true }));
-            if !asked.await.iter().all(agreed) {
+            if !replies.await.iter().all(agreed) {
                 core.resume_timers();
             }
         });
@@ -251,10 +251,10 @@ impl GroupInner {
             return;
         };
         let term = core.term();
-        let asked = self.send(leader, Request::Quiesce(Quiesce { term, last }));
+        let reply = self.send(leader, Request::Quiesce(Quiesce { term, last }));
         let (group, core) = (Arc::clone(self), Arc::clone(core));
         crate::shell::spawn_task(async move {
-            if !matches!(asked.await, Ok(Reply::Quiesce { agreed: true })) {
+            if !matches!(reply.await, Ok(Reply::Quiesce { agreed: true })) {
                 group.wake(&core);
             }
         });
@@ -262,16 +262,16 @@ impl GroupInner {
 
     /// Handles a leader's quiesce request or a follower's probe.
     pub(super) fn serve_quiesce(&self, core: &Core, from: Peer, quiesce: Quiesce) -> Reply {
-        let same = core.fully_applied_end() == Some(quiesce.last) && core.term() == quiesce.term;
+        let state_matches = core.fully_applied_end() == Some(quiesce.last) && core.term() == quiesce.term;
         if self.cell.led_term() != 0 {
-            let agreed = same && core.is_quiescent();
+            let agreed = state_matches && core.is_quiescent();
             return Reply::Quiesce { agreed };
         }
         let is_from_leader = core
             .leader_hint()
             .is_some_and(|leader| leader.replica == from.replica);
         let is_allowed = !self.stays_awake.load(Ordering::Relaxed) && !core.vote_guard_holds();
-        let agreed = same && is_from_leader && is_allowed && core.stop_timers();
+        let agreed = state_matches && is_from_leader && is_allowed && core.stop_timers();
         Reply::Quiesce { agreed }
     }
 

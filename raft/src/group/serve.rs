@@ -27,7 +27,7 @@ use crate::transport::{
 };
 
 /// While a snapshot is being installed its sender gets an answer at least this often.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(1);
+const INSTALL_REPLY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Group {
     /// Makes this replica refuse entries and snapshots while the disk is full, or accept them again. It still
@@ -211,24 +211,24 @@ impl GroupInner {
     }
 
     /// Spools a snapshot chunk until the transfer is complete.
-    async fn spool_chunk(&self, core: &Core, slot: SpoolSlot, piece: &SnapshotChunk) -> Reply {
-        let mut held = Arc::clone(&slot).lock_owned().await;
+    async fn spool_chunk(&self, core: &Core, slot: SpoolSlot, chunk: &SnapshotChunk) -> Reply {
+        let mut slot_guard = Arc::clone(&slot).lock_owned().await;
         let (spool, group) = (Arc::clone(&self.host_context.spool), self.id);
-        let (begins, data) = (piece.sequence == 0, piece.data.clone());
-        let keep = move || -> Result<(), StorageError> {
-            let mut spooled = match held.take() {
+        let (is_first, data) = (chunk.sequence == 0, chunk.data.clone());
+        let append_chunk = move || -> Result<(), StorageError> {
+            let mut spooled = match slot_guard.take() {
                 Some(spooled) => spooled,
-                None if begins => spool.begin(group)?,
+                None if is_first => spool.begin(group)?,
                 // An earlier chunk could not be spooled.
                 None => return Err(StorageError::new("a piece is missing")),
             };
             spooled.append(data)?;
-            *held = Some(spooled);
+            *slot_guard = Some(spooled);
             Ok(())
         };
-        let kept = crate::shell::blocking(keep).await;
-        let kept = kept.map_err(|error| StorageError::new(error.to_string()));
-        if let Err(error) = kept.flatten() {
+        let appended = crate::shell::blocking(append_chunk).await;
+        let appended = appended.map_err(|error| StorageError::new(error.to_string()));
+        if let Err(error) = appended.flatten() {
             tracing::warn!(
                 "could not store the copy of a range, which its leader sends again: {error}"
             );
@@ -242,7 +242,7 @@ impl GroupInner {
 /// Responds when the snapshot is installed, or with `Installing` after a while, so that the sender does not
 /// time out.
 async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, Refusal> {
-    Ok(Reply::Snapshot(match install.wait(INSTALL_TIMEOUT).await {
+    Ok(Reply::Snapshot(match install.wait(INSTALL_REPLY_INTERVAL).await {
         Some(Some(vote)) => SnapshotReply::Installed(vote),
         Some(None) => return Err(Refusal::Stopped),
         None => {
@@ -252,7 +252,7 @@ async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, 
     }))
 }
 
-async fn serve_vote(core: &Core, request: VoteRequest, pre: bool) -> Result<Reply, Refusal> {
+async fn serve_vote(core: &Core, request: VoteRequest, is_pre_vote: bool) -> Result<Reply, Refusal> {
     if !request.transfer && core.vote_guard_holds() {
         return Ok(refuse_vote(core));
     }
@@ -261,7 +261,7 @@ async fn serve_vote(core: &Core, request: VoteRequest, pre: bool) -> Result<Repl
         last_log_id: request.last.map(convert::log_id),
         leadership_transfer: request.transfer,
     };
-    let reply = if pre {
+    let reply = if is_pre_vote {
         core.raft.pre_vote(request).await
     } else {
         core.raft.vote(request).await

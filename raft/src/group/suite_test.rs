@@ -20,11 +20,11 @@ use crate::state_machine::{
 };
 
 #[derive(Default)]
-struct Nothing {
+struct NoopMachine {
     applied: AppliedState,
 }
 
-impl StateMachine for Nothing {
+impl StateMachine for NoopMachine {
     fn applied(&self) -> Result<AppliedState, StorageError> {
         Ok(self.applied.clone())
     }
@@ -53,7 +53,7 @@ impl StateMachine for Nothing {
     fn install_snapshot(
         &mut self,
         state: AppliedState,
-        _pieces: &mut dyn SpooledSnapshot,
+        _chunks: &mut dyn SpooledSnapshot,
     ) -> Result<(), StorageError> {
         self.applied = state;
         Ok(())
@@ -72,7 +72,7 @@ impl StoreBuilder<Types, LogAdapter, Machine, Arc<RaftLog>> for Builder {
         let cell = Arc::new(LeaderCell::new(ReplicaId(1)));
         let running = Arc::new(AtomicBool::new(true));
         let unsynced = Arc::default();
-        let machine = Box::<Nothing>::default();
+        let machine = Box::<NoopMachine>::default();
         let applier = Applier::new(machine, Arc::clone(&cell), Arc::default()).unwrap();
         let machine = Machine::new(applier, Arc::clone(&log), Arc::clone(&unsynced), running);
         Ok((
@@ -81,7 +81,7 @@ impl StoreBuilder<Types, LogAdapter, Machine, Arc<RaftLog>> for Builder {
                 log,
                 cell,
                 unsynced,
-                pace: Arc::default(),
+                pacer: Arc::default(),
                 counters: Arc::default(),
             },
             machine,

@@ -72,7 +72,7 @@ impl Panicked {
         PANICKED.try_with(Self::clone).unwrap_or_default()
     }
 
-    /// Runs a task of the core.
+    /// Runs a task of the core, and sets this flag if the task panics.
     async fn watch<F: Future>(self, task: F) -> F::Output {
         let _panic_guard = PanicFlagGuard(self.clone());
         PANICKED.scope(self, task).await
@@ -265,10 +265,10 @@ impl TaskSet {
         self.members.iter().all(|member| member.future.is_none())
     }
 
-    /// Polls the members of `wanted`, in order.
-    fn round(&mut self, wanted: u64) {
+    /// Polls the members of `ready_bits`, in order.
+    fn round(&mut self, ready_bits: u64) {
         for member in &mut self.members {
-            if wanted & member.bit != 0 {
+            if ready_bits & member.bit != 0 {
                 member.poll();
             }
         }
@@ -284,8 +284,8 @@ impl Future for TaskSet {
         ready_set.task.register(cx.waker());
         ready_set.state.fetch_or(POLLING, Ordering::AcqRel);
         for _ in 0..ROUNDS_MAX {
-            let wanted = ready_set.state.swap(POLLING, Ordering::AcqRel) & !POLLING;
-            this.round(wanted);
+            let ready_bits = ready_set.state.swap(POLLING, Ordering::AcqRel) & !POLLING;
+            this.round(ready_bits);
             if this.is_finished() {
                 return Poll::Ready(());
             }
@@ -323,38 +323,38 @@ mod tests {
         let polls = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&polls);
         let outcome = runtime.block_on(async move {
-            let (ask, mut asked) = mpsc::channel::<u64>(4);
-            let (forth, mut there) = mpsc::channel::<u64>(1);
-            let (answer, mut answered) = mpsc::channel::<u64>(4);
+            let (input_tx, mut input_rx) = mpsc::channel::<u64>(4);
+            let (relay_tx, mut relay_rx) = mpsc::channel::<u64>(1);
+            let (output_tx, mut output_rx) = mpsc::channel::<u64>(4);
             let handles = spawn_as_one_task(&Panicked::default(), async move {
                 let first = spawn(async move {
-                    while let Some(number) = asked.recv().await {
+                    while let Some(number) = input_rx.recv().await {
                         counted.fetch_add(1, Ordering::Relaxed);
-                        forth.send(number).await.unwrap();
+                        relay_tx.send(number).await.unwrap();
                     }
                 });
                 let second = spawn(async move {
-                    while let Some(number) = there.recv().await {
-                        answer.send(number + 1).await.unwrap();
+                    while let Some(number) = relay_rx.recv().await {
+                        output_tx.send(number + 1).await.unwrap();
                     }
                 });
                 (first, second)
             })
             .await;
-            let asking = tokio::spawn(async move {
+            let producer = tokio::spawn(async move {
                 for number in 0..ROUNDS {
-                    ask.send(number).await.unwrap();
+                    input_tx.send(number).await.unwrap();
                 }
             });
             let answers = async {
                 for number in 0..ROUNDS {
-                    assert_eq!(answered.recv().await, Some(number + 1));
+                    assert_eq!(output_rx.recv().await, Some(number + 1));
                 }
             };
             tokio::time::timeout(Duration::from_secs(60), answers)
                 .await
                 .expect("somebody waits for ever");
-            asking.await.unwrap();
+            producer.await.unwrap();
             (handles.0.await, handles.1.await)
         });
         assert!(outcome.0.is_ok() && outcome.1.is_ok(), "members end");

@@ -20,7 +20,7 @@ pub(crate) struct Unsynced {
 
 #[derive(Default)]
 struct State {
-    /// Index of the first entry of each.
+    /// The index of the first entry of each in-flight append.
     first: VecDeque<u64>,
     waiters: usize,
     failed: Option<StorageError>,

@@ -13,7 +13,7 @@ use openraft_rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender
 use openraft_rt::{OptionalSend, OptionalSync};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-/// The kind of channel.
+/// This channel as an implementation of openraft's `Watch`.
 pub(crate) struct OrderedWatch;
 
 struct Channel<T> {
@@ -25,9 +25,10 @@ struct Channel<T> {
     receivers: AtomicUsize,
 }
 
+/// The wakers of the waiting receivers, keyed by ids in order of arrival.
 #[derive(Default)]
 struct Waiting {
-    next: u64,
+    last_id: u64,
     wakers: BTreeMap<u64, Waker>,
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct OrderedSender<T> {
 /// The receiving end.
 pub(crate) struct OrderedReceiver<T> {
     channel: Arc<Channel<T>>,
-    seen: u64,
+    seen_version: u64,
 }
 
 impl<T> Clone for OrderedSender<T> {
@@ -76,7 +77,7 @@ impl<T> Clone for OrderedReceiver<T> {
         self.channel.receivers.fetch_add(1, Ordering::AcqRel);
         Self {
             channel: Arc::clone(&self.channel),
-            seen: self.seen,
+            seen_version: self.seen_version,
         }
     }
 }
@@ -104,7 +105,7 @@ impl Watch for OrderedWatch {
             OrderedSender {
                 channel: Arc::clone(&channel),
             },
-            OrderedReceiver { channel, seen: 0 },
+            OrderedReceiver { channel, seen_version: 0 },
         )
     }
 }
@@ -134,10 +135,10 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for OrderedSen
 
     fn subscribe(&self) -> OrderedReceiver<T> {
         self.channel.receivers.fetch_add(1, Ordering::AcqRel);
-        let seen = self.channel.version.load(Ordering::Acquire);
+        let seen_version = self.channel.version.load(Ordering::Acquire);
         OrderedReceiver {
             channel: Arc::clone(&self.channel),
-            seen,
+            seen_version,
         }
     }
 }
@@ -158,7 +159,7 @@ impl<T> Drop for WaiterGuard<'_, T> {
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedReceiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        let Self { channel, seen } = self;
+        let Self { channel, seen_version } = self;
         let channel = &**channel;
         let mut waiter = WaiterGuard { channel, id: None };
         // Not `move`: that would copy `waiter.id`, and `waiter` would leave the waker on the list.
@@ -166,16 +167,16 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
             // The sender increments the version before it takes this lock, so no change is missed.
             let mut waiting = channel.waiting.lock();
             let version = channel.version.load(Ordering::Acquire);
-            if version != *seen {
-                *seen = version;
+            if version != *seen_version {
+                *seen_version = version;
                 return Poll::Ready(Ok(()));
             }
             if channel.senders.load(Ordering::Acquire) == 0 {
                 return Poll::Ready(Err(RecvError(())));
             }
             let id = *waiter.id.get_or_insert_with(|| {
-                waiting.next += 1;
-                waiting.next
+                waiting.last_id += 1;
+                waiting.last_id
             });
             waiting.wakers.insert(id, context.waker().clone());
             Poll::Pending
@@ -189,7 +190,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedR
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         let value = self.channel.value.read();
-        self.seen = self.channel.version.load(Ordering::Acquire);
+        self.seen_version = self.channel.version.load(Ordering::Acquire);
         value
     }
 }

@@ -65,7 +65,7 @@ impl Host {
             transport,
             seed,
             seeds_issued: AtomicU64::new(0),
-            transfers: Arc::new(AtomicU64::new(seed)),
+            next_transfer_id: Arc::new(AtomicU64::new(seed)),
             snapshot_permits: Arc::new(Semaphore::new(CONCURRENT_SNAPSHOTS_MAX)),
             spool,
             counters: Arc::default(),
@@ -157,7 +157,7 @@ impl Host {
     }
 
     /// Prepares the log of a replica whose state machine begins at `position` rather than empty
-    /// (the child of a split). Durable when this returns; the group is opened after it.
+    /// (the new range of a split). Durable when this returns; the group is opened after it.
     pub async fn seed_group(
         &self,
         group: GroupId,

@@ -71,25 +71,25 @@ async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), Core
     };
     let bytes_kept = host_context.log_bytes_kept();
     let purged = core.log.state().purged.map_or(0, |position| position.index);
-    let kept = host_context.config.log_entries_kept;
-    let too_many_entries = applied.saturating_sub(purged) > kept + kept / 4
-        && applied.saturating_sub(snapshot) > kept / 4;
+    let entries_kept = host_context.config.log_entries_kept;
+    let too_many_entries = applied.saturating_sub(purged) > entries_kept + entries_kept / 4
+        && applied.saturating_sub(snapshot) > entries_kept / 4;
     let too_many_bytes = core.log.bytes() > bytes_kept + bytes_kept / 4;
     if too_many_entries || (too_many_bytes && applied > snapshot) {
         core.raft.trigger().snapshot().await?;
     }
-    let newest = if too_many_bytes {
+    let first_kept = if too_many_bytes {
         core.log.newest(bytes_kept)
     } else {
         0
     };
     // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable in
     // the state machine.
-    let first = u64::from(purged == 0 && snapshot > 0);
+    let upto_min = u64::from(purged == 0 && snapshot > 0);
     if purged == 0 && snapshot == 0 && applied > 0 && !too_many_entries && !too_many_bytes {
         core.raft.trigger().snapshot().await?;
     }
-    let upto = newest.saturating_sub(1).min(snapshot).max(first);
+    let upto = first_kept.saturating_sub(1).min(snapshot).max(upto_min);
     if upto > purged {
         // openraft counts from 0.
         core.raft.trigger().purge_log(upto - 1).await?;
@@ -105,8 +105,8 @@ impl HostInner {
             Some(Running::SingleReplica(single)) => match single.failure() {
                 None => {
                     let host_context = &group.host_context;
-                    let kept = host_context.config.log_entries_kept;
-                    single.compact(kept, host_context.log_bytes_kept()).await;
+                    let entries_kept = host_context.config.log_entries_kept;
+                    single.compact(entries_kept, host_context.log_bytes_kept()).await;
                 }
                 Some(reason) => {
                     let panicked = single.has_panicked();

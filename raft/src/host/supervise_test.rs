@@ -47,22 +47,22 @@ where
     cluster.initialize(&[1, 2, 3]).await;
     propose(&cluster, "before").await;
     let leader = cluster.leader(GROUP).await;
-    let (hit, other) = match of_leader {
+    let (victim, other) = match of_leader {
         true => (leader, leader % 3 + 1),
         false => (leader % 3 + 1, leader),
     };
-    panics(core(&cluster, hit)).await;
+    panics(core(&cluster, victim)).await;
     let up = async {
-        while cluster.nodes[&hit].events.up.lock().unwrap().is_empty() {
+        while cluster.nodes[&victim].events.up.lock().unwrap().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     let up = tokio::time::timeout(Duration::from_secs(20), up);
     up.await.expect("the replica is opened again");
-    assert!(cluster.nodes[&hit].events.fatal.lock().unwrap().is_empty());
+    assert!(cluster.nodes[&victim].events.fatal.lock().unwrap().is_empty());
     cluster.power_off(other).await;
     propose(&cluster, "after").await;
-    let data = cluster.nodes[&hit].data[&GROUP].visible();
+    let data = cluster.nodes[&victim].data[&GROUP].visible();
     assert_eq!(data.commands.len(), 2);
     cluster.shutdown().await;
 }
@@ -71,8 +71,8 @@ where
 fn a_replica_whose_core_panics_serves_again() {
     for of_leader in [false, true] {
         simulate(survives_panic(1, of_leader, |core| async move {
-            let asked = core.raft.with_raft_state(|_| panic!("on purpose"));
-            let answer: Result<(), _> = asked.await;
+            let call = core.raft.with_raft_state(|_| panic!("on purpose"));
+            let answer: Result<(), _> = call.await;
             assert!(answer.is_err());
         }));
     }
@@ -83,8 +83,8 @@ fn a_replica_whose_applying_task_panics_serves_again() {
     for of_leader in [false, true] {
         simulate(survives_panic(2, of_leader, |core| async move {
             let raft = &core.raft;
-            let asked = raft.with_state_machine(|_| Box::pin(async { panic!("on purpose") }));
-            let answer: Result<(), _> = asked.await;
+            let call = raft.with_state_machine(|_| Box::pin(async { panic!("on purpose") }));
+            let answer: Result<(), _> = call.await;
             assert!(answer.is_err());
         }));
     }

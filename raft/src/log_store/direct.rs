@@ -23,11 +23,11 @@ const BYTES_MAX: usize = 256 << 10;
 
 /// The aligned buffer for direct writes, shared by a directory's files, which are written one at a time.
 #[derive(Debug, Default)]
-pub(super) struct Scratch {
+pub(super) struct AlignedBuffer {
     bytes: Mutex<Vec<u8>>,
 }
 
-impl Scratch {
+impl AlignedBuffer {
     /// Calls `body` with a copy of `bytes` that begins at a multiple of [`BLOCK`].
     fn with<T>(&self, bytes: &[u8], body: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let mut memory = self.bytes.lock();
@@ -43,8 +43,8 @@ impl Scratch {
 
 /// Whether a write's alignment and size allow direct I/O.
 fn is_eligible(offset: u64, bytes: &[u8]) -> bool {
-    let whole = offset.is_multiple_of(BLOCK as u64) && bytes.len().is_multiple_of(BLOCK);
-    whole && (1..=BYTES_MAX).contains(&bytes.len())
+    let is_aligned = offset.is_multiple_of(BLOCK as u64) && bytes.len().is_multiple_of(BLOCK);
+    is_aligned && (1..=BYTES_MAX).contains(&bytes.len())
 }
 
 #[cfg(target_os = "linux")]
@@ -62,7 +62,7 @@ mod linux {
     use rustix::fs::{Advice, OFlags};
     use rustix::io::{Errno, ReadWriteFlags};
 
-    use super::{Arc, Path, Scratch, is_eligible};
+    use super::{Arc, Path, AlignedBuffer, is_eligible};
 
     /// A file opened for direct writes.
     pub(in super::super) struct Direct {
@@ -70,12 +70,12 @@ mod linux {
         file: Option<File>,
         /// The file system has refused a write.
         refused: AtomicBool,
-        scratch: Arc<Scratch>,
+        aligned_buffer: Arc<AlignedBuffer>,
     }
 
     impl Direct {
         /// Opens `path` for direct writes; `cached` is the same file's handle for buffered reads.
-        pub(in super::super) fn open(path: &Path, cached: &File, scratch: &Arc<Scratch>) -> Self {
+        pub(in super::super) fn open(path: &Path, cached: &File, aligned_buffer: &Arc<AlignedBuffer>) -> Self {
             let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or(0);
             let file = OpenOptions::new()
                 .write(true)
@@ -87,7 +87,7 @@ mod linux {
             Self {
                 file,
                 refused: AtomicBool::new(false),
-                scratch: Arc::clone(scratch),
+                aligned_buffer: Arc::clone(aligned_buffer),
             }
         }
 
@@ -108,7 +108,7 @@ mod linux {
                 false => ReadWriteFlags::empty(),
             };
             let write = |bytes: &[u8]| write_all(file, offset, bytes, flags);
-            match self.scratch.with(bytes, write)? {
+            match self.aligned_buffer.with(bytes, write)? {
                 // Direct I/O is unsupported; nothing was written.
                 Err(Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS) => {
                     self.refused.store(true, Ordering::Relaxed);
@@ -151,14 +151,14 @@ mod other {
     use std::fs::File;
     use std::io;
 
-    use super::{Arc, Path, Scratch};
+    use super::{Arc, Path, AlignedBuffer};
 
     /// A stub for platforms without direct I/O.
     pub(in super::super) struct Direct;
 
     impl Direct {
         /// Nothing to open.
-        pub(in super::super) fn open(_: &Path, _: &File, _: &Arc<Scratch>) -> Self {
+        pub(in super::super) fn open(_: &Path, _: &File, _: &Arc<AlignedBuffer>) -> Self {
             Self
         }
 

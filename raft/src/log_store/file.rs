@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::direct::{Direct, Scratch};
+use super::direct::{Direct, AlignedBuffer};
 use super::disk::{Disk, DiskFile};
 
 /// How long to wait before trying again on a full disk.
@@ -27,7 +27,7 @@ const SPACE_RETRY_DELAY: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) struct FileDisk {
     directory: PathBuf,
-    scratch: Arc<Scratch>,
+    aligned_buffer: Arc<AlignedBuffer>,
 }
 
 impl FileDisk {
@@ -42,12 +42,12 @@ impl FileDisk {
         }
         Ok(Arc::new(Self {
             directory: directory.to_owned(),
-            scratch: Arc::default(),
+            aligned_buffer: Arc::default(),
         }))
     }
 
     fn file(&self, name: &str, file: File) -> Arc<dyn DiskFile> {
-        let direct = Direct::open(&self.directory.join(name), &file, &self.scratch);
+        let direct = Direct::open(&self.directory.join(name), &file, &self.aligned_buffer);
         Arc::new(RealFile { file, direct })
     }
 

@@ -29,7 +29,9 @@ pub(super) const SEGMENT_HEAD_BYTES: usize = 4096;
 
 const MAGIC: u32 = 0x504e_5442;
 const HEAD_MAGIC: u64 = 0x504f_4e54_4c4f_4731;
+/// Frame kind: a batch of records.
 const BATCH: u8 = 1;
+/// Frame kind: the end-of-log marker.
 const MARK: u8 = 2;
 /// Format version of segments.
 pub(super) const VERSION: u32 = 2;
@@ -39,7 +41,9 @@ const VERSION_UNBLOCKED: u32 = 1;
 /// The seed of a frame's checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ChecksumSeed {
+    /// Random, drawn when the log is created.
     pub(super) nonce: u64,
+    /// The segment's sequence number.
     pub(super) sequence: u64,
 }
 
@@ -159,6 +163,7 @@ pub(super) fn looks_like_frame(bytes: &[u8]) -> bool {
 /// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
+    /// The id of the store that owns the log.
     pub(super) store: u64,
     pub(super) checksum_seed: ChecksumSeed,
     /// The LSN of the segment's first record.

@@ -41,6 +41,7 @@ pub(super) enum EntrySource {
 /// The log of one group.
 pub(super) struct GroupIndex {
     pub(super) meta: GroupMeta,
+    /// The group is removed from the store, so its log refuses writes.
     pub(super) removed: bool,
     /// Index of the first slot.
     first: u64,
@@ -48,7 +49,7 @@ pub(super) struct GroupIndex {
     /// Bytes of all entries.
     bytes: u64,
     /// Bytes of the payloads in memory.
-    cached: usize,
+    cached_bytes: usize,
     /// No payload below this index is in memory.
     cached_from: u64,
     /// openraft's test suite begins logs in the middle.
@@ -66,14 +67,15 @@ impl GroupIndex {
             first,
             slots,
             bytes: 0,
-            cached: 0,
+            cached_bytes: 0,
             cached_from: first,
             #[cfg(test)]
             begin_anywhere: false,
         }
     }
 
-    /// An index of entries read back from disk: contiguous, beginning after `meta.purged`.
+    /// An index of entries read back from disk, as index -> (term, location): contiguous, beginning after
+    /// `meta.purged`.
     pub(super) fn recovered(meta: GroupMeta, entries: BTreeMap<u64, (u64, Location)>) -> Self {
         let mut index = Self::new(meta);
         index.slots = entries
@@ -116,18 +118,18 @@ impl GroupIndex {
             .map(|at| at.term)
             .chain(self.slots.iter().map(|slot| slot.term));
         ensure(terms.is_sorted(), "terms do not decrease along the log")?;
-        let (mut bytes, mut cached) = (0, 0);
+        let (mut bytes, mut cached_bytes) = (0, 0);
         for (index, slot) in (self.first..).zip(&self.slots) {
             bytes += u64::from(slot.length);
             if slot.payload.is_some() {
-                cached += slot.length as usize;
+                cached_bytes += slot.length as usize;
                 ensure(index >= self.cached_from, "eviction reaches every payload")?;
             } else {
                 ensure(slot.location.is_some(), "an evicted entry is on disk")?;
             }
         }
         ensure(
-            (bytes, cached) == (self.bytes, self.cached),
+            (bytes, cached_bytes) == (self.bytes, self.cached_bytes),
             "the log's byte counts are exact",
         )
     }
@@ -180,7 +182,7 @@ impl GroupIndex {
         }
         for entry in entries {
             let length = entry_length(entry);
-            self.cached += length;
+            self.cached_bytes += length;
             self.bytes += length as u64;
             self.slots.push_back(Slot {
                 term: entry.position.term,
@@ -227,7 +229,7 @@ impl GroupIndex {
         dropped
     }
 
-    /// Drops everything.
+    /// Drops all entries and marks the group as removed.
     pub(super) fn clear(&mut self) -> BytesBySegment {
         self.removed = true;
         self.truncate(0)
@@ -251,10 +253,11 @@ impl GroupIndex {
         first
     }
 
+    /// Subtracts a dropped entry from the byte counts, and adds its bytes on disk to `dropped`.
     fn forget(&mut self, slot: &Slot, dropped: &mut BytesBySegment) {
         self.bytes = self.bytes.saturating_sub(u64::from(slot.length));
         if slot.payload.is_some() {
-            self.cached = self.cached.saturating_sub(slot.length as usize);
+            self.cached_bytes = self.cached_bytes.saturating_sub(slot.length as usize);
         }
         if let Some(location) = slot.location {
             *dropped.entry(location.segment).or_default() += u64::from(location.length);
@@ -275,7 +278,7 @@ impl GroupIndex {
 
     /// Evicts the oldest payloads until the cache fits `budget`, stopping at the first unsynced entry.
     pub(super) fn evict(&mut self, budget: usize) {
-        while self.cached > budget && self.cached_from < self.end() {
+        while self.cached_bytes > budget && self.cached_from < self.end() {
             let index = self.cached_from;
             let Some(slot) = self.slot_mut(index) else {
                 return;
@@ -285,7 +288,7 @@ impl GroupIndex {
             }
             let length = slot.length as usize;
             if slot.payload.take().is_some() {
-                self.cached = self.cached.saturating_sub(length);
+                self.cached_bytes = self.cached_bytes.saturating_sub(length);
             }
             self.cached_from += 1;
         }

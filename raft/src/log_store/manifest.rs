@@ -14,18 +14,20 @@ use crate::codec::{Malformed, Reader};
 /// The file's name.
 pub(super) const NAME: &str = "manifest";
 /// Its length: two copies.
-pub(super) const LENGTH: u64 = 2 * COPY as u64;
+pub(super) const LENGTH: u64 = 2 * COPY_BYTES as u64;
 
-const COPY: usize = 4096;
+const COPY_BYTES: usize = 4096;
 const MAGIC: u64 = 0x504f_4e54_4d41_4e31;
 /// Format version.
 pub(super) const VERSION: u32 = 1;
-const COVERED: usize = 16 + 7 * 8;
+const CHECKSUMMED_BYTES: usize = 16 + 7 * 8;
 
 /// The contents of the manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Manifest {
+    /// The id of the store that owns the log.
     pub(super) store: u64,
+    /// Random, drawn when the log is created; seeds the checksums of its frames.
     pub(super) nonce: u64,
     /// Counts the writes of the manifest.
     pub(super) generation: u64,
@@ -33,7 +35,7 @@ pub(super) struct Manifest {
     pub(super) oldest: u64,
     /// The last segment begun, or about to be.
     pub(super) highest: u64,
-    /// The file of the last segment.
+    /// The number in the name of the last segment's file. Files are recycled, so it differs from `highest`.
     pub(super) slot: u64,
     /// The length of that file.
     pub(super) slot_length: u64,
@@ -44,6 +46,7 @@ pub(super) enum ManifestState {
     /// Nothing was ever written.
     Empty,
     Valid(Manifest),
+    /// It has this unsupported format version.
     Version(u32),
     Damaged,
 }
@@ -51,7 +54,7 @@ pub(super) enum ManifestState {
 impl Manifest {
     /// Writes and syncs the manifest, leaving the copy of the previous generation alone.
     pub(super) fn write(&self, file: &Arc<dyn DiskFile>) -> io::Result<()> {
-        let mut buffer = Vec::with_capacity(COPY);
+        let mut buffer = Vec::with_capacity(COPY_BYTES);
         buffer.put_u64(MAGIC);
         buffer.put_u32(VERSION);
         buffer.put_u32(0);
@@ -66,9 +69,9 @@ impl Manifest {
         ] {
             buffer.put_u64(value);
         }
-        debug_assert_eq!(buffer.len(), COVERED);
+        debug_assert_eq!(buffer.len(), CHECKSUMMED_BYTES);
         buffer.put_u32(crc32c::crc32c(&buffer));
-        file.write_at((self.generation % 2) * COPY as u64, &buffer)?;
+        file.write_at((self.generation % 2) * COPY_BYTES as u64, &buffer)?;
         file.sync()
     }
 
@@ -76,7 +79,7 @@ impl Manifest {
     pub(super) fn read(file: &Arc<dyn DiskFile>) -> io::Result<ManifestState> {
         let length = usize::try_from(file.length()?)
             .unwrap_or(usize::MAX)
-            .min(2 * COPY);
+            .min(2 * COPY_BYTES);
         let mut bytes = vec![0; length];
         file.read_at(0, &mut bytes)?;
         if bytes.iter().all(|byte| *byte == 0) {
@@ -84,7 +87,7 @@ impl Manifest {
         }
         let mut newest: Option<Self> = None;
         let mut version = None;
-        for copy in bytes.chunks(COPY) {
+        for copy in bytes.chunks(COPY_BYTES) {
             match Self::parse(copy) {
                 Ok(Ok(manifest)) => {
                     if newest.is_none_or(|newest| newest.generation < manifest.generation) {
@@ -103,8 +106,8 @@ impl Manifest {
     }
 
     fn parse(copy: &[u8]) -> Result<Result<Self, u32>, Malformed> {
-        let covered = copy.get(..COVERED).ok_or(Malformed)?;
-        let whole = copy.get(..COVERED + 4).ok_or(Malformed)?;
+        let covered = copy.get(..CHECKSUMMED_BYTES).ok_or(Malformed)?;
+        let whole = copy.get(..CHECKSUMMED_BYTES + 4).ok_or(Malformed)?;
         let mut reader = Reader::new(Bytes::copy_from_slice(whole));
         if reader.u64()? != MAGIC {
             return Err(Malformed);

@@ -36,6 +36,7 @@ const BLOCKS: [usize; 3] = [16, 512, 4096];
 #[derive(Clone, Default, Debug, PartialEq)]
 struct Model {
     vote: Option<Vote>,
+    /// The position of the expected snapshot.
     expected: Option<LogPosition>,
     purged: Option<LogPosition>,
     entries: BTreeMap<u64, (u64, Bytes)>,
@@ -67,7 +68,7 @@ struct Run {
     logs: Vec<Arc<dyn GroupLog>>,
     rng: SmallRng,
     term: u64,
-    now: Vec<Model>,
+    models: Vec<Model>,
     history: Vec<Vec<Model>>,
     acknowledged: Arc<AtomicUsize>,
 }
@@ -115,15 +116,15 @@ impl Run {
     fn new(seed: u64) -> Self {
         let disk = SimDisk::new(seed);
         let (log, logs) = open(&disk).unwrap();
-        let now = vec![Model::default(); GROUPS as usize];
+        let models = vec![Model::default(); GROUPS as usize];
         Self {
             disk,
             log,
             logs,
             rng: SmallRng::seed_from_u64(seed),
             term: 1,
-            history: vec![now.clone()],
-            now,
+            history: vec![models.clone()],
+            models,
             acknowledged: Arc::default(),
         }
     }
@@ -138,7 +139,7 @@ impl Run {
                 acknowledged.fetch_max(next, Ordering::SeqCst);
             }
         });
-        let last = self.now[group].last();
+        let last = self.models[group].last();
         let last_index = last.map_or(0, |last| last.index);
         match self.rng.random_range(0..100) {
             0..50 => {
@@ -167,7 +168,7 @@ impl Run {
                         continue;
                     };
                     let LogPosition { term, index } = entry.position;
-                    self.now[group].entries.insert(index, (term, bytes));
+                    self.models[group].entries.insert(index, (term, bytes));
                 }
                 if self.rng.random_bool(0.3) {
                     log.append_later(entries, done);
@@ -183,7 +184,7 @@ impl Run {
                     candidate: ReplicaId(1),
                     committed: self.rng.random(),
                 };
-                self.now[group].vote = Some(vote);
+                self.models[group].vote = Some(vote);
                 log.save_vote(vote, done);
             }
             60..65 => {
@@ -191,24 +192,24 @@ impl Run {
                     term: self.term,
                     index: last_index + 5,
                 };
-                self.now[group].expected = Some(position);
+                self.models[group].expected = Some(position);
                 log.expect_snapshot(position, done);
             }
             65..75 => {
-                let first = self.now[group].purged.map_or(0, |purged| purged.index);
+                let first = self.models[group].purged.map_or(0, |purged| purged.index);
                 let keep = self.rng.random_range(first..=last_index);
-                self.now[group].entries.split_off(&(keep + 1));
+                self.models[group].entries.split_off(&(keep + 1));
                 // The replacement entries belong to a new term.
                 self.term += 1;
                 let position = log.position(keep).filter(|_| keep > 0);
                 log.truncate_after(position);
             }
             75..90 => {
-                let purged = self.now[group].purged.map_or(0, |purged| purged.index);
+                let purged = self.models[group].purged.map_or(0, |purged| purged.index);
                 if last_index > purged {
                     let index = self.rng.random_range(purged + 1..=last_index);
                     let upto = log.position(index).unwrap();
-                    self.now[group].purge(upto);
+                    self.models[group].purge(upto);
                     log.purge(upto);
                 }
             }
@@ -217,7 +218,7 @@ impl Run {
                     term: self.term,
                     index: last_index + 3,
                 };
-                self.now[group].purge(upto);
+                self.models[group].purge(upto);
                 log.purge(upto);
             }
             92..94 => return self.log.shrink(),
@@ -226,7 +227,7 @@ impl Run {
                 return;
             }
         }
-        self.history.push(self.now.clone());
+        self.history.push(self.models.clone());
     }
 
     /// Reopens the log and checks that it matches a prefix of the history that includes every acknowledged
@@ -264,8 +265,8 @@ impl Run {
                 self.history.len() - 1
             ));
         }
-        self.now = found;
-        self.history = vec![self.now.clone()];
+        self.models = found;
+        self.history = vec![self.models.clone()];
         self.acknowledged = Arc::default();
         (self.log, self.logs) = (log, logs);
         self.term += 1;
@@ -325,7 +326,7 @@ fn acknowledged_writes_survive_power_loss_during_any_write() {
 }
 
 #[test]
-fn syncs_left_out_are_found() {
+fn skipped_syncs_are_detected() {
     let found = (0..200)
         .filter(|seed| run(*seed, PlantedBug::SkipSync(0.05)).is_err())
         .count();
@@ -356,11 +357,11 @@ fn finished_log(seed: u64) -> (SimDisk, Vec<Model>) {
         term: run.term,
         ..Vote::default()
     };
-    run.now[0].vote = Some(vote);
+    run.models[0].vote = Some(vote);
     run.logs[0].save_vote(vote, Box::new(|_| {}));
     run.log.pump();
     run.disk.kill();
-    (run.disk.clone(), run.now)
+    (run.disk.clone(), run.models)
 }
 
 /// Opens a corrupted copy: it must be rejected or intact.
@@ -430,7 +431,7 @@ fn damage_in_the_middle_names_the_file_and_the_place() {
 }
 
 #[test]
-fn another_store_and_another_version_are_refused() {
+fn the_log_of_another_store_is_refused() {
     let (disk, _) = finished_log(6);
     let other = LogOptions {
         store: StoreId(6),
@@ -485,7 +486,7 @@ fn an_idle_group_does_not_pin_the_segments_of_a_busy_one() {
 }
 
 #[test]
-fn a_shrink_frees_filled_blocks_and_purged_entries_without_an_append() {
+fn a_shrink_frees_padding_and_purged_entries_without_an_append() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();
     let position = |index| LogPosition { term: 1, index };
@@ -557,7 +558,7 @@ fn a_full_disk_and_a_failed_write_are_reported_and_stop_the_log() {
 }
 
 #[test]
-fn a_log_of_the_first_format_is_read_and_goes_on_in_blocks() {
+fn a_version_1_log_is_read_and_continued_in_version_2() {
     let disk = SimDisk::new(1);
     let with = |block_bytes| LogOptions {
         block_bytes,
@@ -577,12 +578,12 @@ fn a_log_of_the_first_format_is_read_and_goes_on_in_blocks() {
     assert_eq!(version("segment-000000"), 1);
     let (log, logs) = open_with(&disk, with(4096)).unwrap();
     assert_eq!(version("segment-000001"), 2);
-    let begun = log.stats().bytes;
+    let bytes_before = log.stats().bytes;
     for index in 2..4 {
         append(&logs, index);
         log.pump();
     }
-    assert_eq!(log.stats().bytes - begun, 2 * 4096, "whole blocks");
+    assert_eq!(log.stats().bytes - bytes_before, 2 * 4096, "whole blocks");
     disk.crash();
     let (_, logs) = open_with(&disk, with(4096)).unwrap();
     assert_eq!(read_back(&logs[0]).entries.len(), 3);
@@ -612,7 +613,7 @@ fn a_removed_group_is_gone_and_its_last_writes_do_no_harm() {
 }
 
 #[test]
-fn a_full_disk_that_gets_room_again_holds_the_log_and_loses_nothing() {
+fn the_log_waits_for_disk_space_and_loses_nothing() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();
     disk.limit_space(40_000);

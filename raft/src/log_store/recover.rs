@@ -3,6 +3,8 @@
 //! A valid log has the manifest's segments `oldest..=highest`, with no gap in their sequence numbers or in
 //! the log sequence numbers (LSNs) of their records. Only the tail of the last segment may be invalid, with
 //! no valid frame after it: that is a torn write, which was never acknowledged. Anything else is corruption.
+//!
+//! A *slot* is the number in the name of a segment file. Files are recycled, so slots are not in log order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,6 +33,7 @@ fn slot_of(name: &str) -> Option<u64> {
 #[derive(Default)]
 pub(super) struct RecoveredGroup {
     pub(super) meta: GroupMeta,
+    /// The term and location of each entry, by index.
     pub(super) entries: BTreeMap<u64, (u64, Location)>,
 }
 
@@ -50,7 +53,7 @@ pub(super) struct Recovered {
     pub(super) manifest: Manifest,
     pub(super) manifest_file: Arc<dyn DiskFile>,
     pub(super) segments: BTreeMap<u64, RecoveredSegment>,
-    /// Unused segment files, with their lengths.
+    /// Unused segment files: slot, file and length.
     pub(super) free: Vec<(u64, Arc<dyn DiskFile>, u64)>,
     /// The next file's number.
     pub(super) next_slot: u64,
@@ -89,22 +92,22 @@ fn io_error<'a>(
 /// Recovers the log. `None` if the directory contains neither a log nor remnants of one.
 pub(super) fn recover(disk: &dyn Disk, store: u64) -> Result<Option<Recovered>, LogOpenError> {
     let names = disk.list().map_err(io_error(disk, "read directory", ""))?;
-    let mut reading = Recovery {
+    let mut recovery = Recovery {
         disk,
         store,
         slots: BTreeMap::new(),
     };
     for name in &names {
         if let Some(slot) = slot_of(name) {
-            reading.read_slot(slot, name)?;
+            recovery.read_slot(slot, name)?;
         } else if name.ends_with(".new") {
             disk.remove(name).map_err(io_error(disk, "remove", name))?;
         }
     }
-    let Some((manifest_file, manifest)) = reading.read_manifest()? else {
+    let Some((manifest_file, manifest)) = recovery.read_manifest()? else {
         return Ok(None);
     };
-    reading.recover(manifest_file, manifest).map(Some)
+    recovery.recover(manifest_file, manifest).map(Some)
 }
 
 /// The manifest with the file that it was read from.
@@ -243,7 +246,7 @@ impl Recovery<'_> {
         Ok(recovered)
     }
 
-    /// The segments that are needed, by sequence, with their files.
+    /// The slots of the segments that are needed, by sequence number.
     fn sequences(&self, manifest: &Manifest) -> Result<BTreeMap<u64, u64>, LogOpenError> {
         let mut sequences = BTreeMap::new();
         for (number, slot) in &self.slots {

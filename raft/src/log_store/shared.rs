@@ -92,7 +92,9 @@ pub(super) struct Shared {
     pub(super) pending: AtomicBool,
     /// The log thread shrinks the log after its next batch.
     pub(super) shrink_due: AtomicBool,
+    /// Wakes the log thread.
     pub(super) wake: Condvar,
+    /// Wakes the task that replaces the log thread in a simulation.
     pub(super) wake_task: Notify,
     /// Unset if inline writes are disabled.
     pub(super) inline_writer: OnceLock<InlineWriter>,
@@ -170,7 +172,7 @@ impl Shared {
         position: LogPosition,
         location: Location,
     ) -> Result<Entry, StorageError> {
-        let lost = |reason: &str| {
+        let read_error = |reason: &str| {
             StorageError::new(format!(
                 "could not read raft log entry {position} of group {group} \
                  from segment {} at offset {}: {reason}",
@@ -178,18 +180,18 @@ impl Shared {
             ))
         };
         let file = self.files.read().get(&location.segment).cloned();
-        let file = file.ok_or_else(|| lost("the segment is gone"))?;
+        let file = file.ok_or_else(|| read_error("the segment is gone"))?;
         let mut bytes = vec![0; location.length as usize];
         file.read_at(u64::from(location.offset), &mut bytes)
-            .map_err(|error| lost(&error.to_string()))?;
+            .map_err(|error| read_error(&error.to_string()))?;
         match record::take(&mut Bytes::from(bytes)) {
             Ok((found, Record::Entry(entry), _))
                 if found == group && entry.position == position =>
             {
                 Ok(entry)
             }
-            Ok(_) => Err(lost("another record is there")),
-            Err(error) => Err(lost(&error.to_string())),
+            Ok(_) => Err(read_error("another record is there")),
+            Err(error) => Err(read_error(&error.to_string())),
         }
     }
 }

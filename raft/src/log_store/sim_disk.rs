@@ -89,7 +89,7 @@ impl SimDisk {
         let State { rng, files, .. } = &mut *state;
         for file in files.values_mut() {
             for (offset, bytes) in std::mem::take(&mut file.pending) {
-                survive(rng, &mut file.durable, offset, &bytes);
+                persist_random_sectors(rng, &mut file.durable, offset, &bytes);
             }
             file.visible = file.durable.clone();
         }
@@ -117,9 +117,9 @@ impl SimDisk {
         self.state.lock().space = bytes;
     }
 
-    /// Lifts the space limit after `looks` failed retries on a full disk.
-    pub fn space_returns_after(&self, looks: u32) {
-        self.state.lock().retries_until_space = Some(looks);
+    /// Lifts the space limit after `retries` failed retries on a full disk.
+    pub fn space_returns_after(&self, retries: u32) {
+        self.state.lock().retries_until_space = Some(retries);
     }
 
     /// Makes every write fail.
@@ -209,7 +209,7 @@ fn with<T>(
     body(&mut state)
 }
 
-fn survive(rng: &mut SmallRng, durable: &mut [u8], offset: usize, bytes: &[u8]) {
+fn persist_random_sectors(rng: &mut SmallRng, durable: &mut [u8], offset: usize, bytes: &[u8]) {
     let mut at = 0;
     while at < bytes.len() {
         let sector_end = (offset + at) / SECTOR * SECTOR + SECTOR;
@@ -237,8 +237,8 @@ fn copy_overlap(target: &mut [u8], start: usize, bytes: &[u8], from: usize) {
 
 impl Disk for Attached {
     fn open(&self, name: &str) -> io::Result<Option<Arc<dyn DiskFile>>> {
-        let there = self.with(|state| Ok(state.files.contains_key(name)))?;
-        Ok(there.then(|| self.file(name)))
+        let exists = self.with(|state| Ok(state.files.contains_key(name)))?;
+        Ok(exists.then(|| self.file(name)))
     }
 
     fn create(&self, name: &str, length: u64) -> io::Result<Arc<dyn DiskFile>> {
@@ -279,7 +279,7 @@ impl Disk for Attached {
         match state.retries_until_space {
             None => return false,
             Some(0) => state.space = u64::MAX,
-            Some(looks) => state.retries_until_space = Some(looks - 1),
+            Some(retries) => state.retries_until_space = Some(retries - 1),
         }
         true
     }

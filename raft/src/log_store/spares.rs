@@ -13,6 +13,7 @@ use super::recover::segment_file_name;
 
 /// A file that is not in use.
 pub(super) struct Spare {
+    /// The number in the file's name.
     pub(super) slot: u64,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) length: u64,
@@ -29,6 +30,7 @@ impl Spare {
 /// Segment files that are not in use.
 pub(super) struct Spares {
     state: Mutex<State>,
+    /// Notified when a preallocation ends.
     made: Condvar,
     /// Whether files are made by another thread.
     preallocates: bool,
@@ -47,7 +49,7 @@ impl State {
 }
 
 impl Spares {
-    pub(super) fn new(free: Vec<Spare>, next_slot: u64, threads: bool) -> Arc<Self> {
+    pub(super) fn new(free: Vec<Spare>, next_slot: u64, preallocates: bool) -> Arc<Self> {
         let state = State {
             free,
             next_slot,
@@ -56,7 +58,7 @@ impl Spares {
         Arc::new(Self {
             state: Mutex::new(state),
             made: Condvar::new(),
-            preallocates: threads,
+            preallocates,
         })
     }
 

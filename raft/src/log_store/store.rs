@@ -56,6 +56,7 @@ impl Command {
 }
 
 struct Segment {
+    /// The number in the file's name.
     slot: u64,
     file: Arc<dyn DiskFile>,
     length: u64,
@@ -75,6 +76,7 @@ struct PendingFrame {
     /// Per entry: its group, its position, and its record's offset in the frame and length.
     entries: Vec<(Arc<WalGroup>, LogPosition, usize, usize)>,
     done: Vec<Done>,
+    /// Bytes of the entries that its records make obsolete.
     dropped: Vec<BytesBySegment>,
     removed: Vec<GroupId>,
     /// The frame header is final, so no more records can be added.
@@ -96,11 +98,13 @@ pub(super) struct Store {
     current: u64,
     /// Where the next frame goes.
     tail: usize,
+    /// The log sequence number of the next record.
     lsn: u64,
+    /// The encoded bytes of the pending frame.
     buffer: Vec<u8>,
-    building: PendingFrame,
+    pending_frame: PendingFrame,
     /// The end-of-log marker is written at the tail.
-    marked: bool,
+    has_end_marker: bool,
     /// A segment was started since the last compaction.
     compaction_due: bool,
     /// Whether writes are timed, which decides if callers write inline.
@@ -176,8 +180,8 @@ impl Store {
             tail: recovered.tail,
             lsn: recovered.lsn,
             buffer: Vec::new(),
-            building: PendingFrame::default(),
-            marked: false,
+            pending_frame: PendingFrame::default(),
+            has_end_marker: false,
             compaction_due: false,
             times_writes: options.inline_us > 0,
         };
@@ -224,7 +228,7 @@ impl Store {
 
     /// Whether a frame waits to be written by [`Self::run`].
     pub(super) fn has_pending_frame(&self) -> bool {
-        self.building.count > 0
+        self.pending_frame.count > 0
     }
 
     fn fail_remaining<T>(
@@ -233,7 +237,7 @@ impl Store {
         commands: impl Iterator<Item = Command>,
     ) -> Result<T, StorageError> {
         if let Err(error) = &outcome {
-            for done in std::mem::take(&mut self.building).done {
+            for done in std::mem::take(&mut self.pending_frame).done {
                 done(Err(error.clone()));
             }
             commands.for_each(|command| refuse(command, error));
@@ -271,7 +275,7 @@ impl Store {
                     done,
                 } => {
                     // Register the callback first, so that it receives any error.
-                    self.building.done.push(done);
+                    self.pending_frame.done.push(done);
                     for entry in &entries {
                         self.put_entry(&group, entry)?;
                     }
@@ -282,13 +286,13 @@ impl Store {
                     dropped,
                     done,
                 } => {
-                    self.building.done.extend(done);
-                    self.building.dropped.push(dropped);
+                    self.pending_frame.done.extend(done);
+                    self.pending_frame.dropped.push(dropped);
                     if matches!(record, Record::Remove) {
-                        self.building.removed.push(group);
+                        self.pending_frame.removed.push(group);
                     }
                     record::put(&mut self.buffer, group, &record);
-                    self.building.count += 1;
+                    self.pending_frame.count += 1;
                 }
             }
         }
@@ -296,7 +300,7 @@ impl Store {
     }
 
     fn begin_frame(&mut self) {
-        if self.building.count == 0 {
+        if self.pending_frame.count == 0 {
             self.buffer.clear();
             frame::begin(&mut self.buffer);
         }
@@ -306,18 +310,18 @@ impl Store {
     /// then moves to the next frame.
     fn put_entry(&mut self, group: &Arc<WalGroup>, entry: &Entry) -> Result<(), StorageError> {
         if self.buffer.len() > FRAME_BYTES {
-            let last = self.building.done.pop();
+            let last = self.pending_frame.done.pop();
             let flushed = self.flush(WriteMode::MayBlock);
-            self.building.done.extend(last);
+            self.pending_frame.done.extend(last);
             flushed?;
             self.begin_frame();
         }
         let at = self.buffer.len();
         let length = record::put_entry(&mut self.buffer, group.id, entry);
-        self.building
+        self.pending_frame
             .entries
             .push((Arc::clone(group), entry.position, at, length));
-        self.building.count += 1;
+        self.pending_frame.count += 1;
         Ok(())
     }
 
@@ -331,12 +335,12 @@ impl Store {
     /// Writes and syncs the frame, then runs its callbacks. Returns false, with the frame still pending, if
     /// that would block longer than `mode` allows.
     fn flush(&mut self, mode: WriteMode) -> Result<bool, StorageError> {
-        if self.building.count == 0 {
-            let idle = std::mem::take(&mut self.building);
+        if self.pending_frame.count == 0 {
+            let idle = std::mem::take(&mut self.pending_frame);
             idle.done.into_iter().for_each(|done| done(Ok(())));
             return Ok(true);
         }
-        if !self.building.sealed {
+        if !self.pending_frame.sealed {
             if !self.fits(self.buffer.len()) {
                 if mode == WriteMode::Inline {
                     return Ok(false);
@@ -349,18 +353,18 @@ impl Store {
                 0,
                 checksum_seed,
                 self.lsn,
-                self.building.count,
+                self.pending_frame.count,
             );
             self.fill_block();
-            self.building.sealed = true;
+            self.pending_frame.sealed = true;
         }
         let at = self.tail;
         if !self.write_synced(at, mode)? {
             return Ok(false);
         }
         self.tail += self.buffer.len();
-        self.lsn += self.building.count;
-        self.marked = false;
+        self.lsn += self.pending_frame.count;
+        self.has_end_marker = false;
         self.complete(at);
         Ok(true)
     }
@@ -376,16 +380,17 @@ impl Store {
         bytes.next_multiple_of(self.options.block_bytes)
     }
 
+    /// Runs the callbacks of the frame that is now durable at offset `at`, and indexes its entries.
     fn complete(&mut self, at: usize) {
         let stats = &self.shared.stats;
         stats.batches.fetch_add(1, Ordering::Relaxed);
         stats
             .records
-            .fetch_add(self.building.count, Ordering::Relaxed);
+            .fetch_add(self.pending_frame.count, Ordering::Relaxed);
         stats
             .bytes
             .fetch_add(self.buffer.len() as u64, Ordering::Relaxed);
-        let built = std::mem::take(&mut self.building);
+        let built = std::mem::take(&mut self.pending_frame);
         // Callbacks first, to keep bookkeeping out of the commit latency.
         for done in built.done {
             done(Ok(()));
@@ -564,7 +569,7 @@ impl Store {
         self.tail = SEGMENT_HEAD_BYTES + self.buffer.len();
         self.lsn += count;
         self.buffer = pending;
-        self.marked = false;
+        self.has_end_marker = false;
         self.compaction_due = true;
         self.count_segments();
         self.spares.prepare(&self.disk, self.options.segment_bytes);
@@ -638,7 +643,7 @@ impl Store {
         }
     }
 
-    /// See [`super::LogEngine::shrink`].
+    /// Frees disk space: compacts sparse segments, counting padding as garbage, and removes surplus spares.
     fn shrink(&mut self) -> Result<(), StorageError> {
         self.release();
         self.compact(1, |segment| segment.written_bytes.max(segment.entry_bytes))?;
@@ -707,7 +712,7 @@ impl Store {
         if self.buffer.capacity() > FRAME_BYTES && !self.has_pending_frame() {
             self.buffer = Vec::new();
         }
-        if self.marked {
+        if self.has_end_marker {
             return;
         }
         if let Some(segment) = self.segments.get(&self.current) {
@@ -715,7 +720,7 @@ impl Store {
             frame::put_end_marker(&mut mark, self.checksum_seed(), self.lsn);
             mark.resize(self.in_blocks(mark.len()), 0);
             // Best effort: if this write fails, the next frame's will too and report the error.
-            self.marked = segment.file.write_at(self.tail as u64, &mark).is_ok();
+            self.has_end_marker = segment.file.write_at(self.tail as u64, &mark).is_ok();
         }
     }
 }

@@ -48,7 +48,7 @@ struct Writer {
 }
 
 /// Idle time before the end-of-log marker is written.
-const MARK_AFTER: Duration = Duration::from_millis(200);
+const END_MARKER_AFTER: Duration = Duration::from_millis(200);
 /// Limits on the commands and entry bytes of one inline write.
 const INLINE_COMMANDS_MAX: usize = 64;
 const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -111,7 +111,7 @@ impl RaftLog {
         disk: Arc<dyn Disk>,
         options: LogOptions,
         nonce: u64,
-        threads: bool,
+        preallocates: bool,
         on_failure: OnLogFailure,
     ) -> Result<Arc<Self>, LogOpenError> {
         let recovered = match recover(&*disk, options.store.0)? {
@@ -129,7 +129,7 @@ impl RaftLog {
         let free = free
             .map(|(slot, file, length)| Spare { slot, file, length })
             .collect();
-        let spares = Spares::new(free, recovered.next_slot, threads);
+        let spares = Spares::new(free, recovered.next_slot, preallocates);
         let path = disk.path("");
         let store = Store::new(disk, options, Arc::clone(&shared), spares, recovered);
         let store = store.map_err(|error| LogOpenError::Io {
@@ -246,7 +246,7 @@ fn wait_for_work(shared: &Shared) -> bool {
     let mut queue = shared.queue.lock();
     while !queue.urgent && !queue.stopped {
         queue.asleep = true;
-        if shared.wake.wait_for(&mut queue, MARK_AFTER).timed_out() {
+        if shared.wake.wait_for(&mut queue, END_MARKER_AFTER).timed_out() {
             break;
         }
     }
@@ -341,16 +341,16 @@ fn write_queued(shared: &Shared, writer: &mut Writer) -> bool {
 
 /// Like [`write_queued`], then writes the end-of-log marker if the log is idle.
 fn write_and_mark(shared: &Shared, writer: &mut Writer) -> bool {
-    let goes_on = write_queued(shared, writer);
+    let is_open = write_queued(shared, writer);
     mark_end(shared, writer);
-    goes_on
+    is_open
 }
 
 /// Writes the end-of-log marker unless writes are pending.
 fn mark_end(shared: &Shared, writer: &mut Writer) {
-    let nothing_waits =
+    let is_idle =
         !shared.pending.load(Ordering::Acquire) && !writer.store.has_pending_frame();
-    if nothing_waits && shared.failed.get().is_none() {
+    if is_idle && shared.failed.get().is_none() {
         writer.store.write_end_marker();
     }
 }

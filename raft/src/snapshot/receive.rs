@@ -69,45 +69,45 @@ pub(crate) struct Staging {
 struct Transfer {
     from: Peer,
     id: u64,
-    next: u64,
+    next_sequence: u64,
     slot: SpoolSlot,
 }
 
 impl Staging {
     /// Validates and classifies a chunk.
     pub(crate) fn receive(&mut self, from: Peer, chunk: &SnapshotChunk) -> Received {
-        let asked = |install: &mut Install| {
+        let is_polled = |install: &mut Install| {
             (install.from, install.transfer) == (from, chunk.transfer) && chunk.last
         };
-        if let Some(install) = self.installing.take_if(asked) {
+        if let Some(install) = self.installing.take_if(is_polled) {
             return Received::Installing(install);
         }
         let continues =
             |transfer: &Transfer| (transfer.from, transfer.id) == (from, chunk.transfer);
         let known = self.current.as_ref().filter(|known| continues(known));
-        if known.is_some_and(|known| chunk.sequence < known.next) {
+        if known.is_some_and(|known| chunk.sequence < known.next_sequence) {
             return Received::Duplicate;
         }
         if chunk.sequence == 0 {
             self.current = Some(Transfer {
                 from,
                 id: chunk.transfer,
-                next: 0,
+                next_sequence: 0,
                 slot: SpoolSlot::default(),
             });
         }
         let Some(transfer) = &mut self.current else {
             return Received::Restart;
         };
-        let fits = continues(transfer)
-            && transfer.next == chunk.sequence
+        let is_valid = continues(transfer)
+            && transfer.next_sequence == chunk.sequence
             && crc32c::crc32c(&chunk.data) == chunk.checksum
             && chunk.last == chunk.data.is_empty();
-        if !fits {
+        if !is_valid {
             self.current = None;
             return Received::Restart;
         }
-        transfer.next += 1;
+        transfer.next_sequence += 1;
         let slot = Arc::clone(&transfer.slot);
         if chunk.last {
             self.current = None;
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_in_order_make_a_snapshot() {
+    fn chunks_in_order_make_a_snapshot() {
         let mut staging = Staging::default();
         let from = Peer::default();
         let Received::Append(first) = staging.receive(from, &chunk(7, 0, false)) else {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_that_comes_again_changes_nothing() {
+    fn a_duplicate_chunk_is_ignored() {
         let mut staging = Staging::default();
         let from = Peer::default();
         for (sequence, new) in [(0, true), (1, true), (1, false), (0, false), (1, false)] {

@@ -1,4 +1,6 @@
 //! Spools the chunks of an incoming snapshot until it is complete and installed.
+//!
+//! *Sealing* makes a complete snapshot durable, under a number by which it is found after a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,6 +30,7 @@ pub trait SnapshotSpool: Send + Sync + 'static {
     fn keep_only(&self, wanted: &[(GroupId, u64)]);
 }
 
+/// The chunks of the sealed snapshots, by group and number.
 type Sealed = Arc<Mutex<BTreeMap<(GroupId, u64), VecDeque<Bytes>>>>;
 
 /// An in-memory spool for tests and simulations. Sealed snapshots last as long as the spool.
@@ -40,7 +43,7 @@ pub struct MemorySpool {
 struct MemorySpooled {
     group: GroupId,
     number: u64,
-    pieces: VecDeque<Bytes>,
+    chunks: VecDeque<Bytes>,
     sealed: Sealed,
 }
 
@@ -49,12 +52,12 @@ impl MemorySpool {
         &self,
         group: GroupId,
         number: u64,
-        pieces: VecDeque<Bytes>,
+        chunks: VecDeque<Bytes>,
     ) -> Box<dyn SpooledSnapshot> {
         Box::new(MemorySpooled {
             group,
             number,
-            pieces,
+            chunks,
             sealed: Arc::clone(&self.sealed),
         })
     }
@@ -71,7 +74,7 @@ impl SnapshotSpool for MemorySpool {
         number: u64,
     ) -> Result<Option<Box<dyn SpooledSnapshot>>, StorageError> {
         let sealed = self.sealed.lock().get(&(group, number)).cloned();
-        Ok(sealed.map(|pieces| self.holding(group, number, pieces)))
+        Ok(sealed.map(|chunks| self.holding(group, number, chunks)))
     }
 
     fn keep_only(&self, wanted: &[(GroupId, u64)]) {
@@ -80,8 +83,8 @@ impl SnapshotSpool for MemorySpool {
 }
 
 impl SpooledSnapshot for MemorySpooled {
-    fn append(&mut self, piece: Bytes) -> Result<(), StorageError> {
-        self.pieces.push_back(piece);
+    fn append(&mut self, chunk: Bytes) -> Result<(), StorageError> {
+        self.chunks.push_back(chunk);
         Ok(())
     }
 
@@ -89,13 +92,13 @@ impl SpooledSnapshot for MemorySpooled {
         let mut sealed = self.sealed.lock();
         let of_group = sealed.range((self.group, 0)..=(self.group, u64::MAX));
         let number = of_group.last().map_or(0, |((_, number), _)| *number) + 1;
-        sealed.insert((self.group, number), self.pieces.clone());
+        sealed.insert((self.group, number), self.chunks.clone());
         self.number = number;
         Ok(number)
     }
 
     fn next(&mut self) -> Result<Option<Bytes>, StorageError> {
-        Ok(self.pieces.pop_front())
+        Ok(self.chunks.pop_front())
     }
 
     fn discard(&mut self) {

@@ -86,6 +86,7 @@ struct Queue {
     synced: u64,
     /// A task is applying a batch from `pending`. It checks for more when it finishes.
     applying: bool,
+    /// Set once appends are no longer accepted.
     end: Option<StopReason>,
 }
 
@@ -107,8 +108,9 @@ struct Batch {
 /// Why appends are no longer accepted.
 enum StopReason {
     /// Stops after the pending entries are applied.
-    Drains,
-    Stops,
+    Draining,
+    /// Stops without applying the pending entries.
+    Stopping,
     Failed(String),
 }
 
@@ -146,7 +148,7 @@ impl SingleReplica {
         log: Arc<dyn GroupLog>,
         applier: Applier,
         cell: &LeaderCell,
-        founds: Option<Membership>,
+        initial_membership: Option<Membership>,
     ) -> Result<Self, StorageError> {
         let state = log.state();
         let applied = applier.applied();
@@ -174,7 +176,7 @@ impl SingleReplica {
             fault: Mutex::default(),
         });
         // Written before the vote: a replica with a vote and no membership could never be initialized.
-        let founding = founds.map(|membership| {
+        let first_payload = initial_membership.map(|membership| {
             let position = LogPosition { term: 0, index: 1 };
             let membership = Membership {
                 position: Some(position),
@@ -183,7 +185,7 @@ impl SingleReplica {
             debug_assert_eq!(last.index, 0, "only an empty group is founded");
             EntryPayload::Membership(membership.encode())
         });
-        if let Some(payload) = founding {
+        if let Some(payload) = first_payload {
             shared.append(0, payload, None);
             shared.log.write_inline();
         }
@@ -283,15 +285,15 @@ impl SingleReplica {
         }
     }
 
-    /// Waits until `is_so` holds, checking after each applied batch. Returns false if the replica stops
+    /// Waits until `condition` holds, checking after each applied batch. Returns false if the replica stops
     /// first.
-    pub(in crate::group) async fn wait(&self, is_so: impl Fn() -> bool) -> bool {
+    pub(in crate::group) async fn wait(&self, condition: impl Fn() -> bool) -> bool {
         loop {
             let changed = self.shared.changed.notified();
             let mut changed = std::pin::pin!(changed);
             // Register before the check, so that no notification is missed.
             changed.as_mut().enable();
-            if is_so() {
+            if condition() {
                 return true;
             }
             if self.shared.queue.lock().end.is_some() {
@@ -319,14 +321,14 @@ impl SingleReplica {
     /// # Errors
     /// When the log or the state machine has failed.
     pub(in crate::group) async fn drain(&self) -> Result<(), String> {
-        self.shared.end(StopReason::Drains);
+        self.shared.end(StopReason::Draining);
         self.join().await;
         self.failure().map_or(Ok(()), Err)
     }
 
     /// Stops the replica. The outcome of in-flight proposals is unknown.
     pub(crate) async fn stop(&self) {
-        self.shared.end(StopReason::Stops);
+        self.shared.end(StopReason::Stopping);
         self.join().await;
     }
 
@@ -337,9 +339,9 @@ impl SingleReplica {
         }
     }
 
-    /// Purges entries that are durable in the state machine, except the newest `kept` entries or `kept_bytes`
-    /// bytes, whichever is less.
-    pub(crate) async fn compact(&self, kept: u64, kept_bytes: u64) {
+    /// Purges entries that are durable in the state machine, except the newest `kept_entries` or
+    /// `kept_bytes`, whichever is less.
+    pub(crate) async fn compact(&self, kept_entries: u64, kept_bytes: u64) {
         let log = &self.shared.log;
         // The supervisor handles a panicked state machine in its next round.
         let Ok((durable, _)) = self.shared.applier.durable().await else {
@@ -359,8 +361,8 @@ impl SingleReplica {
         // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable
         // in the state machine.
         let mut upto = u64::from(purged == 0);
-        if last - purged > kept + kept / 4 {
-            upto = upto.max(last - kept);
+        if last - purged > kept_entries + kept_entries / 4 {
+            upto = upto.max(last - kept_entries);
         }
         if log.bytes() > kept_bytes + kept_bytes / 4 {
             upto = upto.max(log.newest(kept_bytes).saturating_sub(1));
@@ -377,7 +379,7 @@ impl SingleReplica {
 
 impl Drop for SingleReplica {
     fn drop(&mut self) {
-        self.shared.end(StopReason::Stops);
+        self.shared.end(StopReason::Stopping);
     }
 }
 
@@ -471,7 +473,7 @@ impl Shared {
         {
             let mut queue = self.queue.lock();
             match (&queue.end, &end) {
-                (None, _) | (Some(StopReason::Drains), StopReason::Stops) => queue.end = Some(end),
+                (None, _) | (Some(StopReason::Draining), StopReason::Stopping) => queue.end = Some(end),
                 _ => return,
             }
         }
@@ -479,14 +481,14 @@ impl Shared {
         self.changed.notify_waiters();
     }
 
-    /// The apply task: replays the log up to `replayed`, then applies new entries until the replica stops.
-    async fn run(self: Arc<Self>, replayed: u64) {
-        let applying = AssertUnwindSafe(self.apply_all(replayed)).catch_unwind();
+    /// The apply task: replays the log up to `replay_upto`, then applies new entries until the replica stops.
+    async fn run(self: Arc<Self>, replay_upto: u64) {
+        let applying = AssertUnwindSafe(self.apply_all(replay_upto)).catch_unwind();
         let outcome = applying.await.unwrap_or_else(|_| {
             self.applier.note_panic();
             Err(io::Error::other("the task that applies has panicked"))
         });
-        let left = {
+        let unapplied = {
             let mut queue = self.queue.lock();
             if let Err(error) = outcome {
                 queue.fail(error.to_string());
@@ -494,14 +496,14 @@ impl Shared {
             debug_assert!(queue.end.is_some(), "the task ends only on request");
             std::mem::take(&mut queue.pending)
         };
-        drop(left);
+        drop(unapplied);
         self.changed.notify_waiters();
     }
 
-    async fn apply_all(&self, replayed: u64) -> Result<(), io::Error> {
+    async fn apply_all(&self, replay_upto: u64) -> Result<(), io::Error> {
         let mut from = self.applier.applied().map_or(0, |applied| applied.index) + 1;
-        while from <= replayed && !self.stops() {
-            let mut entries = self.log.entries(from, replayed + 1, BATCH_BYTES_MAX)?;
+        while from <= replay_upto && !self.stops() {
+            let mut entries = self.log.entries(from, replay_upto + 1, BATCH_BYTES_MAX)?;
             let Some(last) = entries.last() else {
                 return Err(io::Error::other("the raft log has a hole"));
             };
@@ -571,10 +573,11 @@ impl Shared {
         self.changed.notify_waiters();
     }
 
+    /// Whether the replica is stopping or has failed; false while it drains.
     fn stops(&self) -> bool {
         matches!(
             self.queue.lock().end,
-            Some(StopReason::Stops | StopReason::Failed(_))
+            Some(StopReason::Stopping | StopReason::Failed(_))
         )
     }
 
@@ -586,9 +589,9 @@ impl Shared {
             return Poll::Pending;
         }
         match queue.end {
-            Some(StopReason::Stops | StopReason::Failed(_)) => return Poll::Ready(None),
-            Some(StopReason::Drains) if queue.pending.is_empty() => return Poll::Ready(None),
-            Some(StopReason::Drains) | None => {}
+            Some(StopReason::Stopping | StopReason::Failed(_)) => return Poll::Ready(None),
+            Some(StopReason::Draining) if queue.pending.is_empty() => return Poll::Ready(None),
+            Some(StopReason::Draining) | None => {}
         }
         match queue.take_batch() {
             Some(batch) => Poll::Ready(Some(batch)),
@@ -612,8 +615,8 @@ impl Queue {
     /// Takes a durable prefix of the pending entries for the caller to apply, unless another task is applying
     /// or the replica has stopped.
     fn take_batch(&mut self) -> Option<Batch> {
-        let over = matches!(self.end, Some(StopReason::Stops | StopReason::Failed(_)));
-        if self.applying || over || !self.has_durable() {
+        let is_stopped = matches!(self.end, Some(StopReason::Stopping | StopReason::Failed(_)));
+        if self.applying || is_stopped || !self.has_durable() {
             return None;
         }
         let mut batch = Batch::default();

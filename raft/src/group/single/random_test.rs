@@ -47,10 +47,11 @@ impl Data {
     }
 }
 
+/// A state machine that records the commands that it applies.
 pub(super) struct Recorder(pub(super) Data);
 
 /// The membership of a group with one member.
-pub(super) fn alone_in(me: ReplicaId) -> Membership {
+pub(super) fn sole_membership(me: ReplicaId) -> Membership {
     let place = Place {
         node: NodeId(1),
         store: StoreId(1),
@@ -96,20 +97,20 @@ impl StateMachine for Recorder {
     fn install_snapshot(
         &mut self,
         _state: AppliedState,
-        _pieces: &mut dyn SpooledSnapshot,
+        _chunks: &mut dyn SpooledSnapshot,
     ) -> Result<(), StorageError> {
         Err(StorageError::new("nobody sends one"))
     }
 }
 
 /// One run of a replica, with its log and leader cell.
-struct Life {
+struct Instance {
     engine: Arc<RaftLog>,
     cell: Arc<LeaderCell>,
     single: Arc<SingleReplica>,
 }
 
-async fn begin(disk: &SimDisk, data: &Data, fault: Fault) -> Result<Life, String> {
+async fn begin(disk: &SimDisk, data: &Data, fault: Fault) -> Result<Instance, String> {
     let options = LogOptions {
         segment_bytes: 64 << 10,
         ..LogOptions::new(StoreId(1))
@@ -125,12 +126,12 @@ async fn begin(disk: &SimDisk, data: &Data, fault: Fault) -> Result<Life, String
     if applier.applied().map_or(0, |applied| applied.index) < purged {
         return Err("the log was purged above the data".to_owned());
     }
-    let founds = applier.is_empty() && log.state().last.is_none();
-    let founds = founds.then(|| alone_in(ME));
-    if founds.is_none() && !is_sole_member(ME, &*log, &applier).unwrap() {
+    let is_new = applier.is_empty() && log.state().last.is_none();
+    let initial_membership = is_new.then(|| sole_membership(ME));
+    if initial_membership.is_none() && !is_sole_member(ME, &*log, &applier).unwrap() {
         return Err("it has forgotten that it is alone".to_owned());
     }
-    start(engine, log, applier, cell, founds, fault).await
+    start(engine, log, applier, cell, initial_membership, fault).await
 }
 
 async fn start(
@@ -138,10 +139,10 @@ async fn start(
     log: Arc<dyn GroupLog>,
     applier: Applier,
     cell: Arc<LeaderCell>,
-    founds: Option<Membership>,
+    initial_membership: Option<Membership>,
     fault: Fault,
-) -> Result<Life, String> {
-    let single = SingleReplica::start(ME, log, applier, &cell, founds);
+) -> Result<Instance, String> {
+    let single = SingleReplica::start(ME, log, applier, &cell, initial_membership);
     let single = Arc::new(single.await.map_err(|error| error.to_string())?);
     *single.shared.fault.lock() = fault;
     let ready =
@@ -149,7 +150,7 @@ async fn start(
     if !ready.await {
         return Err(format!("it failed: {:?}", single.failure()));
     }
-    Ok(Life {
+    Ok(Instance {
         engine,
         cell,
         single,
@@ -159,11 +160,11 @@ async fn start(
 /// The acknowledged commands.
 type Acked = Arc<Mutex<BTreeSet<Bytes>>>;
 
-fn propose(single: &Arc<SingleReplica>, acked: &Acked, name: u64, waits: bool) {
+fn propose(single: &Arc<SingleReplica>, acked: &Acked, name: u64, waits_for_apply: bool) {
     let (single, acked) = (Arc::clone(single), Arc::clone(acked));
     tokio::spawn(async move {
         let name = Bytes::from(name.to_string());
-        let early_ack_term = if waits { 0 } else { single.term() };
+        let early_ack_term = if waits_for_apply { 0 } else { single.term() };
         if single.submit(name.clone(), early_ack_term).await.is_ok() {
             acked.lock().insert(name);
         }
@@ -179,17 +180,17 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
         log_entries_kept: 8,
         ..HostConfig::new(Place::default())
     };
-    let mut life = begin(&disk, &data, fault).await?;
-    let mut term = life.single.term();
+    let mut node = begin(&disk, &data, fault).await?;
+    let mut term = node.single.term();
     for step in 0..300_u64 {
         match rng.random_range(0..100) {
-            0..70 => propose(&life.single, &acked, step, rng.random()),
+            0..70 => propose(&node.single, &acked, step, rng.random()),
             70..80 => {
                 let mut data = data.0.lock();
                 data.1 = data.0.clone();
             }
             80..90 => {
-                life.single
+                node.single
                     .compact(config.log_entries_kept, config.log_bytes_kept)
                     .await
             }
@@ -200,28 +201,28 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
                 let before = acked.lock().clone();
                 acked = Arc::new(Mutex::new(before));
                 data = Data(Arc::new(Mutex::new((survived.clone(), survived))));
-                life.single.stop().await;
-                life.engine.shutdown();
-                life = begin(&disk, &data, fault).await?;
+                node.single.stop().await;
+                node.engine.shutdown();
+                node = begin(&disk, &data, fault).await?;
             }
             94..97 => {
-                life.single.stop().await;
-                life.engine.shutdown();
-                life = begin(&disk, &data, fault).await?;
+                node.single.stop().await;
+                node.engine.shutdown();
+                node = begin(&disk, &data, fault).await?;
             }
             _ => {
-                life.single.drain().await?;
-                let (log, applier) = (Arc::clone(life.single.log()), life.single.applier().clone());
+                node.single.drain().await?;
+                let (log, applier) = (Arc::clone(node.single.log()), node.single.applier().clone());
                 if log.state().last != applier.applied() {
                     return Err("it ended before all was applied".to_owned());
                 }
-                life.cell.reset();
+                node.cell.reset();
                 applier.publish_applied();
-                life = start(life.engine, log, applier, life.cell, None, fault).await?;
+                node = start(node.engine, log, applier, node.cell, None, fault).await?;
             }
         }
-        if life.single.term() > term {
-            term = life.single.term();
+        if node.single.term() > term {
+            term = node.single.term();
             let data = data.0.lock();
             let seen: BTreeSet<_> = data.0.commands.iter().cloned().collect();
             let lost: Vec<_> = acked.lock().difference(&seen).cloned().collect();
@@ -233,13 +234,13 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
             tokio::time::sleep(Duration::from_micros(rng.random_range(0..300))).await;
         }
     }
-    life.single.drain().await?;
+    node.single.drain().await?;
     let commands = data.0.lock().0.commands.clone();
     let distinct: BTreeSet<_> = commands.iter().cloned().collect();
     if distinct.len() != commands.len() || !distinct.is_superset(&acked.lock()) {
         return Err("commands are lost or there twice".to_owned());
     }
-    life.engine.shutdown();
+    node.engine.shutdown();
     Ok(())
 }
 

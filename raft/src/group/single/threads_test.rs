@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::random_test::{Data, Recorder, alone_in};
+use super::random_test::{Data, Recorder, sole_membership};
 use super::*;
 use crate::log_store::{Done, LogState};
 
@@ -21,6 +21,7 @@ struct Content {
 /// A log whose write only runs the pending callbacks.
 struct QuickLog {
     content: Mutex<Content>,
+    /// Locked during a write; counts the writes.
     writer: Mutex<u64>,
     /// Asks the thread to write.
     thread: Mutex<mpsc::Sender<()>>,
@@ -116,7 +117,7 @@ impl GroupLog for QuickLog {
 }
 
 #[test]
-fn no_waiter_is_forgotten() {
+fn every_concurrent_proposal_completes() {
     const CLIENTS: u64 = 3;
     const ROUNDS: u64 = 5_000;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -130,7 +131,7 @@ fn no_waiter_is_forgotten() {
         let machine = Box::new(Recorder(data.clone()));
         let applier = Applier::new(machine, Arc::clone(&cell), Arc::default()).unwrap();
         let log = QuickLog::open();
-        let single = SingleReplica::start(me, log, applier, &cell, Some(alone_in(me)));
+        let single = SingleReplica::start(me, log, applier, &cell, Some(sole_membership(me)));
         let single = Arc::new(single.await.unwrap());
         // Each round waits for all responses, so that a later proposal cannot mask a lost wake-up.
         let rounds = async {
