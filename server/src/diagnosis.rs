@@ -16,7 +16,7 @@ const TABLES_SHOWN: usize = 10;
 pub(crate) struct Diagnosis {
     /// The node that made the diagnosis.
     pub(crate) node: NodeId,
-    /// The last view of the coordinator, with liveness as this node has measured it.
+    /// The last list of nodes from the coordinator, with liveness as this node has measured it.
     pub(crate) view: View,
     /// The unresponsive nodes, each with the Unix time at which it was last seen.
     pub(crate) silent: BTreeMap<NodeId, i64>,
@@ -303,7 +303,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_exchange_of_voters_needs_both_majorities() {
+    fn a_joint_configuration_needs_both_majorities() {
         let text = sentence(&[4, 5], &[&[1, 2, 4], &[1, 4, 5]]);
         assert!(text.contains("1 range has no majority"), "{text}");
     }

@@ -79,8 +79,8 @@ impl Metrics {
     }
 
     /// In Prometheus' text format.
-    pub(crate) fn prometheus(&self, figures: Gauges) -> String {
-        let (disk, cache) = (figures.disk_space, figures.column_cache_bytes);
+    pub(crate) fn prometheus(&self, gauges: Gauges) -> String {
+        let (disk, cache) = (gauges.disk_space, gauges.column_cache_bytes);
         let floor = disk.free_bytes.map(|_| disk.floor_bytes);
         let resident = used_bytes().map(|bytes| bytes as u64);
         #[rustfmt::skip]

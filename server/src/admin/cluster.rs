@@ -47,8 +47,8 @@ pub(crate) fn nodes(view: &View) -> String {
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
     // Decommissioned nodes stay in the view only so that they can be refused.
-    let here = |status: &&NodeStatus| status.row.state != NodeState::Gone;
-    for status in view.nodes.iter().filter(here) {
+    let is_member = |status: &&NodeStatus| status.row.state != NodeState::Gone;
+    for status in view.nodes.iter().filter(is_member) {
         rows.push(row(status, view.coordinator == status.row.place.node));
     }
     table(&rows)
@@ -75,8 +75,8 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
         "range", "from", "to", "leader", "members", "behind", "bytes",
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    for (place, range) in ranges.iter().enumerate() {
-        let (span, named) = (&range.descriptor.span, names.get(place));
+    for (index, range) in ranges.iter().enumerate() {
+        let (span, named) = (&range.descriptor.span, names.get(index));
         let voters = range.membership.voters();
         let members = range.membership.members.iter().map(|(replica, place)| {
             let votes = voters.contains(replica);
@@ -99,7 +99,7 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
     table(&rows)
 }
 
-fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
+fn row(status: &NodeStatus, is_coordinator: bool) -> Vec<String> {
     let NodeStatus { row, usage, .. } = status;
     let state = match (row.state, status.alive, status.stopping) {
         (NodeState::Leaving, ..) => "leaving",
@@ -107,7 +107,7 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
         (NodeState::Active, false, _) => "silent",
         (NodeState::Active, true, true) => "stopping",
         (NodeState::Active, true, false) if is_vacating(status) => "gives up its replicas",
-        (NodeState::Active, true, false) if coordinates => "alive, coordinates",
+        (NodeState::Active, true, false) if is_coordinator => "alive, coordinates",
         (NodeState::Active, true, false) => "alive",
     };
     vec![
@@ -126,75 +126,75 @@ fn row(status: &NodeStatus, coordinates: bool) -> Vec<String> {
 
 /// Name, type, help and value of the metrics aggregated over a node's ranges.
 fn range_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64); 11] {
-    let (now, ever) = (node.store.range_metrics(), node.store.host().counts());
+    let (gauges, totals) = (node.store.range_metrics(), node.store.host().counts());
     let count = |count: usize| count as u64;
     [
         (
             "replicas",
             "gauge",
             "Replicas on this node.",
-            count(now.replicas),
+            count(gauges.replicas),
         ),
         (
             "leaders",
             "gauge",
             "Ranges that this node leads.",
-            count(now.leaders),
+            count(gauges.leaders),
         ),
         (
             "replicas_quiescent",
             "gauge",
             "Replicas of idle ranges, which send no heartbeats.",
-            count(now.quiescent),
+            count(gauges.quiescent),
         ),
         (
             "replicas_without_quorum",
             "gauge",
             "Replicas on this node that neither lead a majority nor have recent contact with a leader.",
-            count(now.without_quorum),
+            count(gauges.without_quorum),
         ),
         (
             "replicas_behind",
             "gauge",
             "Replicas, here and elsewhere, that are far behind the leader of their range, which is \
              on this node.",
-            count(now.behind),
+            count(gauges.behind),
         ),
         (
             "range_requests_per_second",
             "gauge",
             "Requests a second to the ranges that this node leads.",
-            now.requests,
+            gauges.requests,
         ),
         (
             "range_bytes",
             "gauge",
             "Bytes of the ranges that this node leads, roughly.",
-            now.bytes,
+            gauges.bytes,
         ),
         (
             "raft_proposals_total",
             "counter",
             "Commands that this node has proposed to its ranges.",
-            ever.proposals,
+            totals.proposals,
         ),
         (
             "raft_elections_total",
             "counter",
             "Elections that replicas on this node have won.",
-            ever.elections,
+            totals.elections,
         ),
         (
             "raft_snapshots_sent_total",
             "counter",
             "Snapshots sent to other nodes.",
-            ever.snapshots_sent,
+            totals.snapshots_sent,
         ),
         (
             "raft_snapshots_received_total",
             "counter",
             "Snapshots received from other nodes.",
-            ever.snapshots_received,
+            totals.snapshots_received,
         ),
     ]
 }
@@ -240,7 +240,7 @@ fn health_metrics(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'stat
 }
 
 /// Reads one counter of a message class.
-type Figure = fn(&ClassStats) -> u64;
+type CounterReader = fn(&ClassStats) -> u64;
 
 /// Appends the cluster metrics in Prometheus' text format.
 pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut String) {
@@ -265,7 +265,7 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
         network.connections()
     );
     let stats = network.stats();
-    let values: [(&str, &str, Figure); 5] = [
+    let values: [(&str, &str, CounterReader); 5] = [
         (
             "sent",
             "Messages sent to other nodes, by class.",
@@ -296,10 +296,10 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
     }
 }
 
-fn end(of_range: &[u8]) -> String {
-    match of_range == keys::user_span().end {
+fn end(end_key: &[u8]) -> String {
+    match end_key == keys::user_span().end {
         true => "end".to_owned(),
-        false => hex_key(of_range),
+        false => hex_key(end_key),
     }
 }
 

@@ -66,11 +66,11 @@ async fn answer(mut socket: TcpStream, phase: watch::Receiver<Phase>) -> std::io
 async fn respond(mut socket: TcpStream, page: Page, with_body: bool) -> std::io::Result<()> {
     let Page {
         status,
-        content_type: kind,
+        content_type,
         body,
     } = page;
     let mut text = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
         body.len()
     );
     if with_body {

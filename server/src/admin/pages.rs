@@ -50,10 +50,10 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn text(status: &'static str, body: impl Into<String>) -> Self {
-        let (kind, body) = ("text/plain", body.into());
+        let (content_type, body) = ("text/plain", body.into());
         Self {
             status,
-            content_type: kind,
+            content_type,
             body,
         }
     }

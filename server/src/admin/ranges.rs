@@ -81,8 +81,8 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
         let what = member_status(range, *replica);
         rows.push([title.to_owned(), format!("{} {what}", place.node)]);
     }
-    let begun = overview.moves.iter().filter(|begun| begun.range == number);
-    let mut changes: Vec<_> = begun.map(|begun| begun.why.clone()).collect();
+    let moves = overview.moves.iter().filter(|replica_move| replica_move.range == number);
+    let mut changes: Vec<_> = moves.map(|replica_move| replica_move.why.clone()).collect();
     if !range.settled && changes.is_empty() {
         changes.push("its members or its bounds change".to_owned());
     }
@@ -112,12 +112,12 @@ fn member_status(range: &RangeReport, replica: ReplicaId) -> String {
         return "leads".to_owned();
     }
     let votes = range.membership.voters().contains(&replica);
-    let does = if votes { "votes" } else { "catches up" };
-    let known = range.behind.iter().find(|(member, _)| *member == replica);
-    match known.and_then(|(_, behind)| *behind) {
-        Some(0) => format!("{does}, and has everything"),
-        Some(entries) => format!("{does}, {entries} entries behind"),
-        None => format!("{does}, and has not reported its progress"),
+    let role = if votes { "votes" } else { "catches up" };
+    let lag = range.behind.iter().find(|(member, _)| *member == replica);
+    match lag.and_then(|(_, behind)| *behind) {
+        Some(0) => format!("{role}, and has everything"),
+        Some(entries) => format!("{role}, {entries} entries behind"),
+        None => format!("{role}, and has not reported its progress"),
     }
 }
 

@@ -1,38 +1,38 @@
 //! Decides whether the process gets new huge pages, which make statements about a tenth faster.
 //!
 //! Returned memory leaves holes in the heap. Linux fills each hole beside a live block to make a huge page,
-//! and mimalloc does not return that memory again. So a process gets huge pages only while it works, and once
-//! it has returned much, only while it is small too.
+//! and mimalloc does not return that memory again. So a process gets huge pages only while it is busy and,
+//! once it has returned much memory, only while it is also small.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// So many returned bytes may be filled again.
+/// The heap counts as having holes once memory use has fallen this far below its peak.
 const HOLES_BYTES_MAX: usize = 512 << 20;
 /// A process below this size is small. It holds the caches and memtables of a busy node.
 const SMALL_BYTES: usize = 768 << 20;
-/// Processor time between two samples above which the process works: 5 % of a core.
+/// Processor time between two samples above which the process is busy: 5 % of a core.
 const BUSY: Duration = Duration::from_millis(10);
-/// Work beyond that adds up, and counts from this sum on. The periodic jobs of an idle node stay below.
+/// Accumulated processor time beyond [`BUSY`] that enables huge pages. An idle node's jobs stay below it.
 const WORK_MIN: Duration = Duration::from_millis(100);
-/// The largest sum, which lasts for 15 idle seconds.
+/// The cap on that accumulated time; it decays to [`WORK_MIN`] in 15 idle seconds.
 const WORK_MAX: Duration = Duration::from_millis(850);
-/// The first replicas open beside the most used memory of a new node, which needs huge pages most.
+/// So many replicas open without pausing huge pages: a new node allocates its hottest memory meanwhile.
 const FIRST_REPLICAS: u64 = 4;
 /// Samples without huge pages after a later replica opens.
 const OPENING_SAMPLES: u32 = 10;
 
 static POLICY: Mutex<Policy> = Mutex::new(Policy::NEW);
 
-/// Sets what the process may use. Huge pages fill holes only up to a third of it.
+/// Takes the memory limit of the process. Huge pages fill holes only up to a third of it.
 pub(super) fn limit(bytes: usize) {
     update(|policy| policy.small_bytes = SMALL_BYTES.min(bytes / 3));
 }
 
 /// Notes the memory that the process uses now, and its processor time so far.
-pub(super) fn sample(used: usize, processor_time: Duration) {
-    update(|policy| policy.sample(used, processor_time));
+pub(super) fn sample(used_bytes: usize, processor_time: Duration) {
+    update(|policy| policy.sample(used_bytes, processor_time));
 }
 
 /// Pauses huge pages: openraft allocates 1.5 MB of queues for a replica, and touches little of them.
@@ -60,50 +60,50 @@ fn allow(_: bool) {}
 
 struct Policy {
     small_bytes: usize,
-    used: usize,
-    peak: usize,
+    used_bytes: usize,
+    peak_bytes: usize,
     has_holes: bool,
     processor_time: Duration,
     /// Recent processor time beyond [`BUSY`].
     work: Duration,
     /// Replicas opened since the start.
     replicas: u64,
-    /// Samples for which the last of them still counts as opening.
-    opening_for: u32,
+    /// Samples until huge pages resume after a replica has opened.
+    pause_samples_left: u32,
 }
 
 impl Policy {
     const NEW: Self = Self {
         small_bytes: SMALL_BYTES,
-        used: 0,
-        peak: 0,
+        used_bytes: 0,
+        peak_bytes: 0,
         has_holes: false,
         processor_time: Duration::ZERO,
         work: WORK_MAX,
         replicas: 0,
-        opening_for: 0,
+        pause_samples_left: 0,
     };
 
-    fn sample(&mut self, used: usize, processor_time: Duration) {
-        self.used = used;
-        self.peak = used.max(self.peak);
-        self.has_holes |= self.peak - used > HOLES_BYTES_MAX;
+    fn sample(&mut self, used_bytes: usize, processor_time: Duration) {
+        self.used_bytes = used_bytes;
+        self.peak_bytes = used_bytes.max(self.peak_bytes);
+        self.has_holes |= self.peak_bytes - used_bytes > HOLES_BYTES_MAX;
         let work = self.work + processor_time.saturating_sub(self.processor_time);
         self.work = work.saturating_sub(BUSY).min(WORK_MAX);
         self.processor_time = processor_time;
-        self.opening_for = self.opening_for.saturating_sub(1);
+        self.pause_samples_left = self.pause_samples_left.saturating_sub(1);
     }
 
     fn note_replica(&mut self) {
         self.replicas += 1;
         if self.replicas > FIRST_REPLICAS {
-            self.opening_for = OPENING_SAMPLES;
+            self.pause_samples_left = OPENING_SAMPLES;
         }
     }
 
     fn allows(&self) -> bool {
-        let may_grow = !self.has_holes || self.used < self.small_bytes;
-        self.work >= WORK_MIN && self.opening_for == 0 && may_grow
+        let may_grow = !self.has_holes || self.used_bytes < self.small_bytes;
+        self.work >= WORK_MIN && self.pause_samples_left == 0 && may_grow
     }
 }
 

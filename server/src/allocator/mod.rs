@@ -1,7 +1,7 @@
 //! The allocator, and the thread that has it return freed memory to the system.
 //!
 //! Statements are granted memory by what the process holds ([`memory_limit`]), so freed memory must not linger.
-//! mimalloc's functions that set options and purge are not safe code, hence the detours here.
+//! mimalloc's functions that set options and purge need `unsafe`, so this module does both indirectly.
 //!
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
 //! each then gets a new address, and the map of all addresses ever used grows to gigabytes.
@@ -21,13 +21,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The interval between two purges; a statement waits several times as long for memory.
 const PURGE_EVERY: Duration = Duration::from_millis(200);
 
-/// Sets what the process may use.
+/// Sets the memory limit of the process.
 pub(crate) fn limit(bytes: usize) {
     memory_limit::set_limit(bytes);
     huge_pages::limit(bytes);
 }
 
-/// Sets the allocator's options and starts the purges. The node uses more memory where that fails.
+/// Sets the allocator's options, which re-executes the program, and starts the purge thread. A failure only
+/// costs memory.
 pub(crate) fn prepare() {
     #[cfg(unix)]
     restart_with_options();
@@ -61,10 +62,10 @@ fn restart_with_options() {
         return;
     };
     let mut arguments = env::args_os();
-    let itself = arguments.next().unwrap_or_else(|| "pontoon".into());
+    let program_name = arguments.next().unwrap_or_else(|| "pontoon".into());
     // Returns only when it fails.
     let _ = std::process::Command::new(program)
-        .arg0(itself)
+        .arg0(program_name)
         .args(arguments)
         .envs(unset)
         .exec();

@@ -21,7 +21,7 @@ pub(super) const NODE_LIFETIME: Duration = Duration::from_secs(365 * DAY_SECS);
 /// How long the CA certificate is valid. It is never renewed.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(100 * 365 * DAY_SECS);
 /// Certificates are backdated by this much to tolerate clock skew.
-const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(DAY_SECS);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(DAY_SECS);
 const DAY_SECS: u64 = 24 * 3_600;
 
 /// The format of the encoding.
@@ -142,8 +142,8 @@ impl Authority {
         ];
         params.use_authority_key_identifier_extension = true;
         (params.not_before, params.not_after) = lifetime(until);
-        let own = params_of(self.cluster);
-        let issuer = Issuer::from_params(&own, &self.key);
+        let issuer_params = params_of(self.cluster);
+        let issuer = Issuer::from_params(&issuer_params, &self.key);
         let certificate = params.signed_by(key, &issuer).map_err(failed)?;
         Ok(certificate.der().clone())
     }
@@ -160,9 +160,9 @@ fn params_of(cluster: u64) -> CertificateParams {
     params
 }
 
-fn distinguished_name(title: &str) -> DistinguishedName {
+fn distinguished_name(common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
-    name.push(DnType::CommonName, title);
+    name.push(DnType::CommonName, common_name);
     name
 }
 
@@ -173,6 +173,6 @@ fn after(time: Duration) -> SystemTime {
 
 fn lifetime(until: SystemTime) -> (OffsetDateTime, OffsetDateTime) {
     let now = SystemTime::now();
-    let from = now.checked_sub(CLOCKS_DIFFER_MAX).unwrap_or(now);
+    let from = now.checked_sub(CLOCK_SKEW_MAX).unwrap_or(now);
     (from.into(), until.into())
 }

@@ -54,13 +54,13 @@ impl CertDir {
     pub(crate) fn load(&self) -> Result<Option<LoadedCertificate>, String> {
         let path = self.0.join(CERTIFICATE);
         let exists = path.try_exists();
-        let hidden = |e| {
+        let access_error = |e| {
             format!(
                 "cannot read {}: {e}; run as the user that owns it",
                 path.display()
             )
         };
-        if !exists.map_err(hidden)? {
+        if !exists.map_err(access_error)? {
             return Ok(None);
         }
         let certificate = self.certificate(CERTIFICATE)?;
@@ -105,7 +105,7 @@ impl CertDir {
     fn write(&self, name: &str, kind: &str, der: &[u8], mode: u32) -> Result<(), String> {
         let path = self.0.join(name);
         let text = pem::encode(&pem::Pem::new(kind, der));
-        let written = || -> io::Result<()> {
+        let write_atomically = || -> io::Result<()> {
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
@@ -129,7 +129,7 @@ impl CertDir {
                 .parent()
                 .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
         };
-        written().map_err(|e| format!("cannot write {}: {e}", path.display()))
+        write_atomically().map_err(|e| format!("cannot write {}: {e}", path.display()))
     }
 }
 

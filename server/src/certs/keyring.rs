@@ -59,6 +59,7 @@ impl Keyring {
 pub(crate) struct LoadedCertificate {
     /// The certificate's subject.
     pub(crate) name: NodeName,
+    /// The node's certificate, then the CA's.
     chain: [CertificateDer<'static>; 2],
     roots: Arc<RootCertStore>,
     client: Arc<ClientConfig>,
@@ -89,7 +90,7 @@ impl LoadedCertificate {
         roots.add(authority.clone()).map_err(failed)?;
         let roots = Arc::new(roots);
         let chain = [certificate, authority];
-        let own_key = key.clone_key();
+        let server_key = key.clone_key();
         let mut client = client()
             .map_err(failed)?
             .with_root_certificates(Arc::clone(&roots))
@@ -106,7 +107,7 @@ impl LoadedCertificate {
             .with_protocol_versions(&[&TLS13])
             .map_err(failed)?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.to_vec(), own_key)
+            .with_single_cert(chain.to_vec(), server_key)
             .map_err(failed)?;
         server.alpn_protocols = vec![HTTP2.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});

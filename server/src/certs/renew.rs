@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_has_expired_is_replaced_by_a_node_that_is_alone() {
+    async fn a_single_node_replaces_its_expired_certificate() {
         let (_folder, db, directory, keyring, authority) = certified().await;
         keyring.install(valid_until(&authority, db.node().id(), an_hour_ago()));
         certify(&db, 7, &directory, &keyring).await.unwrap();

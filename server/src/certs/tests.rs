@@ -46,7 +46,7 @@ pub(crate) fn member(authority: &Authority, node: NodeId) -> Credentials {
 }
 
 #[test]
-fn a_certificate_names_its_node_and_its_time() {
+fn a_certificate_has_its_node_name_and_expiry() {
     let authority = Authority::generate(7).unwrap();
     let loaded_cert = valid_until(&authority, NodeId(3), SystemTime::now() + NODE_LIFETIME);
     let name = NodeName {
@@ -69,16 +69,16 @@ fn mismatched_credentials_are_rejected() {
     );
     let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let certificate = one.certify(NodeId(3), &public(&key)).unwrap();
-    let hold = |authority: &Authority, key: &KeyPair| {
+    let load_with = |authority: &Authority, key: &KeyPair| {
         let key = KeyPair::try_from(key.serialized_der()).unwrap();
         let authority = authority.certificate().clone();
         LoadedCertificate::new(certificate.clone(), authority, key.into())
     };
-    assert!(hold(&one, &key).is_ok());
-    let error = hold(&one, &other).unwrap_err();
+    assert!(load_with(&one, &key).is_ok());
+    let error = load_with(&one, &other).unwrap_err();
     assert!(error.contains("do not belong together"), "{error}");
     // A CA with the same name and a different key.
-    let error = hold(&two, &key).unwrap_err();
+    let error = load_with(&two, &key).unwrap_err();
     assert!(error.contains("do not belong together"), "{error}");
     // A CA certificate is not a node certificate.
     let authority = one.certificate().clone();
@@ -87,13 +87,13 @@ fn mismatched_credentials_are_rejected() {
 }
 
 #[test]
-fn an_authority_signs_after_it_was_kept() {
+fn a_decoded_authority_signs_certificates() {
     let authority = Authority::generate(7).unwrap();
     let stored = authority.encode().unwrap();
-    let kept = Authority::decode(&stored).unwrap();
-    assert_eq!(kept.certificate(), authority.certificate());
+    let decoded = Authority::decode(&stored).unwrap();
+    assert_eq!(decoded.certificate(), authority.certificate());
     let key = KeyPair::generate().unwrap();
-    let certificate = kept.certify(NodeId(2), &public(&key)).unwrap();
+    let certificate = decoded.certify(NodeId(2), &public(&key)).unwrap();
     assert!(
         LoadedCertificate::new(certificate, authority.certificate().clone(), key.into()).is_ok()
     );
@@ -103,7 +103,7 @@ fn an_authority_signs_after_it_was_kept() {
 }
 
 #[test]
-fn files_are_private_and_whole() {
+fn the_key_is_owner_only_and_load_errors_name_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let directory = CertDir::of_data_dir(folder.path());
     assert!(directory.load().unwrap().is_none());

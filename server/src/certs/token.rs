@@ -15,7 +15,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 /// The format prefix.
-const KIND: &str = "pt1";
+const PREFIX: &str = "pt1";
 const FINGERPRINT_BYTES: usize = 32;
 /// Long enough to rule out online guessing.
 const SECRET_BYTES: usize = 20;
@@ -71,7 +71,7 @@ fn sha256(bytes: &[u8]) -> [u8; 32] {
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(KIND)?;
+        f.write_str(PREFIX)?;
         for part in [&self.fingerprint[..], &self.secret[..]] {
             f.write_str("-")?;
             part.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
@@ -90,7 +90,7 @@ impl FromStr for JoinToken {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parts = text.trim().strip_prefix(KIND);
+        let parts = text.trim().strip_prefix(PREFIX);
         let parts = parts.and_then(|rest| rest.strip_prefix('-')?.split_once('-'));
         let token = parts.and_then(|(fingerprint, secret)| {
             Some(Self {

@@ -28,7 +28,7 @@ impl NodeConfig {
             None => File::default(),
             Some(path) => File::read(path)?,
         };
-        let or = |flag: &Option<String>, file: Option<String>, default: &str| {
+        let listen_address = |flag: &Option<String>, file: Option<String>, default: &str| {
             let chosen = flag.clone().or(file);
             let by_user = chosen.is_some();
             (chosen.unwrap_or_else(|| default.to_owned()), by_user)
@@ -46,7 +46,7 @@ impl NodeConfig {
                 .map_or(Ok(Roles::default()), |role| roles(&role))?,
             role => roles(role)?,
         };
-        let listen_sql = or(&args.listen_sql, file.listen_sql, "127.0.0.1:5432");
+        let listen_sql = listen_address(&args.listen_sql, file.listen_sql, "127.0.0.1:5432");
         if listen_sql.1 && !roles.query {
             return Err(
                 "a node with the role data alone answers no SQL clients: leave out --listen-sql, \
@@ -75,11 +75,11 @@ impl NodeConfig {
             data_dir: args.data_dir.clone().or(file.data_dir),
             roles,
             listen_sql: roles.query.then_some(listen_sql),
-            listen_rpc: or(&args.listen_rpc, file.listen_rpc, "127.0.0.1:26257"),
+            listen_rpc: listen_address(&args.listen_rpc, file.listen_rpc, "127.0.0.1:26257"),
             advertise_rpc: args.advertise_rpc.clone().or(file.advertise_rpc),
             join,
             locality: locality(&or_file(&args.locality, file.locality))?,
-            listen_admin: or(&args.listen_admin, file.listen_admin, "127.0.0.1:8080"),
+            listen_admin: listen_address(&args.listen_admin, file.listen_admin, "127.0.0.1:8080"),
             insecure,
             peers: if insecure {
                 PeerMode::Insecure
@@ -106,12 +106,12 @@ impl NodeConfig {
 
 /// Parses `key=value` pairs, or `none`.
 fn locality(given: &[String]) -> Result<Option<Vec<(String, String)>>, String> {
-    let pair = |place: &String| match place.split_once('=') {
+    let pair = |tier: &String| match tier.split_once('=') {
         Some((key, value)) if !key.is_empty() && !value.is_empty() => {
             Ok((key.to_owned(), value.to_owned()))
         }
         _ => Err(format!(
-            "the locality {place:?} is not of the form key=value, as in region=eu,zone=a"
+            "the locality {tier:?} is not of the form key=value, as in region=eu,zone=a"
         )),
     };
     match given {

@@ -123,15 +123,15 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_people_save_it() {
-        let marked = format!("\u{feff}{}", TEXT.replace('\n', "\r\n"));
-        let wide = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    fn utf16_byte_order_marks_and_all_line_endings_are_read() {
+        let with_bom = format!("\u{feff}{}", TEXT.replace('\n', "\r\n"));
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| with_bom.encode_utf16().flat_map(bytes).collect();
         let variants: [Vec<u8>; 5] = [
             TEXT.into(),
             TEXT.replace('\n', "\r").into(),
-            marked.clone().into(),
-            wide(u16::to_le_bytes),
-            wide(u16::to_be_bytes),
+            with_bom.clone().into(),
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
         ];
         for bytes in variants {
             let file = read(&bytes).unwrap();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_input_is_named() {
+    fn errors_explain_invalid_input() {
         for (bytes, named) in [
             (&b"locality = \"region=z\xfcrich\""[..], "save it as UTF-8"),
             (b"\nmemory_bytes = \"much\"", "line 2"),

@@ -28,7 +28,7 @@ const STATEMENT_TIME_MAX: Duration = Duration::from_secs(600);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1_000);
 
 /// Runs a command's future to completion on a new runtime.
-pub(super) fn block_on<F>(asking: F) -> Result<(), Failure>
+pub(super) fn block_on<F>(command: F) -> Result<(), Failure>
 where
     F: Future<Output = Result<(), Failure>>,
 {
@@ -36,7 +36,7 @@ where
         .enable_all()
         .build()
         .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
-    let done = runtime.block_on(asking);
+    let done = runtime.block_on(command);
     runtime.shutdown_timeout(Duration::from_millis(100));
     done
 }
@@ -101,7 +101,7 @@ impl Contact {
 
     /// Sends a request to `address`, retrying while the cluster elects a coordinator.
     pub(super) async fn ask_at(&self, address: &str, call: Call) -> Result<Answer, Failure> {
-        let asking = async {
+        let attempts = async {
             loop {
                 let recipient = Recipient::Address(address.to_owned());
                 match self.network.call(recipient, call.clone()).await {
@@ -110,7 +110,7 @@ impl Contact {
                 }
             }
         };
-        let answer = self.with_majority(timeout(ANSWER_TIME_MAX, asking)).await?;
+        let answer = self.with_majority(timeout(ANSWER_TIME_MAX, attempts)).await?;
         Err(Failure::Usage(match answer {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => message,
@@ -130,8 +130,8 @@ impl Contact {
 
     /// The local diagnosis of the node at `--host`; `None` if it does not respond.
     pub(super) async fn diagnosis(&self) -> Option<Diagnosis> {
-        let asked = self.network.operate(self.host.clone(), Operation::Diagnose);
-        match timeout(DIAGNOSIS_TIME_MAX, asked).await {
+        let response = self.network.operate(self.host.clone(), Operation::Diagnose);
+        match timeout(DIAGNOSIS_TIME_MAX, response).await {
             Ok(Ok(OperationResult::Diagnosed(diagnosis))) => Some(*diagnosis),
             _ => None,
         }
@@ -139,17 +139,17 @@ impl Contact {
 
     /// Waits for `work`, unless the node at `--host` reports that the cluster has lost quorum.
     async fn with_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
-        let lost = async {
+        let quorum_lost = async {
             loop {
                 sleep(POLL_INTERVAL).await;
-                if let Some(found) = self.diagnosis().await.filter(Diagnosis::stops_everything) {
-                    return Failure::NoMajority(Box::new(found));
+                if let Some(diagnosis) = self.diagnosis().await.filter(Diagnosis::stops_everything) {
+                    return Failure::NoMajority(Box::new(diagnosis));
                 }
             }
         };
         tokio::select! {
             done = work => Ok(done),
-            failure = lost => Err(failure),
+            failure = quorum_lost => Err(failure),
         }
     }
 
@@ -188,8 +188,8 @@ impl Contact {
         operation: Operation,
         wait_max: Duration,
     ) -> Result<OperationResult, String> {
-        let asked = self.network.operate(self.host.clone(), operation);
-        let answer = timeout(wait_max, asked).await;
+        let response = self.network.operate(self.host.clone(), operation);
+        let answer = timeout(wait_max, response).await;
         answer.unwrap_or_else(|_| Err("it does not answer".to_owned()))
     }
 

@@ -21,7 +21,7 @@ use tracing_subscriber::{EnvFilter, Layer};
 use crate::node::LogFormat;
 
 /// A line is suppressed if an identical one was written within this time.
-const REPEATED_AFTER: Duration = Duration::from_secs(60);
+const SUPPRESS_FOR: Duration = Duration::from_secs(60);
 /// Maximum lines tracked for suppression; lines beyond that are always written.
 const REMEMBERED_MAX: usize = 4_096;
 /// This target logs state transitions, so its lines are never suppressed.
@@ -104,12 +104,13 @@ where
 /// Leaves out a line that repeats a recent one in its text and all of its fields.
 #[derive(Default)]
 struct Repeats {
+    /// When each line was last written, by its hash.
     written: Mutex<HashMap<u64, Instant>>,
 }
 
 impl Repeats {
     fn is_new(&self, line: u64, now: Instant) -> bool {
-        let is_recent = |at: &Instant| now.duration_since(*at) < REPEATED_AFTER;
+        let is_recent = |at: &Instant| now.duration_since(*at) < SUPPRESS_FOR;
         let mut written = self.written.lock();
         if written.get(&line).is_some_and(is_recent) {
             return false;
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_comes_once_a_minute() {
+    fn a_repeated_line_is_logged_once_a_minute() {
         let (repeats, start) = (Repeats::default(), Instant::now());
         let is_new = |line, seconds| repeats.is_new(line, start + Duration::from_secs(seconds));
         assert!(is_new(1, 0) && is_new(2, 1));

@@ -20,9 +20,9 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
     let contact = Contact::new(&command.contact)?;
     match &command.what {
         NodeAction::Ls => match contact.fetch_overview().await {
-            Err(Failure::NoMajority(found)) => {
-                print_flushed(&cluster::nodes(&found.view));
-                return Err(Failure::NoMajority(found));
+            Err(Failure::NoMajority(diagnosis)) => {
+                print_flushed(&cluster::nodes(&diagnosis.view));
+                return Err(Failure::NoMajority(diagnosis));
             }
             overview => print_flushed(&cluster::nodes(&overview?.view)),
         },
@@ -42,32 +42,32 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
 }
 
 impl Contact {
-    /// Prints the named node's diagnosis, the nodes and, if there is a coordinator, the ranges.
+    /// Prints the contacted node's diagnosis, the nodes and, if there is a coordinator, the ranges.
     async fn status(&self) -> Result<(), Failure> {
         let overview = match self.fetch_overview().await {
-            Err(Failure::NoMajority(found)) => {
+            Err(Failure::NoMajority(diagnosis)) => {
                 print_flushed(&format!(
                     "{}\n{}",
-                    found.lines(),
-                    cluster::nodes(&found.view)
+                    diagnosis.lines(),
+                    cluster::nodes(&diagnosis.view)
                 ));
-                let ranges = found.unavailable.iter().map(|(range, _)| range.to_string());
+                let ranges = diagnosis.unavailable.iter().map(|(range, _)| range.to_string());
                 let ranges: Vec<String> = ranges.collect();
                 print_flushed(&format!(
                     "\nranges without a majority: {}\n",
                     ranges.join(", ")
                 ));
-                let message = format!("this is what {} knows without a majority", found.node);
+                let message = format!("this is what {} knows without a majority", diagnosis.node);
                 return Err(Failure::Usage(message));
             }
             overview => overview?,
         };
         let mut view = overview.view;
-        if let Some(found) = self.diagnosis().await {
-            print_flushed(&format!("{}\n", found.lines()));
+        if let Some(diagnosis) = self.diagnosis().await {
+            print_flushed(&format!("{}\n", diagnosis.lines()));
             // A new coordinator initially assumes that all nodes are alive.
             for status in &mut view.nodes {
-                status.alive &= !found.silent.contains_key(&status.row.place.node);
+                status.alive &= !diagnosis.silent.contains_key(&status.row.place.node);
             }
         }
         print_flushed(&cluster::nodes(&view));
@@ -128,12 +128,12 @@ impl Contact {
         let mut last_printed = String::new();
         loop {
             let overview = self.fetch_full_overview().await?;
-            let known = |status: &&NodeStatus| status.row.place.node == node;
+            let is_target = |status: &&NodeStatus| status.row.place.node == node;
             // A new coordinator's overview is incomplete at first. Until it is complete, the node must not be
             // assumed empty.
-            let is_whole = overview.gaps().is_empty();
-            let status = overview.view.nodes.iter().find(known);
-            let Some(status) = status.filter(|_| is_whole) else {
+            let is_complete = overview.gaps().is_empty();
+            let status = overview.view.nodes.iter().find(is_target);
+            let Some(status) = status.filter(|_| is_complete) else {
                 let progress_line = "not all nodes and ranges are reported yet\n";
                 if progress_line != last_printed {
                     print_flushed(progress_line);
@@ -142,13 +142,13 @@ impl Contact {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             };
-            let member = overview.memberships_of(node);
+            let memberships = overview.memberships_of(node);
             // An unresponsive node cannot close its replicas, and they are no longer members of any range.
-            if member == 0 && (status.replicas == 0 || !status.alive) {
+            if memberships == 0 && (status.replicas == 0 || !status.alive) {
                 break;
             }
             let mut progress_line = format!(
-                "{node} holds {} replicas, is a member of {member} ranges and leads {}\n",
+                "{node} holds {} replicas, is a member of {memberships} ranges and leads {}\n",
                 status.replicas, status.leads
             );
             if !overview.stuck.is_empty() {

@@ -38,11 +38,11 @@ pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
 async fn print_health(contact: &Contact) -> Infallible {
     let mut printed = None;
     loop {
-        if let Some(found) = contact.diagnosis().await {
-            let problem = (!found.is_healthy()).then(|| found.sentence());
+        if let Some(diagnosis) = contact.diagnosis().await {
+            let problem = (!diagnosis.is_healthy()).then(|| diagnosis.sentence());
             if problem != printed {
                 // Ignore a closed standard error.
-                let _ = writeln!(io::stderr(), "{}", found.sentence());
+                let _ = writeln!(io::stderr(), "{}", diagnosis.sentence());
             }
             printed = problem;
         }
@@ -147,11 +147,11 @@ fn as_text(page: &Response) -> String {
     });
     let line = |event: &Event| format!("{} {}\n", event.revision, describe_event(event));
     // Decommissioned nodes keep their rows only so that they can be refused.
-    let is_past = |event: &&Event| {
+    let is_decommissioned = |event: &&Event| {
         let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
         page.kind != WatchedKind::Changes && row.get("state") == Some(&json!("gone"))
     };
-    let lines = page.events.iter().filter(|event| !is_past(event)).map(line);
+    let lines = page.events.iter().filter(|event| !is_decommissioned(event)).map(line);
     compacted.into_iter().chain(lines).collect()
 }
 
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn json_says_from_where_to_go_on() {
+    fn json_ends_with_the_revision_to_resume_from() {
         assert_eq!(
             as_json(&page(WatchedKind::Compacted, "{\"a\":1}", "")),
             "{\"revision\":9,\"kind\":\"compacted\"}\n\

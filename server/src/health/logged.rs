@@ -2,7 +2,7 @@
 //!
 //! Unresponsive nodes, lost quorums and the first full disk are logged at once. Under-replication and disk
 //! state flap during rebalancing and compaction, so other changes must persist for several rounds. Full
-//! disks with the same effect on writes are logged at most once a minute: equal disks take turns at being full.
+//! disks with the same effect on writes are logged at most once a minute: disks of one size fill up in turn.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ struct HealthSummary {
 pub(super) struct LogDebouncer {
     last_logged: HealthSummary,
     /// The latest state and the number of consecutive rounds that found it.
-    found: (HealthSummary, u32),
+    latest: (HealthSummary, u32),
     /// Of each recent line about full disks: whether writes were refused, and its age in rounds.
     recent: Vec<(bool, u32)>,
 }
@@ -42,15 +42,15 @@ impl LogDebouncer {
 
     /// Takes the diagnosis of a round; true if it is to be logged.
     pub(super) fn is_change(&mut self, diagnosis: &Diagnosis) -> bool {
-        let kind = HealthSummary {
+        let summary = HealthSummary {
             silent: diagnosis.silent.keys().copied().collect(),
             lacks_majority: !diagnosis.unavailable.is_empty(),
             is_degraded: diagnosis.degraded > 0,
             full: diagnosis.full.clone(),
             refuses_writes: diagnosis.refuses_writes,
         };
-        let rounds = if kind == self.found.0 {
-            self.found.1.saturating_add(1)
+        let rounds = if summary == self.latest.0 {
+            self.latest.1.saturating_add(1)
         } else {
             1
         };
@@ -60,21 +60,21 @@ impl LogDebouncer {
         });
         let last_logged = &self.last_logged;
         let is_urgent =
-            kind.silent != last_logged.silent || kind.lacks_majority != last_logged.lacks_majority;
-        let is_due = rounds >= ROUNDS_MIN || (last_logged.full.is_empty() && !kind.full.is_empty());
-        let repeats = !kind.full.is_empty()
+            summary.silent != last_logged.silent || summary.lacks_majority != last_logged.lacks_majority;
+        let is_due = rounds >= ROUNDS_MIN || (last_logged.full.is_empty() && !summary.full.is_empty());
+        let repeats = !summary.full.is_empty()
             && self
                 .recent
                 .iter()
-                .any(|(refused, _)| *refused == kind.refuses_writes);
-        let is_change = is_urgent || (kind != *last_logged && is_due && !repeats);
+                .any(|(refused, _)| *refused == summary.refuses_writes);
+        let is_change = is_urgent || (summary != *last_logged && is_due && !repeats);
         if is_change {
-            self.last_logged = kind.clone();
-            if !kind.full.is_empty() {
-                self.recent.push((kind.refuses_writes, 0));
+            self.last_logged = summary.clone();
+            if !summary.full.is_empty() {
+                self.recent.push((summary.refuses_writes, 0));
             }
         }
-        self.found = (kind, rounds);
+        self.latest = (summary, rounds);
         is_change
     }
 }

@@ -33,6 +33,7 @@ pub(crate) type EngineSlot = Arc<OnceLock<Weak<Engine>>>;
 pub(crate) struct Monitor {
     db: Db,
     last_diagnosis: Mutex<Diagnosis>,
+    /// Becomes true when this node is decommissioned.
     removed: watch::Sender<bool>,
 }
 
@@ -56,19 +57,19 @@ impl Monitor {
         let Some(network) = network else {
             return monitor;
         };
-        let rounds = MonitorTask {
+        let task = MonitorTask {
             monitor: Arc::clone(&monitor),
             network,
             engine: Arc::clone(engine),
             forget_after,
             began: Instant::now(),
-            silent_nodes: SuspectNodes::default(),
-            logged: LogDebouncer::default(),
+            suspect_nodes: SuspectNodes::default(),
+            debouncer: LogDebouncer::default(),
             coordinator: None,
         };
         tokio::spawn(async move {
             tokio::select! {
-                () = rounds.run() => {}
+                () = task.run() => {}
                 _ = shutdown.wait_for(|down| *down) => {}
             }
         });
@@ -99,7 +100,7 @@ impl Monitor {
     /// Waits until the node learns that it has been decommissioned.
     pub(crate) async fn removed(&self) {
         // The sender lives as long as `self`.
-        let _ = self.removed.subscribe().wait_for(|is_so| *is_so).await;
+        let _ = self.removed.subscribe().wait_for(|is_removed| *is_removed).await;
     }
 }
 
@@ -109,8 +110,8 @@ struct MonitorTask {
     engine: EngineSlot,
     forget_after: Duration,
     began: Instant,
-    silent_nodes: SuspectNodes,
-    logged: LogDebouncer,
+    suspect_nodes: SuspectNodes,
+    debouncer: LogDebouncer,
     /// The coordinator of the last round that had one.
     coordinator: Option<NodeId>,
 }
@@ -122,11 +123,11 @@ impl MonitorTask {
                 self.monitor.removed.send_replace(true);
                 return;
             }
-            let silent = self.silent_nodes.silent(self.began.elapsed());
+            let silent = self.suspect_nodes.silent(self.began.elapsed());
             let before = self.monitor.last_diagnosis.lock().clone();
-            let found = self.diagnose(&silent, &before).await;
-            self.log_changes(&found);
-            *self.monitor.last_diagnosis.lock() = found;
+            let diagnosis = self.diagnose(&silent, &before).await;
+            self.log_changes(&diagnosis);
+            *self.monitor.last_diagnosis.lock() = diagnosis;
             self.forget(&silent);
             tokio::time::sleep(INTERVAL).await;
         }
@@ -140,7 +141,7 @@ impl MonitorTask {
         if rows.any(|row| row.place.node == me && row.state == NodeState::Gone) {
             return false;
         }
-        let suspects = self.silent_nodes.suspects(me, &view, self.began.elapsed());
+        let suspects = self.suspect_nodes.suspects(me, &view, self.began.elapsed());
         let ping = |suspect: &NodeId| {
             self.network
                 .ping(Recipient::Node(*suspect), ANSWER_TIME_MAX)
@@ -148,7 +149,7 @@ impl MonitorTask {
         let answers = join_all(suspects.iter().map(ping)).await;
         for (suspect, has_answered) in suspects.iter().zip(answers) {
             if has_answered {
-                self.silent_nodes
+                self.suspect_nodes
                     .note_answer(*suspect, self.began.elapsed());
             } else if self.network.permanent_failure(Recipient::Node(*suspect))
                 == Some(PermanentFailure::Removed)
@@ -157,7 +158,7 @@ impl MonitorTask {
             }
         }
         // A newer view may have arrived during the pings.
-        self.silent_nodes
+        self.suspect_nodes
             .note_view(&node.router.view(), self.began.elapsed());
         true
     }
@@ -168,32 +169,32 @@ impl MonitorTask {
             let computed = (OffsetDateTime::now_utc() - *time).unix_timestamp();
             (*node, before.silent.get(node).copied().unwrap_or(computed))
         };
-        let mut found = Diagnosis {
+        let mut diagnosis = Diagnosis {
             node: node.id(),
             view: node.router.view(),
             silent: silent.iter().map(since).collect(),
-            has_coordinator: self.silent_nodes.has_coordinator(self.began.elapsed()),
+            has_coordinator: self.suspect_nodes.has_coordinator(self.began.elapsed()),
             ..Diagnosis::default()
         };
-        self.monitor.note_disks(&mut found);
+        self.monitor.note_disks(&mut diagnosis);
         match silent.is_empty() {
-            true => found.conclude(&[]),
-            false => found.conclude(&node.router.range_voters()),
+            true => diagnosis.conclude(&[]),
+            false => diagnosis.conclude(&node.router.range_voters()),
         }
-        found.tables = match found.unavailable == before.unavailable {
+        diagnosis.tables = match diagnosis.unavailable == before.unavailable {
             true => before.tables.clone(),
-            false => self.tables(&found).await,
+            false => self.tables(&diagnosis).await,
         };
-        found
+        diagnosis
     }
 
-    async fn tables(&self, found: &Diagnosis) -> Vec<String> {
+    async fn tables(&self, diagnosis: &Diagnosis) -> Vec<String> {
         let engine = self.engine.get().and_then(Weak::upgrade);
-        let is_worth_it = !found.unavailable.is_empty() && !found.stops_everything();
-        let Some(engine) = engine.filter(|_| is_worth_it) else {
+        let needs_names = !diagnosis.unavailable.is_empty() && !diagnosis.stops_everything();
+        let Some(engine) = engine.filter(|_| needs_names) else {
             return Vec::new();
         };
-        let spans: Vec<_> = found
+        let spans: Vec<_> = diagnosis
             .unavailable
             .iter()
             .map(|(_, span)| span.clone())
@@ -203,17 +204,17 @@ impl MonitorTask {
         tables.into_iter().collect()
     }
 
-    fn log_changes(&mut self, found: &Diagnosis) {
-        let was_full = self.logged.names_full_disk();
-        if self.logged.is_change(found) {
-            match found.advice() {
-                Some(advice) => tracing::warn!("{}. {advice}", found.sentence()),
-                None if was_full => tracing::info!("no disk is full now; {}", found.sentence()),
-                None => tracing::info!("{}", found.sentence()),
+    fn log_changes(&mut self, diagnosis: &Diagnosis) {
+        let was_full = self.debouncer.names_full_disk();
+        if self.debouncer.is_change(diagnosis) {
+            match diagnosis.advice() {
+                Some(advice) => tracing::warn!("{}. {advice}", diagnosis.sentence()),
+                None if was_full => tracing::info!("no disk is full now; {}", diagnosis.sentence()),
+                None => tracing::info!("{}", diagnosis.sentence()),
             }
         }
-        let coordinator = found.view.coordinator;
-        if found.has_coordinator
+        let coordinator = diagnosis.view.coordinator;
+        if diagnosis.has_coordinator
             && let Some(before) = self.coordinator.replace(coordinator)
             && before != coordinator
             && coordinator == self.monitor.db.node().id()

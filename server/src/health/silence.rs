@@ -18,8 +18,8 @@ const STALE_AFTER: Duration = Duration::from_millis(1_500);
 /// The suspects of one node. Times count from the start of its monitor.
 #[derive(Debug, Default)]
 pub(super) struct SuspectNodes {
-    /// The revision of the last view, and when it was first seen.
-    renewed: Option<((u64, u64), Duration)>,
+    /// The revision of the last view (the coordinator's term comes first), and when it was first seen.
+    view_seen: Option<((u64, u64), Duration)>,
     /// The coordinator's term when suspects were chosen last.
     term: Option<u64>,
     /// When each suspect was last known to be alive.
@@ -31,23 +31,23 @@ pub(super) struct SuspectNodes {
 impl SuspectNodes {
     /// Updates the suspects from the newest view and returns the nodes to ping.
     pub(super) fn suspects(&mut self, me: NodeId, view: &View, now: Duration) -> Vec<NodeId> {
-        let renewed = self.note_view(view, now);
+        let view_seen = self.note_view(view, now);
         let term = view.revision.0;
         let is_new_term = self.term.replace(term).is_some_and(|before| before != term);
-        let is_doubtful = is_new_term || !self.has_coordinator(now);
+        let is_view_unreliable = is_new_term || !self.has_coordinator(now);
         let others = view
             .nodes
             .iter()
             .filter(|status| status.row.place.node != me && status.row.state != NodeState::Gone);
         let suspects = others.filter_map(|status| {
             let node = status.row.place.node;
-            let assumed = match status.alive {
-                false => Some(renewed.saturating_sub(SILENT_AFTER)),
-                true => is_doubtful.then_some(renewed),
+            let assumed_alive_at = match status.alive {
+                false => Some(view_seen.saturating_sub(SILENT_AFTER)),
+                true => is_view_unreliable.then_some(view_seen),
             };
             let answered = self.answered.get(&node).copied().unwrap_or_default();
             let known = self.suspects.get(&node).copied();
-            Some((node, known.or(assumed.map(|at| at.max(answered)))?))
+            Some((node, known.or(assumed_alive_at.map(|at| at.max(answered)))?))
         });
         self.suspects = suspects.collect();
         self.suspects.keys().copied().collect()
@@ -55,12 +55,12 @@ impl SuspectNodes {
 
     /// Returns when this view was first seen.
     pub(super) fn note_view(&mut self, view: &View, now: Duration) -> Duration {
-        let renewed = match self.renewed {
+        let view_seen = match self.view_seen {
             Some((revision, at)) if revision == view.revision => at,
             _ => now,
         };
-        self.renewed = Some((view.revision, renewed));
-        renewed
+        self.view_seen = Some((view.revision, view_seen));
+        view_seen
     }
 
     /// Notes that a suspect has answered.
@@ -80,7 +80,7 @@ impl SuspectNodes {
 
     /// Whether fresh views are arriving. A view restored after a restart has term 0.
     pub(super) fn has_coordinator(&self, now: Duration) -> bool {
-        self.renewed
+        self.view_seen
             .is_some_and(|((term, _), at)| term > 0 && now.saturating_sub(at) < STALE_AFTER)
     }
 }
@@ -109,8 +109,8 @@ mod tests {
     #[test]
     fn a_new_coordinator_does_not_end_a_silence() {
         let mut silent_nodes = SuspectNodes::default();
-        let asked = silent_nodes.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
-        assert_eq!(asked, [NodeId(2)]);
+        let to_ping = silent_nodes.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
+        assert_eq!(to_ping, [NodeId(2)]);
         assert_eq!(silent_nodes.silent(at(10)), [(NodeId(2), at(4))].into());
         silent_nodes.suspects(ME, &view((2, 1), &[true; 3]), at(11));
         silent_nodes.note_answer(NodeId(3), at(11));
@@ -124,8 +124,8 @@ mod tests {
     fn without_views_a_node_is_silent_since_its_last_answer() {
         let (mut silent_nodes, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
         for second in 10..30 {
-            let asked = silent_nodes.suspects(ME, &view, at(second));
-            if asked.contains(&NodeId(3)) && second <= 20 {
+            let to_ping = silent_nodes.suspects(ME, &view, at(second));
+            if to_ping.contains(&NodeId(3)) && second <= 20 {
                 silent_nodes.note_answer(NodeId(3), at(second));
             }
         }

@@ -20,34 +20,35 @@ pub(crate) struct BoundNode {
     pub(super) dir_lock: DataDir,
     pub(super) sql: Option<TcpListener>,
     pub(super) admin: TcpListener,
+    /// The RPC listener and client; `None` if the node is standalone.
     pub(super) peers: Option<Peers>,
     pub(super) rpc_address: Option<SocketAddr>,
 }
 
 impl BoundNode {
-    /// Locks the directory and binds the ports. With `other_ports`, a default port that is in use is replaced
-    /// by a free one.
+    /// Locks the directory and binds the ports. With `port_fallback`, a default port that is in use is
+    /// replaced by a free one.
     pub(crate) async fn bind(
         config: NodeConfig,
         data_dir: &Path,
-        other_ports: bool,
+        port_fallback: bool,
     ) -> Result<Self, Failure> {
-        let taken = DataDir::lock(data_dir)?;
+        let dir_lock = DataDir::lock(data_dir)?;
         let (admin, admin_by_user) = &config.listen_admin;
         let (rpc, rpc_by_user) = &config.listen_rpc;
         let sql = match &config.listen_sql {
             Some((sql, by_user)) => {
-                Some(listen(sql, "--listen-sql", other_ports && !by_user).await?)
+                Some(listen(sql, "--listen-sql", port_fallback && !by_user).await?)
             }
             None => None,
         };
-        let admin = listen(admin, "--listen-admin", other_ports && !admin_by_user).await?;
+        let admin = listen(admin, "--listen-admin", port_fallback && !admin_by_user).await?;
         let (mut peers, mut rpc_address) = (None, None);
         if config.peers != PeerMode::Alone {
-            let rpc = listen(rpc, "--listen-rpc", other_ports && !rpc_by_user).await?;
-            let own = *rpc_address.insert(address(&rpc)?);
+            let rpc = listen(rpc, "--listen-rpc", port_fallback && !rpc_by_user).await?;
+            let local_address = *rpc_address.insert(address(&rpc)?);
             let row = NodeRow {
-                rpc: config.advertise_rpc.clone().unwrap_or(own.to_string()),
+                rpc: config.advertise_rpc.clone().unwrap_or(local_address.to_string()),
                 sql: match &sql {
                     Some(sql) => address(sql)?.to_string(),
                     None => String::new(),
@@ -63,7 +64,7 @@ impl BoundNode {
         Ok(Self {
             config,
             data_dir: data_dir.to_path_buf(),
-            dir_lock: taken,
+            dir_lock,
             sql,
             admin,
             peers,

@@ -24,6 +24,7 @@ const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The sessions of a node.
 pub(super) struct Clients {
     address: SocketAddr,
+    /// Carries no messages: each connection holds a sender, so it closes when the last one has ended.
     sessions: mpsc::Receiver<()>,
     sql_listener: Arc<SqlListener>,
 }

@@ -85,6 +85,7 @@ impl DataDir {
     }
 }
 
+/// Creates the directory, accessible only to its owner. An existing one keeps its permissions.
 fn make_private(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     if path.is_dir() {
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn other_versions_and_other_files() {
+    fn another_format_or_foreign_files_are_refused() {
         let dir = tempfile::tempdir().unwrap();
         drop(DataDir::lock(dir.path()).ok().unwrap());
         fs::write(dir.path().join("FORMAT"), "pontoon data format 9\n").unwrap();

@@ -17,7 +17,7 @@ use crate::certs::{
 use crate::rpc::{Identity, Network, wrong_address};
 
 /// The advice for a rejected token.
-const GET_ANOTHER: &str =
+const NEW_TOKEN_ADVICE: &str =
     "run `pontoon node token` on the machine of a node that runs, and start again with that token";
 
 /// Joins without authentication.
@@ -43,7 +43,7 @@ impl JoinClient for InsecureJoin {
 }
 
 /// Joins by sending a token's secret to the cluster that the token pins, and receives a certificate.
-pub(super) struct ByToken {
+pub(super) struct TokenJoin {
     /// The token.
     pub(super) token: JoinToken,
     /// Where key and certificate are kept.
@@ -52,7 +52,7 @@ pub(super) struct ByToken {
     pub(super) keyring: Arc<Keyring>,
 }
 
-impl JoinClient for ByToken {
+impl JoinClient for TokenJoin {
     fn ask(
         &self,
         address: String,
@@ -88,13 +88,13 @@ impl JoinClient for ByToken {
                     Ok(joined)
                 }
                 Ok(Answer::Denied(denial @ Denial::Token)) => {
-                    Err(NotJoined::Permanent(format!("{denial}; {GET_ANOTHER}")))
+                    Err(NotJoined::Permanent(format!("{denial}; {NEW_TOKEN_ADVICE}")))
                 }
                 Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 Err(PeerError::Unreachable { .. }) if pin.saw_other_authority() => {
                     Err(NotJoined::Permanent(format!(
                         "the node to join belongs to another cluster than the join token; check \
-                         --join, or {GET_ANOTHER}"
+                         --join, or {NEW_TOKEN_ADVICE}"
                     )))
                 }
                 other => Err(not_joined(&network, address, other).await),

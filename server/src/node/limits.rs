@@ -24,7 +24,7 @@ const CONNECTING_DIVISOR: usize = 16;
 /// The file descriptor budget of one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FileShares {
-    /// Tables of the store.
+    /// SSTable files of the store.
     pub(crate) store: usize,
     /// Sessions of clients.
     pub(crate) sessions: usize,

@@ -9,44 +9,44 @@ use pontoon_sql::engine::EngineConfig;
 
 use crate::allocator;
 
-/// Room for values, beside the column cache and the memory for queries.
+/// Headroom for the SQL values that statements create, beside the column cache and the memory for queries.
 const VALUES_BYTES: usize = 2 << 30;
-/// What a node needs of it on any machine.
+/// The least headroom, even on a small machine.
 const VALUES_BYTES_MIN: usize = 256 << 20;
 
 /// The limit where the user has set none: what the caches and queries may have and room for values, but
 /// not more than three quarters of the machine.
 pub(super) fn default_limit(engine: &EngineConfig) -> usize {
-    let bounded = engine.columns_bytes.saturating_add(engine.memory_bytes);
+    let budgeted_bytes = engine.columns_bytes.saturating_add(engine.memory_bytes);
     let machine = machine_bytes().unwrap_or(usize::MAX);
-    bounded
+    budgeted_bytes
         .saturating_add(VALUES_BYTES)
         .min(machine / 4 * 3)
-        .max(bounded.saturating_add(VALUES_BYTES_MIN))
+        .max(budgeted_bytes.saturating_add(VALUES_BYTES_MIN))
 }
 
 /// Runs for as long as the node lives. Frees the store's memory once after each period of work.
 pub(super) async fn release_when_idle(node: Weak<Node>) {
     const SAMPLE_EVERY: Duration = Duration::from_secs(10);
-    /// Processor time between two samples from which on the node works.
+    /// Processor time between two samples at or above which the node is busy.
     const BUSY: Duration = Duration::from_millis(500);
     /// The node is idle after so many samples with less. The work that follows a release starts with cold
     /// caches, so a short pause does not count.
     const IDLE_SAMPLES: u32 = 6;
 
-    let (mut before, mut quiet) = (Duration::ZERO, 0_u32);
+    let (mut before, mut idle_samples) = (Duration::ZERO, 0_u32);
     loop {
         tokio::time::sleep(SAMPLE_EVERY).await;
         let (Some(node), Some(now)) = (node.upgrade(), allocator::processor_time()) else {
             return;
         };
         let has_worked = now.saturating_sub(std::mem::replace(&mut before, now)) >= BUSY;
-        quiet = if has_worked {
+        idle_samples = if has_worked {
             0
         } else {
-            quiet.saturating_add(1)
+            idle_samples.saturating_add(1)
         };
-        if quiet == IDLE_SAMPLES {
+        if idle_samples == IDLE_SAMPLES {
             node.store.release_memory().await;
         }
     }

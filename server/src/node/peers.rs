@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::Failure;
-use super::joining::{ByToken, InsecureJoin};
+use super::joining::{TokenJoin, InsecureJoin};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::health::{EngineSlot, Monitor};
 use crate::node::{NodeConfig, PeerMode};
@@ -34,8 +34,11 @@ pub(super) struct Peers {
     identity: Arc<Identity>,
     network: Network,
     view_cache: Arc<ViewCache>,
+    /// This node's entry in the cluster's metadata: addresses, locality and roles.
     row: NodeRow,
+    /// No locality is configured, so that of the last start stays.
     keeps_locality: bool,
+    /// The addresses of `--join`.
     join: Vec<String>,
     certificates: Option<Certificates>,
     joining: Arc<dyn JoinClient>,
@@ -228,7 +231,7 @@ impl Certificates {
             loaded_cert.is_some_and(|loaded_cert| !loaded_cert.expires_within(Duration::ZERO));
         match &config.join_token {
             Some(token) if !config.join.is_empty() => {
-                let by_token = ByToken {
+                let by_token = TokenJoin {
                     token: token.clone(),
                     directory: self.directory.clone(),
                     keyring: Arc::clone(&self.keyring),

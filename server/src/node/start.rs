@@ -1,7 +1,7 @@
 //! Start-up and shutdown of a node, in order.
 //!
 //! Start: data directory, listeners (so that a taken port is known before any recovery), store,
-//! SQL engine; until then pages and clients are told what the node waits for.
+//! SQL engine; until then the admin pages and the errors to SQL clients name what the node waits for.
 //! Shutdown: no new connections, sessions end with
 //! `57P01`, the store makes its data durable, the directory is released.
 
@@ -44,6 +44,7 @@ pub(crate) struct Node {
     admin_address: SocketAddr,
     rpc_address: Option<SocketAddr>,
     shutdown: watch::Sender<bool>,
+    /// Stops the RPC server, which outlives the sessions and the store.
     shutdown_peers: watch::Sender<bool>,
     _data_dir: DataDir,
 }
@@ -57,7 +58,7 @@ impl Node {
         let BoundNode {
             config,
             data_dir,
-            dir_lock: taken,
+            dir_lock,
             sql,
             admin,
             peers,
@@ -114,7 +115,7 @@ impl Node {
             rpc_address,
             shutdown,
             shutdown_peers,
-            _data_dir: taken,
+            _data_dir: dir_lock,
         })
     }
 

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 /// Sessions that only superusers get: `superuser_reserved_connections`.
 pub(crate) const RESERVED_SESSIONS: usize = 3;
 /// At most the session limit divided by this is reserved.
-const RESERVED_PART: usize = 8;
+const RESERVED_DIVISOR: usize = 8;
 /// The grace period before a starting connection can be evicted.
 const STARTING_TIME_MIN: Duration = Duration::from_secs(1);
 /// A session in a reserved slot can be evicted after being idle this long.
@@ -38,7 +38,9 @@ pub(crate) struct Admission {
     starting: Arc<Semaphore>,
     /// Connections in startup slots, oldest first.
     startup_queue: Mutex<VecDeque<Arc<Starting>>>,
+    /// Session slots for any user.
     ordinary: Arc<Semaphore>,
+    /// Session slots for superusers only.
     reserved: Arc<Semaphore>,
     /// Idle sessions in reserved slots, ordered by when they became idle.
     idle: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
@@ -69,13 +71,13 @@ pub(crate) struct SessionSlot {
 impl Admission {
     /// Creates `sessions_max` session slots and `starting_max` startup slots.
     pub(crate) fn new(sessions_max: usize, starting_max: usize) -> Self {
-        let places = |n: usize| Arc::new(Semaphore::new(n.min(Semaphore::MAX_PERMITS)));
-        let reserved = RESERVED_SESSIONS.min(sessions_max / RESERVED_PART);
+        let slots = |n: usize| Arc::new(Semaphore::new(n.min(Semaphore::MAX_PERMITS)));
+        let reserved = RESERVED_SESSIONS.min(sessions_max / RESERVED_DIVISOR);
         Self {
-            starting: places(starting_max.max(1)),
+            starting: slots(starting_max.max(1)),
             startup_queue: Mutex::default(),
-            ordinary: places(sessions_max - reserved),
-            reserved: places(reserved),
+            ordinary: slots(sessions_max - reserved),
+            reserved: slots(reserved),
             idle: Mutex::default(),
             idle_sequence: AtomicU64::new(0),
         }
@@ -172,8 +174,8 @@ impl StartupSlot {
 
 impl Drop for StartupSlot {
     fn drop(&mut self) {
-        let mut oldest = self.admission.startup_queue.lock();
-        oldest.retain(|other| !Arc::ptr_eq(other, &self.connection));
+        let mut queue = self.admission.startup_queue.lock();
+        queue.retain(|other| !Arc::ptr_eq(other, &self.connection));
     }
 }
 
@@ -216,27 +218,27 @@ impl Drop for IdleGuard<'_> {
 mod tests {
     use super::*;
 
-    const SESSIONS: usize = RESERVED_SESSIONS * RESERVED_PART;
+    const SESSIONS: usize = RESERVED_SESSIONS * RESERVED_DIVISOR;
 
     #[tokio::test(start_paused = true)]
     async fn the_last_sessions_are_for_superusers() {
         let admission = Arc::new(Admission::new(SESSIONS, 1));
-        let mut places = Vec::new();
+        let mut slots = Vec::new();
         for _ in 0..SESSIONS - RESERVED_SESSIONS {
-            places.push(admission.session(false).await.unwrap());
+            slots.push(admission.session(false).await.unwrap());
         }
         let refused = admission.session(false).await.err().unwrap();
         assert_eq!(refused.state, SqlState::TOO_MANY_CONNECTIONS);
         for _ in 0..RESERVED_SESSIONS {
-            let place = admission.session(true).await.unwrap();
-            assert!(place.is_reserved());
-            places.push(place);
+            let slot = admission.session(true).await.unwrap();
+            assert!(slot.is_reserved());
+            slots.push(slot);
         }
         assert!(
             admission.session(true).await.is_err(),
             "none of them is idle"
         );
-        places.clear();
+        slots.clear();
         assert!(!admission.session(true).await.unwrap().is_reserved());
         let few = Arc::new(Admission::new(1, 1));
         assert!(
@@ -246,15 +248,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_idle_reserved_session_gives_its_place_to_a_superuser() {
+    async fn a_superuser_evicts_an_idle_reserved_session() {
         let admission = Arc::new(Admission::new(SESSIONS, 1));
-        let mut places = Vec::new();
+        let mut slots = Vec::new();
         for _ in 0..SESSIONS - RESERVED_SESSIONS {
-            places.push(admission.session(true).await.unwrap());
+            slots.push(admission.session(true).await.unwrap());
         }
         for _ in 0..RESERVED_SESSIONS {
-            let place = admission.session(true).await.unwrap();
-            tokio::spawn(async move { place.taken_over().await });
+            let slot = admission.session(true).await.unwrap();
+            tokio::spawn(async move { slot.taken_over().await });
         }
         tokio::task::yield_now().await;
         assert!(

@@ -15,7 +15,7 @@ const NODES_MAX: u64 = 2_000;
 /// All sessions of the node that can be cancelled.
 pub(crate) struct CancelRegistry {
     node: NodeId,
-    started: AtomicU32,
+    pids_issued: AtomicU32,
     sessions: Mutex<HashMap<i32, Entry>>,
 }
 
@@ -35,7 +35,7 @@ impl CancelRegistry {
     pub(crate) fn of(node: NodeId) -> Self {
         Self {
             node,
-            started: AtomicU32::new(0),
+            pids_issued: AtomicU32::new(0),
             sessions: Mutex::default(),
         }
     }
@@ -44,7 +44,7 @@ impl CancelRegistry {
     pub(crate) fn next_pid(&self) -> i32 {
         let first = self.node.0 % NODES_MAX * u64::from(PIDS_PER_NODE) + 1;
         loop {
-            let number = self.started.fetch_add(1, Ordering::Relaxed) % (PIDS_PER_NODE - 1);
+            let number = self.pids_issued.fetch_add(1, Ordering::Relaxed) % (PIDS_PER_NODE - 1);
             let pid = i32::try_from(first + u64::from(number)).unwrap_or(i32::MAX);
             if !self.sessions.lock().contains_key(&pid) {
                 return pid;

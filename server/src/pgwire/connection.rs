@@ -37,7 +37,7 @@ const STATEMENT_FRAMES: usize = 4;
 
 /// A portal as the server sees it.
 pub(crate) enum Portal {
-    /// Bound, not run.
+    /// Bound, not run. Holds the formats of the result columns.
     Bound(Vec<Format>),
     /// Some rows were sent, more are to come.
     Suspended(Box<ResultStream>),
@@ -75,7 +75,7 @@ pub(crate) struct Connection<S> {
     pub(crate) cancel: CancelHandle,
     pub(crate) metrics: Arc<Metrics>,
     slot: Arc<SessionSlot>,
-    /// Portals by name; the unnamed one is by far the most used.
+    /// The unnamed portal, kept out of `portals` because it is by far the most used.
     pub(crate) unnamed: Option<Portal>,
     pub(crate) portals: HashMap<String, Portal>,
     /// Frames are dropped up to the next Sync.
@@ -209,7 +209,7 @@ impl<S: Stream> Connection<S> {
 
     /// Processes all complete frames in the input buffer.
     async fn work(&mut self) -> Next {
-        let mut taken = 0_usize;
+        let mut frame_count = 0_usize;
         loop {
             if self.io.closed {
                 return Next::Close;
@@ -230,10 +230,10 @@ impl<S: Stream> Connection<S> {
                 }
             };
             // A long pipeline of short statements.
-            if taken.is_multiple_of(STATEMENT_FRAMES) || frame.kind == b'Q' {
+            if frame_count.is_multiple_of(STATEMENT_FRAMES) || frame.kind == b'Q' {
                 scheduling::yield_if_long().await;
             }
-            taken += 1;
+            frame_count += 1;
             if self.frame(&frame).await == Next::Close {
                 return Next::Close;
             }
