@@ -24,7 +24,7 @@ pub struct Registry {
     casts_by_types: HashMap<(Oid, Oid), &'static Cast>,
 }
 
-/// A function of this table is in the registry if it has a body.
+/// A function of this table is in the registry if it has a body, that is, an implementation.
 const FUNCTIONS: &str = include_str!("rows/proc.tsv");
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
@@ -368,7 +368,7 @@ fn load_casts(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Cast> {
         .collect()
 }
 
-/// See [`Function::is_long`].
+/// Whether one call may run long even on short arguments, by building large values or by searching.
 fn is_long(name: &str, args: &[Oid]) -> bool {
     match name {
         "array_fill" | "factorial" | "format" | "lpad" | "repeat" | "replace" | "rpad" => true,

@@ -1,10 +1,10 @@
 //! PostgreSQL's types: values, type names and OIDs, and the registry of operators, functions and casts that
-//! both executors and the catalog views use.
+//! both executors (row by row, and DataFusion) and the catalog views use.
 //!
 //! A function is implemented once, on [`Datum`]s; on Arrow columns it is called row by row unless it has a
 //! vectorized kernel. Rows of pg_type, pg_proc, pg_operator and pg_cast are PostgreSQL's (`rows/*.tsv`),
-//! joined with the bodies by the name of the implementing routine (`prosrc`); a row without a body is
-//! omitted.
+//! joined with the implementations ("bodies") by `prosrc`, or by `sql_<OID>` for a function that PostgreSQL
+//! defines in SQL. A row without a body is omitted.
 
 #![expect(
     clippy::cast_possible_truncation,

@@ -59,11 +59,11 @@ impl PgType {
     /// The common type of a result that passes values of these types through unchanged.
     pub fn with_mixed_typmods(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
-        let made = Self::made_of(oid, values.clone());
-        let is_filled = |ty: Self| ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
-        match made.typmod == -1 && oid == Oid::BPCHAR && values.clone().any(is_filled) {
+        let common = Self::made_of(oid, values.clone());
+        let is_padded = |ty: Self| ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
+        match common.typmod == -1 && oid == Oid::BPCHAR && values.clone().any(is_padded) {
             true => Self::with_typmod(oid, KEEPS_BLANKS_TYPMOD),
-            false => made,
+            false => common,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Types without a [`Datum`] variant of their own.
 //!
-//! Such a type is one file with its [`TypeOps`], an entry in [`TYPES`], and the rows that `scripts/catalog` adds.
-//! Storage, keys, arrays, comparisons, `min` and `max` follow from the invariant.
+//! Such a type is one file with its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
+//! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` follow from the invariant.
 //!
 //! Invariant: the bytes of two values compare as the values do in PostgreSQL. These bytes are stored in rows and
 //! keys, so their layout is part of the data format.
@@ -92,7 +92,8 @@ impl OtherValue {
         }
     }
 
-    /// A held cursor or another session's temporary table can outlive the enum of a value.
+    /// The label of an enum value, or `???` if its type is dropped: a `WITH HOLD` cursor or another session's
+    /// temporary table can outlive the type.
     fn label<'a>(&self, types: &'a dyn UserTypes) -> &'a str {
         enumeration::label(self, types).unwrap_or("???")
     }

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_survive_being_written_down() {
+    fn column_names_survive_serialization() {
         let fields = vec![(Oid::INT4, Datum::Int4(1)), (Oid::TEXT, Datum::Null)];
         let named = RecordValue::named(fields.clone(), ["a".into(), "b".into()].into());
         for (record, names) in [(named, ["a", "b"]), (fields.into(), ["f1", "f2"])] {

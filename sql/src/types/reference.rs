@@ -5,8 +5,9 @@
 //! 'ok'::mood    '\x02'::pg_value."1073774592"
 //! ```
 //!
-//! No user schema can have these names. In a view a third part repeats the type's name, from which a result column
-//! may take its own.
+//! Such a *reference* names a type by its OID, and an enum value by its *key*: the bytes that rows store in
+//! place of the label. No user schema can be called `pg_type` or `pg_value`. In a view a third part repeats
+//! the type's name, after which a result column may be named.
 
 use std::sync::Arc;
 

@@ -81,14 +81,14 @@ pub(super) fn type_oid(text: &str, cx: &dyn EvalContext) -> Option<Oid> {
         array = true;
         name = rest.trim_end();
     }
-    let without = match name.split_once('(') {
+    let without_modifier = match name.split_once('(') {
         Some((head, tail)) => {
             let after = tail.split_once(')').map_or("", |(_, t)| t);
             format!("{}{after}", head.trim_end())
         }
         None => name.to_owned(),
     };
-    let bare = without.strip_prefix("pg_catalog.").unwrap_or(&without);
+    let bare = without_modifier.strip_prefix("pg_catalog.").unwrap_or(&without_modifier);
     let bare = bare
         .strip_prefix('"')
         .and_then(|b| b.strip_suffix('"'))

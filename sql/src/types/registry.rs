@@ -217,7 +217,7 @@ pub enum SetBody {
 /// A function's request to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterCall {
-    /// Changes to the cluster metadata.
+    /// Watches for changes to the cluster metadata.
     Watch,
     /// The metadata revision up to which all commits are visible.
     Revision,
@@ -267,7 +267,7 @@ pub struct Function {
     pub result: Oid,
     /// Whether a NULL argument makes the result NULL without a call.
     pub strict: bool,
-    /// See [`Volatility`].
+    /// provolatile.
     pub volatility: Volatility,
     /// Whether a single call on short arguments may run long, by building large values or by searching.
     pub is_long: bool,

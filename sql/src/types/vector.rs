@@ -1,5 +1,7 @@
 //! Vectorized kernels for the most common operations: integer and float arithmetic, conversions between
 //! machine numbers, a few text functions. All propagate NULL and raise the same errors as the scalar bodies.
+//!
+//! Digits in a kernel's name are the byte widths of its operands: `add48` adds an int4 and an int8.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Encoders straight into a message buffer: from values and from Arrow columns, without boxing
-//! for the types that are most common. They write the value alone; the caller writes its length
-//! and handles NULL.
+//! Encodes values and cells of Arrow columns into a message of the PostgreSQL wire protocol; cells of the
+//! most common types need no intermediate [`Datum`]. The caller writes the length and handles NULL.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -18,12 +17,12 @@ use super::user::UserTypes;
 use super::{binary, datetime, io};
 
 thread_local! {
-    static SCRATCH: RefCell<String> = const { RefCell::new(String::new()) };
+    static TEXT_BUFFER: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// Writes through a thread-local text buffer.
 fn through_text(out: &mut Vec<u8>, write: impl FnOnce(&mut String)) {
-    SCRATCH.with(|scratch| match scratch.try_borrow_mut() {
+    TEXT_BUFFER.with(|buffer| match buffer.try_borrow_mut() {
         Ok(mut text) => {
             text.clear();
             write(&mut text);

@@ -1,4 +1,4 @@
-//! Text forms of the simple types.
+//! Text forms of integers, floats, `bool`, `uuid` and `bytea`.
 
 use crate::error::{SqlError, SqlState};
 use crate::types::fault::{invalid_input, text_out_of_range};
@@ -222,8 +222,8 @@ fn lay_out(text: &str, limit: i32, out: &mut String) {
     let zeros = all.iter().take_while(|b| **b == b'0').count();
     let point = integer.len() as i32 - zeros as i32 + exponent;
     let significant = all.get(zeros..).unwrap_or(&[]);
-    let tail = significant.iter().rev().take_while(|b| **b == b'0').count();
-    let significant = significant.get(..significant.len() - tail).unwrap_or(&[]);
+    let trailing_zeros = significant.iter().rev().take_while(|b| **b == b'0').count();
+    let significant = significant.get(..significant.len() - trailing_zeros).unwrap_or(&[]);
     let shown = std::str::from_utf8(significant).unwrap_or("");
     if negative {
         out.push('-');

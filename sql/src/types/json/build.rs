@@ -25,8 +25,8 @@ pub(crate) fn quote(text: &str, out: &mut String) {
         steps.checkpoint();
         let (plain, special) = rest.split_at(at);
         out.push_str(plain);
-        let mut behind = special.chars();
-        match behind.next() {
+        let mut from_special = special.chars();
+        match from_special.next() {
             Some('"') => out.push_str("\\\""),
             Some('\\') => out.push_str("\\\\"),
             Some('\n') => out.push_str("\\n"),
@@ -39,7 +39,7 @@ pub(crate) fn quote(text: &str, out: &mut String) {
             }
             None => {}
         }
-        rest = behind.as_str();
+        rest = from_special.as_str();
     }
     out.push_str(rest);
     out.push('"');
@@ -50,7 +50,7 @@ fn iso(text: String) -> String {
     text.replacen(' ', "T", 1)
 }
 
-/// The text of a scalar that JSON shows as a string.
+/// The text of a scalar in JSON, before any quoting.
 fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
     let mut out = String::new();
     match value {
@@ -89,7 +89,7 @@ fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
     out
 }
 
-fn number_like(value: &Datum) -> bool {
+fn is_finite_number(value: &Datum) -> bool {
     match value {
         Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => true,
         Datum::Float4(v) => v.is_finite(),
@@ -125,7 +125,7 @@ fn append_spaced(value: &Datum, cx: &dyn EvalContext, separator: &str, out: &mut
             }
             out.push('}');
         }
-        value if number_like(value) => out.push_str(&scalar_text(value, cx)),
+        value if is_finite_number(value) => out.push_str(&scalar_text(value, cx)),
         other => quote(&scalar_text(other, cx), out),
     }
 }
@@ -140,9 +140,9 @@ fn append_level(
 ) {
     out.push('[');
     if let Some(((length, _), rest)) = dims.split_first() {
-        let mut written = OutputCheck::new(out);
+        let mut output_check = OutputCheck::new(out);
         for i in 0..*length {
-            written.checkpoint(out);
+            output_check.checkpoint(out);
             if i > 0 {
                 out.push_str(separator);
             }
@@ -163,7 +163,7 @@ pub(crate) fn datum_to_value(value: &Datum, cx: &dyn EvalContext) -> Result<Json
         Datum::Bool(v) => Json::Bool(*v),
         Datum::Json(v) => parse_value(v)?,
         Datum::Numeric(v) if v.is_finite() => Json::Number(v.clone()),
-        value if number_like(value) => Json::Number(Numeric::parse(&scalar_text(value, cx))?),
+        value if is_finite_number(value) => Json::Number(Numeric::parse(&scalar_text(value, cx))?),
         Datum::Array(_) | Datum::Record(_) => {
             let mut text = String::new();
             append_datum(value, cx, &mut text);
@@ -219,7 +219,7 @@ pub(crate) fn key_text(value: &Datum, cx: &dyn EvalContext) -> Result<String, Sq
     }
 }
 
-fn even(a: &[Datum]) -> Result<(), SqlError> {
+fn check_even_count(a: &[Datum]) -> Result<(), SqlError> {
     if a.len().is_multiple_of(2) {
         return Ok(());
     }
@@ -231,7 +231,7 @@ fn even(a: &[Datum]) -> Result<(), SqlError> {
 }
 
 fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    even(a)?;
+    check_even_count(a)?;
     let mut out = String::from("{");
     for (i, pair) in a.chunks(2).enumerate() {
         if i > 0 {
@@ -244,8 +244,8 @@ fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     out.push('}');
     Ok(Datum::Json(out.into()))
 }
-fn build_object_b(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    even(a)?;
+fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    check_even_count(a)?;
     let pairs = a
         .chunks(2)
         .enumerate()
@@ -269,7 +269,7 @@ fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     out.push(']');
     Ok(Datum::Json(out.into()))
 }
-fn build_array_b(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let items = a.iter().map(|v| datum_to_value(v, cx));
     let items = items.collect::<Result<_, _>>()?;
     Ok(Datum::Json(Json::Array(items).to_text().into()))
@@ -373,12 +373,12 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("array_to_json_pretty", to_json_pretty),
     ("json_build_object", build_object),
     ("json_build_object_noargs", build_object),
-    ("jsonb_build_object", build_object_b),
-    ("jsonb_build_object_noargs", build_object_b),
+    ("jsonb_build_object", jsonb_build_object),
+    ("jsonb_build_object_noargs", jsonb_build_object),
     ("json_build_array", build_array),
     ("json_build_array_noargs", build_array),
-    ("jsonb_build_array", build_array_b),
-    ("jsonb_build_array_noargs", build_array_b),
+    ("jsonb_build_array", jsonb_build_array),
+    ("jsonb_build_array_noargs", jsonb_build_array),
     ("pontoon_json_row", named_row),
     ("json_object", json_object),
     ("json_object_two_arg", json_object),

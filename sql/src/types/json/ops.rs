@@ -1,4 +1,6 @@
 //! Operators and functions that extract from or modify JSON.
+//!
+//! Functions on json use [`Raw`], which keeps the source text; most on jsonb use the normalized [`Json`].
 
 use std::collections::HashSet;
 
@@ -74,7 +76,7 @@ fn jsonb_field_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(parsed(a, 0)?.get(a.text(1)?).map_or(Datum::Null, as_text))
 }
 /// The element of an array; a scalar counts as an array of itself.
-fn element_b(a: &[Datum]) -> Result<Option<Json>, SqlError> {
+fn find_jsonb_element(a: &[Datum]) -> Result<Option<Json>, SqlError> {
     let value = parsed(a, 0)?;
     let index = a.int(1)?;
     if value.is_scalar() {
@@ -83,10 +85,10 @@ fn element_b(a: &[Datum]) -> Result<Option<Json>, SqlError> {
     Ok(value.at(index).cloned())
 }
 fn jsonb_element(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(element_b(a)?.map_or(Datum::Null, jsonb))
+    Ok(find_jsonb_element(a)?.map_or(Datum::Null, jsonb))
 }
 fn jsonb_element_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(element_b(a)?.as_ref().map_or(Datum::Null, as_text))
+    Ok(find_jsonb_element(a)?.as_ref().map_or(Datum::Null, as_text))
 }
 
 /// The steps of a path, from an array or variadic texts; `None` if one is NULL.
@@ -265,6 +267,7 @@ fn step_index(step: &str, depth: usize) -> Result<i64, SqlError> {
     })
 }
 
+/// Applies `what` at the end of `path`. `depth` is the position of its first step, from 1, for errors.
 fn change(
     value: Json,
     path: &[Option<String>],
@@ -562,10 +565,10 @@ fn each(_: &dyn EvalContext, a: &[Datum]) -> Rows {
 fn each_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     each_of(a, "json_each_text", raw_text)
 }
-fn each_b(_: &dyn EvalContext, a: &[Datum]) -> Rows {
+fn jsonb_each(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     each_of(a, "jsonb_each", raw_json)
 }
-fn each_text_b(_: &dyn EvalContext, a: &[Datum]) -> Rows {
+fn jsonb_each_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     each_of(a, "jsonb_each_text", raw_text)
 }
 fn keys_of(a: &[Datum], function: &str) -> Rows {
@@ -579,7 +582,7 @@ fn keys_of(a: &[Datum], function: &str) -> Rows {
 fn keys(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     keys_of(a, "json_object_keys")
 }
-fn keys_b(_: &dyn EvalContext, a: &[Datum]) -> Rows {
+fn jsonb_keys(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     keys_of(a, "jsonb_object_keys")
 }
 
@@ -638,7 +641,7 @@ pub(in crate::types) const SETS: &[Set] = &[
     ),
     (
         "jsonb_each",
-        each_b,
+        jsonb_each,
         &[("key", Oid::TEXT), ("value", Oid::JSONB)],
     ),
     (
@@ -648,9 +651,9 @@ pub(in crate::types) const SETS: &[Set] = &[
     ),
     (
         "jsonb_each_text",
-        each_text_b,
+        jsonb_each_text,
         &[("key", Oid::TEXT), ("value", Oid::TEXT)],
     ),
     ("json_object_keys", keys, &[]),
-    ("jsonb_object_keys", keys_b, &[]),
+    ("jsonb_object_keys", jsonb_keys, &[]),
 ];

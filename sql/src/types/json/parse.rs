@@ -298,7 +298,7 @@ impl<'a> Parser<'a> {
         if self.peek() == Some(b'-') {
             self.at += 1;
         }
-        let mut good = if self.peek() == Some(b'0') {
+        let mut is_valid = if self.peek() == Some(b'0') {
             self.at += 1;
             true
         } else {
@@ -306,21 +306,21 @@ impl<'a> Parser<'a> {
         };
         if self.peek() == Some(b'.') {
             self.at += 1;
-            good &= digits(self);
+            is_valid &= digits(self);
         }
         if let Some(b'e' | b'E') = self.peek() {
             self.at += 1;
             if let Some(b'+' | b'-') = self.peek() {
                 self.at += 1;
             }
-            good &= digits(self);
+            is_valid &= digits(self);
         }
         let rest = self.token().as_bytes().first().copied().unwrap_or(b' ');
-        let tail = rest.is_ascii_alphanumeric() || rest == b'_' || !rest.is_ascii();
-        if good && !tail {
+        let has_trailing_junk = rest.is_ascii_alphanumeric() || rest == b'_' || !rest.is_ascii();
+        if is_valid && !has_trailing_junk {
             return Ok(());
         }
-        if tail {
+        if has_trailing_junk {
             self.at += self.token().len();
         }
         let end = self.at;
@@ -391,19 +391,19 @@ impl<'a> Parser<'a> {
                     0xD800..=0xDBFF => {
                         if self.slice(self.at, self.at + 2) != "\\u" {
                             return Err(self
-                                .surrogate("Unicode low surrogate must follow a high surrogate."));
+                                .surrogate_error("Unicode low surrogate must follow a high surrogate."));
                         }
                         self.at += 2;
                         let second = self.hex()?;
                         if !(0xDC00..=0xDFFF).contains(&second) {
                             return Err(self
-                                .surrogate("Unicode low surrogate must follow a high surrogate."));
+                                .surrogate_error("Unicode low surrogate must follow a high surrogate."));
                         }
                         0x1_0000 + ((first - 0xD800) << 10) + (second - 0xDC00)
                     }
                     0xDC00..=0xDFFF => {
                         return Err(
-                            self.surrogate("Unicode low surrogate must follow a high surrogate.")
+                            self.surrogate_error("Unicode low surrogate must follow a high surrogate.")
                         );
                     }
                     code => code,
@@ -420,7 +420,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn surrogate(&self, detail: &str) -> SqlError {
+    fn surrogate_error(&self, detail: &str) -> SqlError {
         self.error(detail.to_owned(), self.at)
     }
 

@@ -89,9 +89,9 @@ impl Json {
             Self::String(v) => quote(v, out),
             Self::Array(items) => {
                 out.push('[');
-                let mut written = OutputCheck::new(out);
+                let mut output_check = OutputCheck::new(out);
                 for (i, item) in items.iter().enumerate() {
-                    written.checkpoint(out);
+                    output_check.checkpoint(out);
                     if i > 0 {
                         out.push_str(", ");
                     }
@@ -101,9 +101,9 @@ impl Json {
             }
             Self::Object(pairs) => {
                 out.push('{');
-                let mut written = OutputCheck::new(out);
+                let mut output_check = OutputCheck::new(out);
                 for (i, (key, value)) in pairs.iter().enumerate() {
-                    written.checkpoint(out);
+                    output_check.checkpoint(out);
                     if i > 0 {
                         out.push_str(", ");
                     }

@@ -1,4 +1,4 @@
-//! Sums of many numerics without intermediate numbers.
+//! Sums of many numerics without building a [`Numeric`] for each addition.
 
 use num_bigint::BigInt;
 use num_traits::Zero;

@@ -36,14 +36,14 @@ impl Numeric {
             }
         }
         let bytes = body.as_bytes();
-        let (mut at, mut any, mut point) = (0, false, false);
+        let (mut at, mut has_digit, mut has_point) = (0, false, false);
         // The digits from the first non-zero one on, and the number of fractional digits.
         let (mut small, mut digits, mut scale) = (0i128, 0usize, 0i64);
         let mut long = String::new();
         while let Some(&b) = bytes.get(at) {
             match b {
                 b'0'..=b'9' => {
-                    any = true;
+                    has_digit = true;
                     digits += usize::from(digits > 0 || b != b'0');
                     if digits <= SMALL_DIGITS {
                         small = small * 10 + i128::from(b - b'0');
@@ -53,14 +53,14 @@ impl Numeric {
                         }
                         long.push(char::from(b));
                     }
-                    scale += i64::from(point);
+                    scale += i64::from(has_point);
                 }
-                b'.' if !point => point = true,
+                b'.' if !has_point => has_point = true,
                 _ => break,
             }
             at += 1;
         }
-        if !any {
+        if !has_digit {
             return Err(bad());
         }
         if let Some(b'e' | b'E') = bytes.get(at) {

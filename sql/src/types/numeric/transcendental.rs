@@ -8,11 +8,12 @@ use super::value::{Numeric, div_round, overflow, pow10};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt;
 
+/// The minimum number of significant digits of a result.
 const SIGNIFICANT: i64 = 16;
 /// Digits kept beyond the result's while computing.
 const GUARD: u32 = 12;
-/// Largest decimal weight of a result that is computed at all.
-const MAX_RESULT: f64 = 2000.0;
+/// Bounds the estimated decimal weight of a result. `exp` overflows at an argument of three times this.
+const RESULT_WEIGHT_MAX: f64 = 2000.0;
 
 fn log_error(negative: bool) -> SqlError {
     SqlError::new(
@@ -31,11 +32,11 @@ fn power_error(message: &'static str) -> SqlError {
 
 /// A number as an integer of units of 10^-scale.
 fn fixed(value: &Numeric, scale: u32) -> BigInt {
-    let own = u32::from(value.scale());
-    if scale >= own {
-        value.unscaled() * pow10(scale - own)
+    let exact_scale = u32::from(value.scale());
+    if scale >= exact_scale {
+        value.unscaled() * pow10(scale - exact_scale)
     } else {
-        div_round(&value.unscaled(), &pow10(own - scale))
+        div_round(&value.unscaled(), &pow10(exact_scale - scale))
     }
 }
 
@@ -52,8 +53,8 @@ fn exp_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
     let unit = pow10(scale);
     // argument reduction: halve until small, then square the result as often
     let bits = (x.abs() / &unit).bits() as u32 + 8;
-    let work = scale + bits + 4;
-    let extra = pow10(work - scale);
+    let work_scale = scale + bits + 4;
+    let extra = pow10(work_scale - scale);
     let one = &unit * &extra;
     let x = x * &extra / (BigInt::from(1) << bits);
     let mut term = one.clone();
@@ -75,9 +76,9 @@ fn exp_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
 
 /// ln x for x > 0, in units of 10^-scale: square roots towards 1, then the atanh series.
 fn ln_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
-    let work = scale + 20;
-    let extra = pow10(work - scale);
-    let one = pow10(work);
+    let work_scale = scale + 20;
+    let extra = pow10(work_scale - scale);
+    let one = pow10(work_scale);
     let mut x = x * &extra;
     let mut factor = 1u32;
     let limit = &one / 10u8;
@@ -129,11 +130,11 @@ impl Numeric {
     /// ln of a positive finite number at that scale.
     fn ln_to(&self, scale: u16) -> Result<Self, SqlError> {
         let weight = self.decimal_exponent().unwrap_or(0).unsigned_abs() as u32;
-        let work = u32::from(scale) + GUARD;
+        let work_scale = u32::from(scale) + GUARD;
         // an argument below 1 needs extra precision for its leading zeros
-        let work_in = work + if *self < Self::new(1, 0) { weight } else { 0 };
-        let ln = ln_fixed(&fixed(self, work_in), work_in)?;
-        let ln = div_round(&ln, &pow10(work_in - u32::from(scale)));
+        let argument_scale = work_scale + if *self < Self::new(1, 0) { weight } else { 0 };
+        let ln = ln_fixed(&fixed(self, argument_scale), argument_scale)?;
+        let ln = div_round(&ln, &pow10(argument_scale - u32::from(scale)));
         Ok(Self::from_big(ln, scale))
     }
 
@@ -153,8 +154,8 @@ impl Numeric {
 
     /// The square root of a finite number that is not negative, rounded to that scale.
     fn sqrt_to(&self, scale: u16) -> Self {
-        let work = u32::from(scale) + 1;
-        let root = (fixed(self, 2 * work)).sqrt();
+        let work_scale = u32::from(scale) + 1;
+        let root = (fixed(self, 2 * work_scale)).sqrt();
         Self::from_big(div_round(&root, &BigInt::from(10)), scale)
     }
 
@@ -171,38 +172,38 @@ impl Numeric {
             Self::NegInfinity => return Ok(Self::ZERO),
             _ => {}
         }
-        let weight = (self.to_f64() * std::f64::consts::LOG10_E).clamp(-MAX_RESULT, MAX_RESULT);
+        let weight = (self.to_f64() * std::f64::consts::LOG10_E).clamp(-RESULT_WEIGHT_MAX, RESULT_WEIGHT_MAX);
         let scale = clamp_scale(SIGNIFICANT - weight as i64, &[self.scale()]);
         self.exp_to(scale)
     }
 
     fn exp_to(&self, scale: u16) -> Result<Self, SqlError> {
         let value = self.to_f64();
-        if value.abs() >= MAX_RESULT * 3.0 {
+        if value.abs() >= RESULT_WEIGHT_MAX * 3.0 {
             if value > 0.0 {
                 return Err(overflow());
             }
             return Ok(Self::new(0, scale));
         }
         let digits = (value * std::f64::consts::LOG10_E).max(0.0) as u32;
-        let work = u32::from(scale) + digits + GUARD;
+        let work_scale = u32::from(scale) + digits + GUARD;
         let magnitude = if value < 0.0 {
             self.neg()
         } else {
             self.clone()
         };
-        let work = work
+        let work_scale = work_scale
             + if value < 0.0 {
                 (-value * 0.87) as u32
             } else {
                 0
             };
-        let mut result = exp_fixed(&fixed(&magnitude, work), work)?;
+        let mut result = exp_fixed(&fixed(&magnitude, work_scale), work_scale)?;
         if value < 0.0 {
-            result = pow10(2 * work) / result;
+            result = pow10(2 * work_scale) / result;
         }
         Self::checked(
-            div_round(&result, &pow10(work - u32::from(scale))),
+            div_round(&result, &pow10(work_scale - u32::from(scale))),
             u32::from(scale),
         )
     }
@@ -240,21 +241,21 @@ impl Numeric {
         }
         let weight = num.ln_weight() - self.ln_weight();
         let scale = clamp_scale(SIGNIFICANT - weight, &[self.scale(), num.scale()]);
-        let work = (i64::from(scale) + 8 + weight.abs() + self.ln_weight().abs()) as u16;
-        let base = self.ln_to(work)?;
+        let work_scale = (i64::from(scale) + 8 + weight.abs() + self.ln_weight().abs()) as u16;
+        let base = self.ln_to(work_scale)?;
         if base.is_zero() {
             return Err(crate::types::fault::division_by_zero());
         }
-        num.ln_to(work)?.div_to(&base, scale)
+        num.ln_to(work_scale)?.div_to(&base, scale)
     }
 
     /// self^exponent
     pub fn power(&self, exponent: &Self) -> Result<Self, SqlError> {
         let one = Self::new(1, 0);
         if self.is_nan() || exponent.is_nan() {
-            let known =
+            let is_one =
                 (self.is_nan() && exponent.is_zero()) || (exponent.is_nan() && *self == one);
-            return Ok(if known { one } else { Self::NaN });
+            return Ok(if is_one { one } else { Self::NaN });
         }
         let integral = exponent.is_finite() && exponent.truncate(0) == *exponent;
         let even = integral && (exponent.truncate(0).unscaled() % 2u8).is_zero();
@@ -279,9 +280,9 @@ impl Numeric {
         }
         let negative = self.signum() < 0 && !even;
         let base = self.abs();
-        let local = (8 - base.ln_weight()).clamp(0, 1000) as u16;
-        let estimate = base.ln_to(local)?.mul(exponent)?.rescale(local).to_f64();
-        if estimate.abs() > MAX_RESULT * 3.01 {
+        let estimate_scale = (8 - base.ln_weight()).clamp(0, 1000) as u16;
+        let estimate = base.ln_to(estimate_scale)?.mul(exponent)?.rescale(estimate_scale).to_f64();
+        if estimate.abs() > RESULT_WEIGHT_MAX * 3.01 {
             if estimate > 0.0 {
                 return Err(overflow());
             }
@@ -290,12 +291,13 @@ impl Numeric {
         let weight = (estimate * std::f64::consts::LOG10_E) as i64;
         let scale = clamp_scale(SIGNIFICANT - weight, &[self.scale(), exponent.scale()]);
         let digits = i64::from(scale) + weight.abs() + 8;
-        let work = (digits + exponent.decimal_exponent().unwrap_or(0).max(0)).clamp(0, 4000) as u16;
-        let product = base.ln_to(work)?.mul(exponent)?.rescale(work);
+        let work_scale = (digits + exponent.decimal_exponent().unwrap_or(0).max(0)).clamp(0, 4000) as u16;
+        let product = base.ln_to(work_scale)?.mul(exponent)?.rescale(work_scale);
         let result = product.exp_to(scale)?;
         Ok(if negative { result.neg() } else { result })
     }
 
+    /// The power where the base or the exponent is infinite; `even` is the exponent's parity.
     fn power_special(&self, exponent: &Self, even: bool) -> Self {
         let one = Self::new(1, 0);
         if *self == one || exponent.is_zero() {
@@ -339,24 +341,24 @@ impl Numeric {
         let exact_digits = (self.digits().len() as u64) * u64::from(magnitude);
         if exact_digits <= 4 * needed + 2000 {
             let power = self.unscaled().pow(magnitude);
-            let own = u64::from(self.scale()) * u64::from(magnitude);
-            let own = own.to_u32().ok_or_else(overflow)?;
+            let exact_scale = u64::from(self.scale()) * u64::from(magnitude);
+            let exact_scale = exact_scale.to_u32().ok_or_else(overflow)?;
             let result = if n >= 0 {
-                if own > u32::from(scale) {
-                    div_round(&power, &pow10(own - u32::from(scale)))
+                if exact_scale > u32::from(scale) {
+                    div_round(&power, &pow10(exact_scale - u32::from(scale)))
                 } else {
-                    power * pow10(u32::from(scale) - own)
+                    power * pow10(u32::from(scale) - exact_scale)
                 }
             } else {
-                div_round(&pow10(own + u32::from(scale)), &power)
+                div_round(&pow10(exact_scale + u32::from(scale)), &power)
             };
             return Self::checked(result, u32::from(scale));
         }
-        let work = needed.clamp(0, 8000) as u16;
-        let ln = self.abs().ln_to(work)?;
+        let work_scale = needed.clamp(0, 8000) as u16;
+        let ln = self.abs().ln_to(work_scale)?;
         let result = ln
             .mul(&Self::from_i64(i64::from(n)))?
-            .rescale(work)
+            .rescale(work_scale)
             .exp_to(scale)?;
         Ok(if self.signum() < 0 && n % 2 != 0 {
             result.neg()

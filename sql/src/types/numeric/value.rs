@@ -1,4 +1,4 @@
-//! The number itself: construction, comparison, conversion to and from machine numbers.
+//! [`Numeric`]: construction, comparison, conversion to and from machine numbers.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};

@@ -1,4 +1,4 @@
-//! Configurations: how the tokens of a document become lexemes.
+//! Text search configurations: how the tokens of a document become lexemes.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -36,6 +36,7 @@ static CONFIGURATIONS: [Configuration; 2] = [
 pub(crate) struct Configuration {
     pub(crate) oid: Oid,
     pub(crate) name: &'static str,
+    /// The stemming algorithm and the stop words; `None` only converts to lower case.
     language: Option<(Algorithm, &'static StopWords)>,
 }
 
@@ -62,11 +63,11 @@ impl Configuration {
             .ok_or_else(|| unknown(oid.0))
     }
 
-    /// Calls `take` with each lexeme of a text and its position. Stop words have a position only.
+    /// Calls `emit` with each lexeme of a text and its position. Stop words have a position only.
     pub(super) fn lexemes(
         &self,
         text: &str,
-        mut take: impl FnMut(String, u16) -> Result<(), SqlError>,
+        mut emit: impl FnMut(String, u16) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let mut position = 0;
         tokens::for_each(text, |token, is_word| {
@@ -83,11 +84,11 @@ impl Configuration {
                 .filter(|_| is_word && token.len() <= STEMMED_BYTES_MAX)
             {
                 Some((_, stop_words)) if stop_words.contains(lower.as_str()) => Ok(()),
-                Some((algorithm, _)) => take(
+                Some((algorithm, _)) => emit(
                     Stemmer::create(algorithm).stem(&lower).into_owned(),
                     position,
                 ),
-                None => take(lower, position),
+                None => emit(lower, position),
             }
         })
     }

@@ -101,8 +101,8 @@ fn set_weight(_: &dyn EvalContext, a: &[Datum]) -> Value {
             format!("unrecognized weight: \"{letter}\""),
         )
     })?;
-    for places in vector.lexemes.values_mut() {
-        places.values_mut().for_each(|known| *known = weight);
+    for positions in vector.lexemes.values_mut() {
+        positions.values_mut().for_each(|known| *known = weight);
     }
     Ok(vector.value())
 }

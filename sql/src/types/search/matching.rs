@@ -20,7 +20,7 @@ impl Vector {
             lexeme == term.lexeme || (term.is_prefix && lexeme.starts_with(&term.lexeme))
         };
         let from = self.lexemes.range::<String, _>(&term.lexeme..);
-        from.map_while(move |(lexeme, places)| fits(lexeme).then_some(places))
+        from.map_while(move |(lexeme, positions)| fits(lexeme).then_some(positions))
     }
 
     pub(super) fn satisfies(&self, query: &QueryTree) -> Result<bool, SqlError> {
@@ -28,7 +28,7 @@ impl Vector {
         Ok(match query {
             QueryTree::Term(term) => self
                 .term_positions(term)
-                .any(|places| places.is_empty() || places.values().any(|w| term.accepts(*w))),
+                .any(|positions| positions.is_empty() || positions.values().any(|w| term.accepts(*w))),
             QueryTree::Not(operand) => !self.satisfies(operand)?,
             QueryTree::Pair(Connective::And, a, b) => self.satisfies(a)? && self.satisfies(b)?,
             QueryTree::Pair(Connective::Or, a, b) => self.satisfies(a)? || self.satisfies(b)?,
@@ -41,11 +41,11 @@ impl Vector {
         interrupt::check()?;
         let (connective, left, right) = match part {
             QueryTree::Term(term) => {
-                let places = self
+                let positions = self
                     .term_positions(term)
                     .flatten()
                     .filter(|(_, w)| term.accepts(**w));
-                return Ok((places.map(|(at, _)| usize::from(*at)).collect(), 0));
+                return Ok((positions.map(|(at, _)| usize::from(*at)).collect(), 0));
             }
             QueryTree::Not(_) => return Err(SqlError::unsupported("! within a phrase")),
             QueryTree::Pair(connective, left, right) => (connective, left, right),

@@ -55,6 +55,7 @@ pub(super) struct TextQuery {
     /// The phrase distances of removed stop words on the left and right. Without a tree, both are the total
     /// width.
     gaps: (u16, u16),
+    /// The number of operators.
     nodes: usize,
 }
 
@@ -124,24 +125,24 @@ impl TextQuery {
         if nodes > NODES_MAX {
             return Err(too_large());
         }
-        let (before, behind) = (self.gaps, right.gaps);
+        let (left_gaps, right_gaps) = (self.gaps, right.gaps);
         let distance = match connective {
-            Connective::Phrase(own) => Some((before.1 + own + behind.0).min(DISTANCE_MAX)),
+            Connective::Phrase(own) => Some((left_gaps.1 + own + right_gaps.0).min(DISTANCE_MAX)),
             _ => None,
         };
         let (tree, gaps) = match (self.tree, right.tree) {
             (None, None) => {
-                let width = distance.unwrap_or(if before == behind { before.0 } else { 0 });
+                let width = distance.unwrap_or(if left_gaps == right_gaps { left_gaps.0 } else { 0 });
                 (None, (width, width))
             }
-            (None, right) => (right, (distance.unwrap_or(behind.0), behind.1)),
-            (left, None) => (left, (before.0, distance.unwrap_or(before.1))),
+            (None, right) => (right, (distance.unwrap_or(right_gaps.0), right_gaps.1)),
+            (left, None) => (left, (left_gaps.0, distance.unwrap_or(left_gaps.1))),
             (Some(left), Some(right)) => {
                 let connective = distance.map_or(connective, Connective::Phrase);
                 let pair = QueryTree::Pair(connective, Box::new(left), Box::new(right));
                 (
                     Some(pair),
-                    distance.map_or((0, 0), |_| (before.0, behind.1)),
+                    distance.map_or((0, 0), |_| (left_gaps.0, right_gaps.1)),
                 )
             }
         };

@@ -87,14 +87,14 @@ fn is_alphanumeric(c: char) -> bool {
     c.is_alphabetic() || c.is_ascii_digit()
 }
 
-/// Calls `take` with each token and whether it is a word that dictionaries apply to.
+/// Calls `emit` with each token and whether it is a word that dictionaries apply to.
 pub(super) fn for_each(
     mut text: &str,
-    mut take: impl FnMut(&str, bool) -> Result<(), SqlError>,
+    mut emit: impl FnMut(&str, bool) -> Result<(), SqlError>,
 ) -> Result<(), SqlError> {
     while !text.is_empty() {
         interrupt::check()?;
-        let length = consume_token(text, &mut take)?;
+        let length = consume_token(text, &mut emit)?;
         text = text.get(length..).unwrap_or_default();
     }
     Ok(())
@@ -112,13 +112,13 @@ fn separator(text: &str) -> usize {
 /// Consumes the leading token or separator; returns its length in bytes.
 fn consume_token(
     text: &str,
-    take: &mut impl FnMut(&str, bool) -> Result<(), SqlError>,
+    emit: &mut impl FnMut(&str, bool) -> Result<(), SqlError>,
 ) -> Result<usize, SqlError> {
     // Most of a document is plain words and blanks.
     let (plain, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count());
     if rest.is_empty() || rest.starts_with([' ', ',', '\n']) {
         if !plain.is_empty() {
-            take(plain, true)?;
+            emit(plain, true)?;
         }
         return Ok(plain.len() + separator(rest));
     }
@@ -132,12 +132,12 @@ fn consume_token(
     let token = group(1);
     match shape {
         Shape::Ignored => {}
-        Shape::Literal => take(token, false)?,
-        Shape::Url => (1..=3).try_for_each(|n| take(group(n), false))?,
+        Shape::Literal => emit(token, false)?,
+        Shape::Url => (1..=3).try_for_each(|n| emit(group(n), false))?,
         Shape::Words => {
             let is_compound = token.contains('-');
             for word in std::iter::once(token).chain(token.split('-').filter(|_| is_compound)) {
-                take(word, !word.contains(|c: char| c.is_ascii_digit()))?;
+                emit(word, !word.contains(|c: char| c.is_ascii_digit()))?;
             }
             // A hyphen after a compound is not a minus sign.
             let has_hyphen = is_compound && text.as_bytes().get(token.len()) == Some(&b'-');

@@ -28,16 +28,16 @@ impl Vector {
     pub(crate) fn parse(text: &str) -> Result<Self, SqlError> {
         let (mut vector, mut text) = (Self::default(), ValueText::new("tsvector", text));
         while text.has_more() {
-            let (lexeme, mut places) = (text.lexeme(":")?, BTreeMap::new());
-            while text.eat(if places.is_empty() { ':' } else { ',' }) {
+            let (lexeme, mut positions) = (text.lexeme(":")?, BTreeMap::new());
+            while text.eat(if positions.is_empty() { ':' } else { ',' }) {
                 let (position, weight) = (text.number()?, text.weight().unwrap_or(0));
                 if position == 0 || text.peek().is_some_and(|c| c != ',' && !c.is_whitespace()) {
                     return Err(text.error());
                 }
-                let known = places.entry(position).or_default();
+                let known = positions.entry(position).or_default();
                 *known = weight.max(*known);
             }
-            vector.add(lexeme, places)?;
+            vector.add(lexeme, positions)?;
         }
         Ok(vector)
     }
@@ -54,7 +54,7 @@ impl Vector {
     fn add(
         &mut self,
         lexeme: String,
-        places: impl IntoIterator<Item = (u16, u8)>,
+        positions: impl IntoIterator<Item = (u16, u8)>,
     ) -> Result<(), SqlError> {
         interrupt::check()?;
         if !self.lexemes.contains_key(&lexeme) {
@@ -62,7 +62,7 @@ impl Vector {
         }
         let known = self.lexemes.entry(lexeme).or_default();
         let before = known.len();
-        for (position, weight) in places.into_iter().take(POSITIONS_MAX - before) {
+        for (position, weight) in positions.into_iter().take(POSITIONS_MAX - before) {
             let known = known.entry(position.min(POSITION_MAX)).or_default();
             *known = weight.max(*known);
         }
@@ -83,10 +83,10 @@ impl Vector {
             .max()
             .copied()
             .unwrap_or(0);
-        for (lexeme, places) in other.lexemes {
+        for (lexeme, positions) in other.lexemes {
             self.add(
                 lexeme,
-                places.into_iter().map(|(at, weight)| (at + last, weight)),
+                positions.into_iter().map(|(at, weight)| (at + last, weight)),
             )?;
         }
         Ok(())
@@ -94,9 +94,9 @@ impl Vector {
 
     /// Its canonical text.
     pub(crate) fn value(&self) -> Datum {
-        let entries = self.lexemes.iter().map(|(lexeme, places)| {
+        let entries = self.lexemes.iter().map(|(lexeme, positions)| {
             let mut text = quoted(lexeme);
-            for (n, (position, weight)) in places.iter().enumerate() {
+            for (n, (position, weight)) in positions.iter().enumerate() {
                 text.push(if n == 0 { ':' } else { ',' });
                 text.push_str(itoa::Buffer::new().format(*position));
                 text.extend(WEIGHTS.get(usize::from(*weight)).filter(|_| *weight > 0));
@@ -109,10 +109,10 @@ impl Vector {
     /// Its binary form.
     pub(super) fn send(&self, out: &mut Vec<u8>) {
         out.extend(u32::try_from(self.lexemes.len()).unwrap_or(0).to_be_bytes());
-        for (lexeme, places) in &self.lexemes {
+        for (lexeme, positions) in &self.lexemes {
             out.extend(lexeme.bytes().chain([0]));
-            out.extend(u16::try_from(places.len()).unwrap_or(0).to_be_bytes());
-            for (position, weight) in places {
+            out.extend(u16::try_from(positions.len()).unwrap_or(0).to_be_bytes());
+            for (position, weight) in positions {
                 out.extend((u16::from(*weight) << 14 | position).to_be_bytes());
             }
         }

@@ -270,6 +270,7 @@ fn normalize(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Err(SqlError::unsupported("normalize of text beyond ASCII"))
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("textlen", length),
     ("bpcharlen", length),

@@ -310,6 +310,7 @@ fn quote_nullable(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     }
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("md5_text", md5_text),
     ("md5_bytea", md5_bytea),

@@ -22,12 +22,12 @@ pub(super) fn upper_char(c: char) -> char {
     if let (Some(one), None) = (mapped.next(), mapped.next()) {
         return one;
     }
-    let above = match c {
+    let offset = match c {
         '\u{1f80}'..='\u{1faf}' if c as u32 & 8 == 0 => 8,
         '\u{1fb3}' | '\u{1fc3}' | '\u{1ff3}' => 9,
         _ => 0,
     };
-    char::from_u32(c as u32 + above).unwrap_or(c)
+    char::from_u32(c as u32 + offset).unwrap_or(c)
 }
 
 /// Numeric characters other than digits: superscripts, fractions, circled and parenthesized numbers.
@@ -63,10 +63,10 @@ fn upper(text: &str) -> String {
 }
 
 fn initcap(text: &str) -> String {
-    let mut inside = false;
+    let mut in_word = false;
     let one = |c: char| {
-        let mapped = if inside { lower_char(c) } else { upper_char(c) };
-        inside = is_of_word(c);
+        let mapped = if in_word { lower_char(c) } else { upper_char(c) };
+        in_word = is_of_word(c);
         mapped
     };
     interruptible_chars(text).map(one).collect()

@@ -16,7 +16,7 @@ use super::body::{Scalar, Set};
 
 pub(super) use case::lower;
 
-/// All scalar bodies of this module.
+/// The implementations of this module's scalar functions.
 pub(super) fn scalars() -> Vec<Scalar> {
     [
         basic::SCALARS,
@@ -31,7 +31,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
     .concat()
 }
 
-/// All set-returning bodies of this module.
+/// The implementations of this module's set-returning functions.
 pub(super) fn sets() -> Vec<Set> {
     [regexp_find::SETS, split::SETS].concat()
 }

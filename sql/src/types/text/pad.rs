@@ -8,6 +8,7 @@ use crate::types::registry::EvalContext;
 
 use super::basic::{char_count, slice};
 
+/// The characters to trim: the second argument, or a space.
 fn set(a: &[Datum]) -> Result<Vec<char>, SqlError> {
     Ok(if a.len() > 1 {
         a.text(1)?.chars().collect()
@@ -42,15 +43,15 @@ fn padded(a: &[Datum], left: bool) -> Value {
             "requested length too large",
         ));
     }
-    let have = char_count(text);
-    if have >= width {
+    let text_chars = char_count(text);
+    if text_chars >= width {
         return Ok(Datum::text(slice(text, 0, width)));
     }
     if fill.is_empty() {
         return Ok(Datum::text(text));
     }
-    let (missing, each) = (width - have, char_count(fill));
-    let (times, rest) = (missing / each, slice(fill, 0, missing % each));
+    let (missing, fill_chars) = (width - text_chars, char_count(fill));
+    let (times, rest) = (missing / fill_chars, slice(fill, 0, missing % fill_chars));
     let (before, after) = if left { ("", text) } else { (text, "") };
     let mut out = Buffer::with_capacity(text.len() + fill.len() * times + rest.len())?;
     out.push(before)?;
@@ -66,6 +67,7 @@ fn rpad(_: &dyn EvalContext, a: &[Datum]) -> Value {
     padded(a, false)
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("btrim", btrim),
     ("btrim1", btrim),

@@ -158,13 +158,13 @@ fn escape_error() -> SqlError {
 /// The regular expression of a SIMILAR TO pattern.
 fn similar(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut out = String::from("^(?:");
-    let mut class = false;
+    let mut in_brackets = false;
     let mut escaped = false;
     let mut quotes = 0;
     for c in pattern.chars() {
         if escaped {
             // the parts of substring(... similar ...) between escape-double-quotes
-            if c == '"' && !class {
+            if c == '"' && !in_brackets {
                 out.push_str(match quotes {
                     0 => "){1,1}?(",
                     1 => "){1,1}(?:",
@@ -184,16 +184,16 @@ fn similar(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
             escaped = false;
         } else if Some(c) == escape {
             escaped = true;
-        } else if class {
+        } else if in_brackets {
             if c == '\\' {
                 out.push('\\');
             }
             out.push(c);
-            class = c != ']';
+            in_brackets = c != ']';
         } else {
             match c {
                 '[' => {
-                    class = true;
+                    in_brackets = true;
                     out.push('[');
                 }
                 '%' => out.push_str(".*"),

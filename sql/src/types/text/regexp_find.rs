@@ -113,14 +113,14 @@ fn expand(template: &str, text: &str, groups: &Groups, out: &mut Buffer) -> Resu
     let mut rest = template;
     while let Some((plain, escaped)) = rest.split_once('\\') {
         out.push(plain)?;
-        let mut behind = escaped.chars();
-        let group = match behind.next() {
+        let mut after_backslash = escaped.chars();
+        let group = match after_backslash.next() {
             Some('&') => 0,
             Some(digit @ '1'..='9') => digit as usize - '0' as usize,
             other => {
                 out.push("\\")?;
                 rest = if other == Some('\\') {
-                    behind.as_str()
+                    after_backslash.as_str()
                 } else {
                     escaped
                 };
@@ -130,7 +130,7 @@ fn expand(template: &str, text: &str, groups: &Groups, out: &mut Buffer) -> Resu
         if let Some((from, to)) = groups.get(group).copied().flatten() {
             out.push(text.get(from..to).unwrap_or(""))?;
         }
-        rest = behind.as_str();
+        rest = after_backslash.as_str();
     }
     out.push(rest)
 }
@@ -194,14 +194,14 @@ fn pieces(a: &[Datum], function: &str) -> Result<Vec<Datum>, SqlError> {
     let text = a.text(0)?;
     let mut pieces = Vec::new();
     let mut last = 0;
-    let mut matched = 0;
+    let mut previous_match_end = 0;
     for_matches(&*compile(a.text(1)?, options)?, text, 0, |groups| {
         let (start, end) = match_span(groups);
-        if start < text.len() && end > matched {
+        if start < text.len() && end > previous_match_end {
             pieces.push(Datum::text(text.get(last..start).unwrap_or("")));
             last = end;
         }
-        matched = end;
+        previous_match_end = end;
         true
     })?;
     pieces.push(Datum::text(text.get(last..).unwrap_or("")));
@@ -302,6 +302,7 @@ fn regexp_instr(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Int4(i32::try_from(position).unwrap_or(i32::MAX)))
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("regexp_match", regexp_match),
     ("regexp_match_no_flags", regexp_match),

@@ -92,15 +92,17 @@ const K: [u64; 80] = [
 fn padded(message: &[u8], block: usize) -> Vec<u8> {
     let mut out = message.to_vec();
     out.push(0x80);
-    let tail = block / 8;
-    while out.len() % block != block - tail {
+    let length_bytes = block / 8;
+    while out.len() % block != block - length_bytes {
         out.push(0);
     }
     let bits = (message.len() as u128) * 8;
-    out.extend(bits.to_be_bytes().iter().skip(16 - tail));
+    out.extend(bits.to_be_bytes().iter().skip(16 - length_bytes));
     out
 }
 
+/// Defines the hash for one word size. `$shift` narrows `K` to it; `$s0`, `$s1`, `$e0` and `$e1` are the bit
+/// counts of the standard's σ0, σ1, Σ0 and Σ1.
 macro_rules! rounds {
     ($name:ident $word:ty, $bytes:literal, $rounds:literal, $shift:literal,
      $s0:expr, $s1:expr, $e0:expr, $e1:expr) => {
@@ -127,14 +129,14 @@ macro_rules! rounds {
                 }
                 let [mut a, mut b, mut c, mut d, mut e, mut f, mut g, mut h] = state;
                 for (k, w) in K.iter().zip(&w) {
-                    let one = h
+                    let t1 = h
                         .wrapping_add(rotate(e, $e1, false))
                         .wrapping_add((e & f) ^ (!e & g))
                         .wrapping_add((k >> $shift) as $word)
                         .wrapping_add(*w);
-                    let two = rotate(a, $e0, false).wrapping_add((a & b) ^ (a & c) ^ (b & c));
+                    let t2 = rotate(a, $e0, false).wrapping_add((a & b) ^ (a & c) ^ (b & c));
                     (h, g, f, e, d, c, b, a) =
-                        (g, f, e, d.wrapping_add(one), c, b, a, one.wrapping_add(two));
+                        (g, f, e, d.wrapping_add(t1), c, b, a, t1.wrapping_add(t2));
                 }
                 for (s, v) in state.iter_mut().zip([a, b, c, d, e, f, g, h]) {
                     *s = s.wrapping_add(v);

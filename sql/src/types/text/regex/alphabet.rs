@@ -9,11 +9,15 @@ use super::char_set::CharSet;
 /// Colors by character, and membership by set and color.
 #[derive(Debug)]
 pub(super) struct Alphabet {
+    /// The color of each ASCII character.
     ascii: Vec<usize>,
     /// First character of each run of one color.
     starts: Vec<u32>,
+    /// The color of each run in `starts`.
     colors: Vec<usize>,
+    /// The number of colors.
     count: usize,
+    /// Whether a set contains a color, at `set * count + color`.
     members: Vec<bool>,
 }
 
@@ -44,12 +48,12 @@ impl Alphabet {
             });
         }
         // renumber to drop unused colors
-        let mut names = HashMap::new();
+        let mut renumbered = HashMap::new();
         for color in &mut colors {
-            let next = names.len();
-            *color = *names.entry(*color).or_insert(next);
+            let next = renumbered.len();
+            *color = *renumbered.entry(*color).or_insert(next);
         }
-        let count = names.len();
+        let count = renumbered.len();
         let mut members = vec![false; sets.len() * count];
         for (i, set) in sets.iter().enumerate() {
             for_runs(set, &starts, |run| {
@@ -101,7 +105,7 @@ impl Alphabet {
 fn for_runs(set: &CharSet, starts: &[u32], mut each: impl FnMut(usize)) {
     for (from, to) in set.ranges() {
         let first = starts.partition_point(|start| start < from);
-        let behind = starts.partition_point(|start| start <= to);
-        (first..behind).for_each(&mut each);
+        let end = starts.partition_point(|start| start <= to);
+        (first..end).for_each(&mut each);
     }
 }

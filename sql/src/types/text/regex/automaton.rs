@@ -2,7 +2,8 @@
 //!
 //! A DFA state is the set of NFA states reached at a position, closed under the conditions that hold there. A
 //! transition is therefore keyed by the state, the color of the character read, and the conditions at the
-//! next position. A color is a class of characters that the pattern does not tell apart.
+//! next position. A color is a class of characters that the pattern does not tell apart; a condition is a
+//! zero-width assertion such as `^` or a lookahead.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -46,9 +47,12 @@ pub(super) struct Task {
 /// Scratch space for computing reachable states.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
+    /// For each NFA state, the last `round` that reached it.
     seen: Vec<u32>,
+    /// Counts the computations, so that `seen` needs no clearing between them.
     round: u32,
-    open: Vec<State>,
+    pending: Vec<State>,
+    /// The reached states that read a character or end the fragment.
     found: Vec<State>,
     /// States visited since the caller last reset this counter.
     pub(super) visits: u32,
@@ -58,6 +62,7 @@ pub(super) struct Marks {
 #[derive(Debug)]
 pub(super) struct Automaton {
     task: Task,
+    /// The NFA states of each DFA state.
     sets: Vec<Rc<[State]>>,
     accepting: Vec<bool>,
     ids: HashMap<Rc<[State]>, Id>,
@@ -188,7 +193,7 @@ impl Automaton {
         if color.is_none() || self.task.is_unanchored {
             marks.reach(entry);
         }
-        while let Some(at) = marks.open.pop() {
+        while let Some(at) = marks.pending.pop() {
             marks.visits += 1;
             if at == exit {
                 marks.found.push(at);
@@ -254,7 +259,7 @@ impl Marks {
             self.seen.fill(0);
             self.round = 1;
         }
-        self.open.clear();
+        self.pending.clear();
         self.found.clear();
     }
 
@@ -264,7 +269,7 @@ impl Marks {
             && *seen != self.round
         {
             *seen = self.round;
-            self.open.push(state);
+            self.pending.push(state);
         }
     }
 }

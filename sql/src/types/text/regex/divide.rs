@@ -1,4 +1,4 @@
-//! Computes capture groups by dividing a match among the pieces of a pattern.
+//! Computes capture groups by dividing a match among the pieces (subexpressions) of a pattern.
 //!
 //! Each piece takes the longest or shortest text, by its greediness, that still lets the following pieces
 //! match the rest. Without back references the first choice is final, and each piece is scanned a fixed
@@ -15,8 +15,8 @@ use crate::types::text::case::lower_char;
 /// Where each group has matched; the first is the whole match.
 pub(in crate::types::text) type Groups = Vec<Option<(usize, usize)>>;
 
-/// Divides the text from `from` to `to`, which the piece's fragment matches. False if a back reference fails
-/// to match.
+/// Divides the text from `from` to `to`, which the piece's NFA fragment matches. False if a back reference
+/// fails to match.
 pub(super) fn divide(
     scanner: &mut Scanner<'_>,
     piece: &Piece,

@@ -1,4 +1,4 @@
-//! Backslash escapes in AREs.
+//! Backslash escapes in advanced regular expressions (AREs), PostgreSQL's default syntax.
 
 use super::char_set::CharSet;
 use super::class::named_class;

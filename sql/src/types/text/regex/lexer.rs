@@ -1,4 +1,5 @@
-//! Tokenizes regular expressions in PostgreSQL's four syntaxes.
+//! Tokenizes regular expressions in PostgreSQL's four syntaxes: advanced (ARE), extended (ERE), basic (BRE)
+//! and literal.
 //!
 //! The lexer applies the options, including those embedded at the start of a pattern, and expands letter
 //! case: a token is a set of characters or an operator.
@@ -67,7 +68,7 @@ pub(super) struct Repeat {
 
 /// The kind of the previous token, on which BRE syntax depends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum PreviousToken {
     Start,
     Open,
     /// `^` as an anchor.
@@ -80,7 +81,7 @@ pub(super) struct Lexer<'a> {
     pattern: &'a [char],
     pub(super) at: usize,
     pub(super) options: Options,
-    before: Before,
+    previous: PreviousToken,
     /// Capturing groups opened so far; maintained by the parser, which decides whether a group captures.
     pub(super) groups: usize,
 }
@@ -92,7 +93,7 @@ impl<'a> Lexer<'a> {
             pattern,
             at: 0,
             options,
-            before: Before::Start,
+            previous: PreviousToken::Start,
             groups: 0,
         };
         lexer.prefixes()?;
@@ -111,9 +112,9 @@ impl<'a> Lexer<'a> {
 
     /// Skips a character if it is the next.
     pub(super) fn eat(&mut self, c: char) -> bool {
-        let there = self.peek(0) == Some(c);
-        self.at += usize::from(there);
-        there
+        let is_next = self.peek(0) == Some(c);
+        self.at += usize::from(is_next);
+        is_next
     }
 
     fn starts_with(&self, text: &str) -> bool {
@@ -213,10 +214,10 @@ impl<'a> Lexer<'a> {
                 Syntax::Advanced | Syntax::Extended => break self.extended(c)?,
             }
         };
-        self.before = match token {
-            Token::Open { .. } => Before::Open,
-            Token::LineStart => Before::Anchor,
-            _ => Before::Other,
+        self.previous = match token {
+            Token::Open { .. } => PreviousToken::Open,
+            Token::LineStart => PreviousToken::Anchor,
+            _ => PreviousToken::Other,
         };
         Ok(token)
     }
@@ -255,10 +256,10 @@ impl<'a> Lexer<'a> {
     /// A token of a BRE that begins with `c`.
     fn basic(&mut self, c: char) -> Result<Token, PatternError> {
         Ok(match c {
-            '*' if self.before == Before::Other => self.repeat(0, None),
+            '*' if self.previous == PreviousToken::Other => self.repeat(0, None),
             '[' => self.bracket()?,
             '.' => self.any(),
-            '^' if matches!(self.before, Before::Start | Before::Open) => Token::LineStart,
+            '^' if matches!(self.previous, PreviousToken::Start | PreviousToken::Open) => Token::LineStart,
             '$' => {
                 self.skip();
                 if self.peek(0).is_none() || self.starts_with("\\)") {
@@ -331,8 +332,8 @@ impl<'a> Lexer<'a> {
         let min = self.count()?.unwrap_or(0);
         let mut max = Some(min);
         self.skip();
-        let list = self.eat(',');
-        if list {
+        let has_comma = self.eat(',');
+        if has_comma {
             self.skip();
             max = self.count()?;
             if max.is_some_and(|max| max < min) {
@@ -350,7 +351,7 @@ impl<'a> Lexer<'a> {
         Ok(Repeat {
             min,
             max,
-            greedy: greedy.filter(|_| list),
+            greedy: greedy.filter(|_| has_comma),
         })
     }
 

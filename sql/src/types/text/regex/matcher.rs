@@ -1,4 +1,6 @@
 //! A compiled regular expression, and the search for its matches in a text.
+//!
+//! The "quick" path finds match starts with the `regex` crate, once a pattern has searched enough text.
 
 use std::cell::{Cell, OnceCell};
 
@@ -36,8 +38,8 @@ pub(in crate::types::text) struct Regex {
     cache: Cell<Cache>,
     /// The pattern compiled by the `regex` crate, if it is translatable.
     quick: OnceCell<Option<regex::Regex>>,
-    /// Bytes of text so far.
-    read: Cell<usize>,
+    /// Bytes of all texts so far, counted towards [`QUICK_AFTER_BYTES`].
+    input_bytes: Cell<usize>,
 }
 
 impl Regex {
@@ -54,7 +56,7 @@ impl Regex {
         Ok(Self {
             pattern,
             quick: OnceCell::new(),
-            read: Cell::new(0),
+            input_bytes: Cell::new(0),
             program,
             root,
             cache: Cell::default(),
@@ -102,9 +104,9 @@ impl Regex {
         if text.len().saturating_mul(self.program.states) > QUICK_WORK_MAX {
             return None;
         }
-        let read = self.read.get().saturating_add(text.len() + TEXT_BYTES);
-        self.read.set(read);
-        if read < QUICK_AFTER_BYTES {
+        let input_bytes = self.input_bytes.get().saturating_add(text.len() + TEXT_BYTES);
+        self.input_bytes.set(input_bytes);
+        if input_bytes < QUICK_AFTER_BYTES {
             return None;
         }
         self.quick

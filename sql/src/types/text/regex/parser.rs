@@ -74,7 +74,7 @@ struct Parser<'a> {
     closed: Vec<bool>,
     depth: usize,
     /// Look-around constraints around the current position; in them groups do not capture.
-    constraints: usize,
+    lookaround_depth: usize,
     /// Atoms parsed so far, bounded by the NFA builder's visit limit.
     atoms: u32,
 }
@@ -90,7 +90,7 @@ pub(super) fn parse(pattern: &str, options: Options) -> Result<Pattern, PatternE
         set_indexes: std::collections::HashMap::new(),
         closed: vec![false],
         depth: 0,
-        constraints: 0,
+        lookaround_depth: 0,
         atoms: 0,
     };
     parser.advance()?;
@@ -168,10 +168,10 @@ impl Parser<'_> {
     }
 
     fn lookaround(&mut self, ahead: bool, negative: bool) -> Result<Condition, PatternError> {
-        self.constraints += 1;
+        self.lookaround_depth += 1;
         self.advance()?;
         let node = self.alternatives(&Token::Close)?;
-        self.constraints -= 1;
+        self.lookaround_depth -= 1;
         self.lookarounds.push(Lookaround {
             node,
             ahead,
@@ -202,7 +202,7 @@ impl Parser<'_> {
                 Node::Set(index)
             }
             Token::Open { captures } => {
-                let group = (captures && self.constraints == 0).then(|| {
+                let group = (captures && self.lookaround_depth == 0).then(|| {
                     self.lexer.groups += 1;
                     self.closed.push(false);
                     self.lexer.groups
@@ -220,7 +220,7 @@ impl Parser<'_> {
                 }
             }
             Token::Backref(group) => {
-                if self.constraints > 0 || self.closed.get(group) != Some(&true) {
+                if self.lookaround_depth > 0 || self.closed.get(group) != Some(&true) {
                     return Err(PatternError::Backref);
                 }
                 Node::Backref(group)

@@ -99,10 +99,11 @@ struct Draft<'p> {
 enum DraftKind<'p> {
     Plain(Vec<&'p Node>),
     /// A plain part, repeated.
-    Repeated(&'p Node, u32, Option<u32>),
+    PlainRepeat(&'p Node, u32, Option<u32>),
     Group(usize, Box<Draft<'p>>),
     Sequence(Vec<Draft<'p>>),
     Either(Vec<Draft<'p>>),
+    /// A repeated part with captures or back references: its node, its draft, the minimum and maximum count.
     Repeat(&'p Node, Box<Draft<'p>>, u32, Option<u32>),
     Backref(usize, u32, Option<u32>),
 }
@@ -271,7 +272,7 @@ fn repeat<'p>(node: &'p Node, inner: &'p Node, Repeat { min, max, greedy }: Repe
                 ..Traits::default()
             },
             groups: 0..0,
-            kind: DraftKind::Repeated(inner, min - 1, max.map(|max| max - 1)),
+            kind: DraftKind::PlainRepeat(inner, min - 1, max.map(|max| max - 1)),
         };
         DraftKind::Sequence(vec![before, operand])
     } else {
@@ -297,7 +298,7 @@ fn add<'p>(
                 .try_fold(entry, |at, node| builder.add(node, at))?;
             (Kind::Plain, exit)
         }
-        DraftKind::Repeated(node, min, max) => {
+        DraftKind::PlainRepeat(node, min, max) => {
             (Kind::Plain, builder.add_repeated(node, (min, max), entry)?)
         }
         DraftKind::Group(group, inner) => {

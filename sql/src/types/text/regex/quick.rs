@@ -43,11 +43,11 @@ fn write_node(node: &Node, sets: &[CharSet], out: &mut String) -> Option<()> {
             }
         }
         Node::Either(nodes) => {
-            let mut before = "(?:";
+            let mut separator = "(?:";
             for node in nodes {
-                out.push_str(before);
+                out.push_str(separator);
                 write_node(node, sets, out)?;
-                before = "|";
+                separator = "|";
             }
             out.push(')');
         }

@@ -1,4 +1,4 @@
-//! Divides a match among the repetitions of a capturing piece; the last repetition's captures are kept.
+//! Divides a match among the repetitions of a piece (subexpression); the last one's captures are kept.
 //!
 //! Each repetition follows the piece's greediness. None is empty unless the minimum count requires it.
 
@@ -99,18 +99,18 @@ fn search(
     let min = min.max(1) as usize;
     let max = max.map_or(usize::MAX, |max| max as usize);
     // begin and end of the repetitions so far
-    let mut placed: Vec<(usize, Option<usize>)> = vec![(from, None)];
-    while let Some((begin, tried)) = placed.last().copied() {
-        let number = placed.len();
+    let mut chosen_spans: Vec<(usize, Option<usize>)> = vec![(from, None)];
+    while let Some((begin, tried)) = chosen_spans.last().copied() {
+        let number = chosen_spans.len();
         let missing = min.saturating_sub(number);
         let rest = scanner.text().get(begin..to).unwrap_or_default();
-        let empty = missing >= rest.chars().take(missing + 1).count();
-        let fits = |end| (end > begin || empty) && (end < to || number >= min);
+        let may_be_empty = missing >= rest.chars().take(missing + 1).count();
+        let fits = |end| (end > begin || may_be_empty) && (end < to || number >= min);
         let Some(end) = preferred_end(scanner, piece, (begin, to), tried, fits)? else {
-            placed.pop();
+            chosen_spans.pop();
             continue;
         };
-        if let Some(place) = placed.last_mut() {
+        if let Some(place) = chosen_spans.last_mut() {
             place.1 = Some(end);
         }
         clear(piece, groups);
@@ -119,7 +119,7 @@ fn search(
                 return Ok(true);
             }
             if number < max {
-                placed.push((end, None));
+                chosen_spans.push((end, None));
             }
         }
     }

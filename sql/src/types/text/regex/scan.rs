@@ -80,15 +80,15 @@ impl<'a> Scanner<'a> {
             backtracks,
             cancel_checks: 0,
         };
-        for around in &program.lookarounds {
+        for lookaround in &program.lookarounds {
             let mut holds = Positions::new(0, text.len());
-            let (direction, from, to) = if around.ahead {
+            let (direction, from, to) = if lookaround.ahead {
                 (Direction::Backward, text.len(), 0)
             } else {
                 (Direction::Forward, 0, text.len())
             };
             let everywhere = Starts::Everywhere;
-            scanner.run(around.fragment, direction, everywhere, from, to, |at| {
+            scanner.run(lookaround.fragment, direction, everywhere, from, to, |at| {
                 holds.insert(at);
                 false
             })?;
@@ -116,7 +116,7 @@ impl<'a> Scanner<'a> {
         at - before.map_or(0, char::len_utf8)
     }
 
-    /// Scans from `from` to `to` and calls `ends` at each match end, until the callback stops the scan.
+    /// Scans from `from` to `to` and calls `on_match_end` at each match end, until the callback stops the scan.
     pub(super) fn run(
         &mut self,
         fragment: Fragment,
@@ -124,7 +124,7 @@ impl<'a> Scanner<'a> {
         mut starts: Starts<'_>,
         from: usize,
         to: usize,
-        mut ends: impl FnMut(usize) -> bool,
+        mut on_match_end: impl FnMut(usize) -> bool,
     ) -> Result<(), SqlError> {
         let task = Task {
             fragment,
@@ -155,8 +155,8 @@ impl<'a> Scanner<'a> {
             if starts.contain(at, at == from, automaton.accepts(state)) {
                 state = automaton.begin(program, marks, state, mask);
             }
-            let over = at == to || state == DEAD && matches!(starts, Starts::Here);
-            if automaton.accepts(state) && ends(at) || over {
+            let is_finished = at == to || state == DEAD && matches!(starts, Starts::Here);
+            if automaton.accepts(state) && on_match_end(at) || is_finished {
                 return Ok(());
             }
             let Some(c) = context.beside(at, direction) else {
