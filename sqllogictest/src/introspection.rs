@@ -119,8 +119,10 @@ fn load(client: Option<&mut Client>, schema: &str) {
     }
 }
 
+/// The cause by which failures are grouped, and the detail.
 type ReplayMismatch = (String, String);
 
+/// Runs one recorded statement and compares its result with the recording.
 fn ask(client: &mut Client, entry: &Value) -> Result<(), ReplayMismatch> {
     let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
     let sql = with_oids(client, sql)?;
@@ -167,9 +169,9 @@ fn compare(outcome: &Outcome, entry: &Value, sql: &str) -> Result<(), ReplayMism
         ));
     }
     let Some(rows) = entry.get("rows").and_then(Value::as_array) else {
-        let asked = entry.get("n").and_then(Value::as_u64).unwrap_or(0);
-        return if outcome.rows.is_empty() && asked > 0 {
-            Err(("no rows".to_owned(), format!("expected about {asked} rows")))
+        let expected_rows = entry.get("n").and_then(Value::as_u64).unwrap_or(0);
+        return if outcome.rows.is_empty() && expected_rows > 0 {
+            Err(("no rows".to_owned(), format!("expected about {expected_rows} rows")))
         } else {
             Ok(())
         };

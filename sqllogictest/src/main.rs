@@ -21,7 +21,7 @@ use pontoon_sqllogictest::wire::Address;
 
 /// Queries in the sample of the SQLite files; sized for three minutes on two cores.
 const SQLITE_SAMPLE_QUERIES: usize = 4000;
-/// The families of sqllogictest-rs style.
+/// A family is another project's suite in the format of sqllogictest-rs.
 const FAMILIES: [&str; 5] = [
     "cockroach",
     "datafusion",
@@ -127,18 +127,18 @@ fn run(options: &Options) -> Result<bool, Failed> {
     if let Some(command) = &options.with {
         return run_with(command, &target);
     }
-    let chosen = options.cases
+    let has_suite_flag = options.cases
         || options.sqlite
         || options.all
         || options.introspection
         || !options.family.is_empty();
     let mut report = String::new();
-    let mut good = true;
-    if options.cases || !chosen {
-        good &= own_cases(options, &mut target, &mut report)?;
+    let mut all_pass = true;
+    if options.cases || !has_suite_flag {
+        all_pass &= own_cases(options, &mut target, &mut report)?;
     }
-    if options.sqlite || options.all || !chosen {
-        good &= sqlite(options, &mut target, &mut report)?;
+    if options.sqlite || options.all || !has_suite_flag {
+        all_pass &= sqlite(options, &mut target, &mut report)?;
     }
     let every: Vec<String> = FAMILIES.iter().map(|name| (*name).to_owned()).collect();
     let families = if options.family.iter().any(|name| name == "every") {
@@ -147,19 +147,19 @@ fn run(options: &Options) -> Result<bool, Failed> {
         &options.family
     };
     for family in families {
-        good &= self::family(options, family, &mut target, &mut report)?;
+        all_pass &= self::family(options, family, &mut target, &mut report)?;
     }
     if options.introspection {
-        good &= introspection(options, &mut target, &mut report)?;
+        all_pass &= introspection(options, &mut target, &mut report)?;
     }
     if target.restarts() > 0 {
         println!("the server died {} times", target.restarts());
-        good = false;
+        all_pass = false;
     }
     if let Some(path) = &options.report {
         std::fs::write(path, report)?;
     }
-    Ok(good)
+    Ok(all_pass)
 }
 
 /// Runs a command that finds the server through libpq's environment variables.

@@ -41,7 +41,7 @@ pub struct FileResult {
     pub failures: Vec<Failure>,
     /// Wall time in ms.
     pub elapsed_ms: u128,
-    /// The server was lost or the file given up: the rest of its records failed unseen.
+    /// Why the file was abandoned, if it was: its remaining records were not run.
     pub broken: Option<String>,
 }
 
@@ -91,7 +91,7 @@ impl Tally {
     }
 
     /// The most frequent causes with one example each.
-    pub fn causes(&self, most: usize) -> String {
+    pub fn causes(&self, limit: usize) -> String {
         let mut groups: BTreeMap<&str, (usize, &Failure)> = BTreeMap::new();
         for failure in self.files.iter().flat_map(|file| &file.failures) {
             groups.entry(&failure.key).or_insert((0, failure)).0 += 1;
@@ -99,7 +99,7 @@ impl Tally {
         let mut ordered: Vec<_> = groups.into_iter().collect();
         ordered.sort_by(|a, b| b.1.0.cmp(&a.1.0).then(a.0.cmp(b.0)));
         let mut out = String::new();
-        for (key, (count, example)) in ordered.iter().take(most) {
+        for (key, (count, example)) in ordered.iter().take(limit) {
             let _ = writeln!(out, "{count:>6}  {key}");
             let _ = writeln!(
                 out,
@@ -108,8 +108,8 @@ impl Tally {
                 shortened(&example.sql, 160)
             );
         }
-        if ordered.len() > most {
-            let _ = writeln!(out, "        and {} rarer causes", ordered.len() - most);
+        if ordered.len() > limit {
+            let _ = writeln!(out, "        and {} rarer causes", ordered.len() - limit);
         }
         out
     }
@@ -125,12 +125,12 @@ pub fn percent(part: usize, whole: usize) -> f64 {
 }
 
 /// The text on one line, cut to a number of characters.
-pub fn shortened(text: &str, most: usize) -> String {
+pub fn shortened(text: &str, limit: usize) -> String {
     let flat = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    if flat.chars().count() <= most {
+    if flat.chars().count() <= limit {
         return flat;
     }
-    let mut cut: String = flat.chars().take(most).collect();
+    let mut cut: String = flat.chars().take(limit).collect();
     cut.push('…');
     cut
 }
@@ -156,7 +156,7 @@ fn generalised(text: &str) -> String {
                 while let Some(digit) = letters.next_if(|c| c.is_alphanumeric() || *c == '.') {
                     number.push(digit);
                 }
-                // A SQLSTATE names the cause; any other number is an accident.
+                // A SQLSTATE names the cause; any other number is incidental.
                 let keep = number.len() == 5 && number.chars().all(|c| c.is_ascii_alphanumeric());
                 out.push_str(if keep { &number } else { "N" });
             }

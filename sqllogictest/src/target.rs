@@ -12,9 +12,11 @@ use crate::wire::{Address, Client, WireError};
 #[derive(Debug)]
 pub struct Target {
     engine: Engine,
+    /// `None` for a server that this runner did not start.
     server: Option<Server>,
     address: Address,
     wait_max: Duration,
+    /// The number of empty databases requested so far, one per test file.
     files: u64,
     restarts: u64,
 }

@@ -30,7 +30,7 @@ impl Letter {
     }
 }
 
-/// A session as the crate wants it.
+/// A connection that implements the `sqllogictest` crate's [`DB`].
 #[derive(Debug)]
 pub(super) struct Session {
     client: Client,

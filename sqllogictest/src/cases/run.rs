@@ -55,7 +55,7 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
         async { opened }
     });
     runner.add_label(engine.label());
-    runner.with_validator(exactly);
+    runner.with_validator(rows_match_exactly);
     runner.with_column_validator(strict_column_validator);
     for record in records {
         if matches!(record, Record::Halt { .. }) {
@@ -110,8 +110,8 @@ fn counted<T: ColumnType>(record: &Record<T>, label: &str) -> Option<(u32, Strin
     (!skipped).then(|| (loc.line(), sql.clone()))
 }
 
-/// Lines must be equal to the letter; the crate's default forgives white space.
-fn exactly(_: Normalizer, actual: &[Vec<String>], expected: &[String]) -> bool {
+/// Lines must be identical; the crate's default validator normalizes white space.
+fn rows_match_exactly(_: Normalizer, actual: &[Vec<String>], expected: &[String]) -> bool {
     actual.len() == expected.len()
         && actual
             .iter()
@@ -127,8 +127,8 @@ mod tests {
     fn white_space_counts() {
         let normalizer: Normalizer = sqllogictest::default_normalizer;
         let rows = [vec!["a".to_owned(), "b c".to_owned()]];
-        assert!(exactly(normalizer, &rows, &["a\tb c".to_owned()]));
-        assert!(!exactly(normalizer, &rows, &["a\tb  c".to_owned()]));
-        assert!(!exactly(normalizer, &rows, &["a b c".to_owned()]));
+        assert!(rows_match_exactly(normalizer, &rows, &["a\tb c".to_owned()]));
+        assert!(!rows_match_exactly(normalizer, &rows, &["a\tb  c".to_owned()]));
+        assert!(!rows_match_exactly(normalizer, &rows, &["a b c".to_owned()]));
     }
 }

@@ -1,4 +1,4 @@
-//! Brings a server's rows into the written form of a dialect and compares.
+//! Formats a server's rows as a suite's files do (its [`Dialect`]) and compares them with the expected lines.
 
 use md5::{Digest, Md5};
 

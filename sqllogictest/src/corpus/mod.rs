@@ -1,4 +1,5 @@
-//! Foreign suites: SQLite's original sqllogictest files and the sqllogictest-rs style families.
+//! Suites of other projects: SQLite's original sqllogictest files, and the "families" in the format of
+//! sqllogictest-rs (from CockroachDB, DataFusion, DuckDB, RisingWave and PostgreSQL).
 //!
 //! One parser reads both (the formats differ only in how results are written), one runner runs
 //! both; what counts and how answers are compared depends on the [`Dialect`]. A failed record

@@ -1,4 +1,4 @@
-//! Reads sqllogictest files of both dialects.
+//! Reads sqllogictest files in SQLite's format and in that of sqllogictest-rs.
 //!
 //! A line that is no record where a record should begin is an error: silently skipped records
 //! would raise a pass rate.
@@ -31,7 +31,7 @@ pub enum ParseFailure {
     },
 }
 
-/// Reads a file with everything it includes; `name` is how its records call it.
+/// Reads a file with everything it includes; `name` is the file name that its records report.
 ///
 /// # Errors
 /// Unreadable files and lines that are no records.
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_does_not_know() {
+    fn an_unknown_directive_is_an_error() {
         assert!(matches!(
             parse("sleep 3s\n"),
             Err(ParseFailure::Line { line: 1, .. })

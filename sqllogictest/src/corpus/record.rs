@@ -28,7 +28,7 @@ pub enum SortMode {
     None,
     /// By row.
     Rows,
-    /// Every value for itself.
+    /// By value, regardless of rows.
     Values,
 }
 

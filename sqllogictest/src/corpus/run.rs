@@ -1,8 +1,8 @@
 //! Runs the files of a suite against a target and tallies the records.
 //!
-//! A record that gets no answer in time is cancelled, counted as failed, and the file goes on in a
-//! new session; after [`LOSSES_MAX`] lost sessions, or when the server died, the rest of the file
-//! counts as failed.
+//! A record that gets no answer in time is cancelled, counted as failed, and the file goes on in a new
+//! session; after [`LOST_SESSIONS_MAX`] lost sessions, or when the server died, the rest of the file counts
+//! as failed.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -17,8 +17,8 @@ use crate::target::Target;
 use crate::wire::{Client, Outcome, WireError};
 
 /// Sessions that one file may lose before it is given up.
-const LOSSES_MAX: usize = 5;
-/// The database in which the families' answers were recorded.
+const LOST_SESSIONS_MAX: usize = 5;
+/// The database in which the expected results of the suites other than SQLite's were recorded.
 const RECORDING_DATABASE: &str = "cmp_f0ed1dac";
 /// Expected and received lines that a failure shows at most.
 const SHOWN_LINES_MAX: usize = 12;
@@ -61,10 +61,10 @@ pub fn list_files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 impl Suite {
-    /// Runs every file; `progress` hears of each as it ends.
+    /// Runs every file; `progress` is called after each.
     ///
     /// # Errors
-    /// A file that is no suite. A server that is gone is a failure of records, not an error here.
+    /// A file cannot be parsed. A crashed server only fails records.
     pub fn run(
         &self,
         target: &mut Target,
@@ -85,8 +85,8 @@ impl Suite {
         };
         let mut tally = Tally::default();
         for ((name, records), quota) in parsed.into_iter().zip(quota) {
-            let marks = chosen(&records, quota);
-            let result = self.run_file(target, name, &records, &marks);
+            let sampled = chosen(&records, quota);
+            let result = self.run_file(target, name, &records, &sampled);
             progress(&result);
             tally.files.push(result);
         }
@@ -98,14 +98,14 @@ impl Suite {
         target: &mut Target,
         name: String,
         records: &[Record],
-        marks: &[bool],
+        sampled: &[bool],
     ) -> FileResult {
         let started = Instant::now();
         let mut result = FileResult {
             name,
             ..FileResult::default()
         };
-        let mut losses = 0;
+        let mut lost_sessions = 0;
         let mut client = match target.connect_to_empty() {
             Ok(client) => Some(client),
             Err(error) => {
@@ -113,7 +113,7 @@ impl Suite {
                 None
             }
         };
-        for (record, mark) in records.iter().zip(marks) {
+        for (record, is_sampled) in records.iter().zip(sampled) {
             if !record.applies_to(&self.label) {
                 continue;
             }
@@ -121,7 +121,7 @@ impl Suite {
                 break;
             }
             let exclusion = self.exclusions.of(&record.file, record.line);
-            if !mark || exclusion == Some(Exclusion::Skip) {
+            if !is_sampled || exclusion == Some(Exclusion::Skip) {
                 continue;
             }
             let counts = exclusion.is_none() && !record.included && !expects_database_name(record);
@@ -138,8 +138,8 @@ impl Suite {
                 }
             }
             if session.is_dead() {
-                losses += 1;
-                client = if losses < LOSSES_MAX {
+                lost_sessions += 1;
+                client = if lost_sessions < LOST_SESSIONS_MAX {
                     target.reconnect()
                 } else {
                     None

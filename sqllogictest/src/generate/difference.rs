@@ -1,4 +1,4 @@
-//! Two answers to one statement: whether they differ, and how.
+//! Compares PostgreSQL's and Pontoon's answers to one statement, and classifies the difference.
 
 use super::session::Answer;
 use crate::wire::{ServerError, WireError, data_row};
@@ -142,7 +142,7 @@ fn error_template(error: &ServerError) -> String {
     out
 }
 
-/// An answer for a reader: at most `rows_max` rows.
+/// Formats an answer for the report: at most `rows_max` rows.
 pub(super) fn shown(answer: Result<&Answer, &WireError>, rows_max: usize) -> String {
     let answer = match answer {
         Ok(answer) => answer,
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_no_difference() {
+    fn an_unsupported_feature_is_no_difference() {
         let verdict = compare(&answer(&[]), Ok(&failed("0A000")), false);
         assert_eq!(
             verdict,

@@ -1,4 +1,4 @@
-//! Expressions of a wanted type over the columns in scope.
+//! Generates random expressions of a given type over the columns in scope.
 
 use super::generator::Generator;
 use super::operations::{OPERATIONS, Operation, RESULT_BITS};
@@ -181,6 +181,7 @@ impl Generator<'_> {
         .with_magnitude_bits(magnitude_bits)
     }
 
+    /// A call of `coalesce`, `nullif`, `greatest` or `least`.
     fn choice(&mut self, ty: Type, depth: usize) -> Expression {
         let left = self.value(ty, depth);
         let right = self.value(ty, depth);

@@ -1,4 +1,4 @@
-//! FROM: tables, subqueries, functions and CTEs, joined in all ways.
+//! Generates FROM clauses: joins of tables, subqueries, functions and CTEs (the "members").
 
 use super::generator::{Field, Generator, Relation};
 use super::query::Shape;
@@ -36,8 +36,7 @@ impl Generator<'_> {
         whole
     }
 
-    /// A single member that multiplies the rows no further than there is room; true where it names
-    /// columns of `left`.
+    /// A single member whose product with `left` stays within the row budget, and whether it is LATERAL.
     fn right_side(&mut self, left: &Relation, depth: usize) -> (Relation, bool) {
         let is_lateral = depth > 0 && self.random.chance(35);
         let depth = depth.saturating_sub(1);
@@ -65,8 +64,8 @@ impl Generator<'_> {
             };
             return self.join_on(left, right, false);
         }
-        let by_key = if left.rows > SMALL_ROWS { 50 } else { 5 };
-        if self.random.chance(by_key)
+        let by_key_percent = if left.rows > SMALL_ROWS { 50 } else { 5 };
+        if self.random.chance(by_key_percent)
             && let Some(key) = key_of(&left)
         {
             return self.join_by_key(left, key);
@@ -95,7 +94,7 @@ impl Generator<'_> {
         let kind = self
             .random
             .one_of(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
-        // In one piece: without this condition every row would meet every other.
+        // The condition is fixed text, so that shrinking cannot turn the join into a cross product.
         let form = format!("{{}} {kind} {{}} ON {} = {}", key.sql(), keys.sql());
         Relation {
             rows,
@@ -210,12 +209,12 @@ impl Generator<'_> {
     fn member(&mut self, depth: usize) -> Relation {
         let row_budget = self.row_budget;
         if self.random.chance(25) {
-            let near: Vec<&Relation> = self
+            let within_budget: Vec<&Relation> = self
                 .ctes
                 .iter()
                 .filter(|cte| cte.rows <= row_budget)
                 .collect();
-            if let Some(&cte) = self.random.pick(&near) {
+            if let Some(&cte) = self.random.pick(&within_budget) {
                 let cte = cte.clone();
                 return self.under_alias(cte);
             }
@@ -364,7 +363,7 @@ fn qualified(fields: &[Field]) -> Vec<Expression> {
     columns
 }
 
-/// Both sides under a form with a `{}` for each, and for what follows.
+/// Joins two relations by the SQL template `form`, with a `{}` for each of them and for each of `rest`.
 fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -> Relation {
     let names = |relation: &Relation| -> Vec<String> {
         let shown = relation.fields.iter().filter(|field| !field.is_hidden);
@@ -372,15 +371,15 @@ fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -
     };
     let (left_names, right_names) = (names(&left), names(&right));
     // A merged column has no qualifier: beside another of its name it cannot be named.
-    let is_lost = |field: &Field, others: &[String]| {
+    let is_ambiguous = |field: &Field, others: &[String]| {
         !field.expression.is_column && others.contains(&field.name)
     };
     let mut fields = left.fields;
     for field in &mut fields {
-        field.is_nameable &= !is_lost(field, &right_names);
+        field.is_nameable &= !is_ambiguous(field, &right_names);
     }
     fields.extend(right.fields.into_iter().map(|field| Field {
-        is_nameable: field.is_nameable && !is_lost(&field, &left_names),
+        is_nameable: field.is_nameable && !is_ambiguous(&field, &left_names),
         ..field
     }));
     let mut parts = vec![left.tree, right.tree];

@@ -9,8 +9,8 @@ use super::write::LARGE_KEY_BITS;
 
 /// Rows that all levels of a statement may multiply to: keeps every plan short.
 pub(super) const ROWS_MAX: u64 = 5_000;
-/// How deep the queries and expressions of a statement may nest; small statements are many, since they
-/// are the fast ones.
+/// How deep the queries and expressions of a statement may nest; one entry is drawn at random. Small depths
+/// predominate, since they run faster.
 pub(super) const DEPTHS: [usize; 6] = [1, 1, 2, 2, 2, 3];
 
 /// Writes one statement over given tables.
@@ -29,7 +29,7 @@ pub(super) struct Generator<'a> {
     pub(super) row_budget: u64,
     /// The types of the statement's parameters; `None` where it has none.
     pub(super) parameters: Option<Vec<Type>>,
-    names: usize,
+    name_count: usize,
     /// Writes may have moved the keys far beyond the number of rows.
     pub(super) has_large_keys: bool,
 }
@@ -64,15 +64,15 @@ impl<'a> Generator<'a> {
             first_visible_scope: 0,
             row_budget: ROWS_MAX,
             parameters: None,
-            names: 0,
+            name_count: 0,
             has_large_keys: false,
         }
     }
 
     /// A name that the statement does not have yet.
     pub(super) fn fresh_name(&mut self, letter: char) -> String {
-        self.names += 1;
-        format!("{letter}{}", self.names)
+        self.name_count += 1;
+        format!("{letter}{}", self.name_count)
     }
 
     /// Runs `write` to generate an expression that is evaluated for `rows` rows.
@@ -95,7 +95,7 @@ impl<'a> Generator<'a> {
             .len()
             .saturating_sub(1)
             .max(self.first_visible_scope);
-        let from_outside = self.random.chance(25);
+        let from_outer_scope = self.random.chance(25);
         let mut found: Vec<&Expression> = Vec::new();
         for (level, scope) in self
             .scopes
@@ -104,19 +104,19 @@ impl<'a> Generator<'a> {
             .skip(self.first_visible_scope)
         {
             let is_inner = level == innermost;
-            if is_inner != from_outside {
+            if is_inner != from_outer_scope {
                 let fits = |leaf: &&Expression| leaf.ty == ty && (is_inner || leaf.is_column);
                 found.extend(scope.iter().filter(fits));
             }
         }
         match self.random.pick(&found) {
             Some(&leaf) => self.after_writes(leaf),
-            None if !from_outside || self.random.chance(30) => self.constant(ty),
+            None if !from_outer_scope || self.random.chance(30) => self.constant(ty),
             None => self.innermost(ty),
         }
     }
 
-    /// A leaf with the bits that it may have by now: any of them may stand for a key.
+    /// Raises a leaf's magnitude bound if writes may have enlarged the keys: any leaf may hold a key.
     fn after_writes(&self, leaf: &Expression) -> Expression {
         let least = if self.has_large_keys {
             LARGE_KEY_BITS

@@ -1,4 +1,4 @@
-//! GROUP BY with its sets, HAVING, aggregates and windows.
+//! Generates GROUP BY with grouping sets, HAVING, aggregates and windows.
 //!
 //! An aggregate or a window is generated first and then offered to expressions like a column, so a grouped
 //! query is valid by construction.
@@ -136,7 +136,7 @@ impl Generator<'_> {
 
     fn aggregate(&mut self, (form, ty, arguments): Call, depth: usize) -> Expression {
         // An aggregate whose arguments name outer columns alone belongs to the outer query.
-        let floor = std::mem::replace(
+        let saved_first_visible = std::mem::replace(
             &mut self.first_visible_scope,
             self.scopes.len().saturating_sub(1),
         );
@@ -166,7 +166,7 @@ impl Generator<'_> {
             ),
             false => Tree::empty(),
         };
-        self.first_visible_scope = floor;
+        self.first_visible_scope = saved_first_visible;
         parts.push(filter);
         Expression::form(ty, &format!("{form}{{}}"), parts)
             .with_magnitude_bits(aggregate_bits(form, ty))
@@ -187,14 +187,14 @@ impl Generator<'_> {
             };
             keys.push(key);
         }
-        let mut offered: Vec<Expression> = (0..2 + self.random.below(3))
+        let mut group_scope: Vec<Expression> = (0..2 + self.random.below(3))
             .map(|_| self.any_aggregate(depth))
             .collect();
-        offered.extend(keys.iter().cloned());
+        group_scope.extend(keys.iter().cloned());
         let names: Vec<Tree> = keys.iter().map(|key| key.tree.clone()).collect();
         let by = match names.len() {
             0 => Tree::empty(),
-            // Under grouping sets PostgreSQL 15 takes columns for one that a subquery copies from one,
+            // Under grouping sets PostgreSQL 15 conflates subquery outputs that copy the same column,
             // and NOT makes another expression of a condition that is a key.
             _ if is_table(from) && keys.iter().all(|key| key.ty != Bool) => self.grouping(names),
             _ => Tree::form(
@@ -203,7 +203,7 @@ impl Generator<'_> {
                 vec![Tree::list(", ", 1, names)],
             ),
         };
-        self.replace_scope(offered);
+        self.replace_scope(group_scope);
         let having = match self.random.chance(25) {
             true => Tree::optional(" HAVING {}", vec![self.value(Bool, depth.min(1)).tree]),
             false => Tree::empty(),
@@ -222,8 +222,8 @@ impl Generator<'_> {
         Tree::form(Role::Plain, form, parts)
     }
 
-    /// An expression to group by, in one piece: the select list repeats it. It names a column, since
-    /// a constant would be the number of an output.
+    /// An expression to group by, as text that does not shrink: the select list repeats it. It names a
+    /// column, since a constant would be the number of an output.
     fn group_expression(&mut self) -> Expression {
         let leaves = self.scopes.last().cloned().unwrap_or_default();
         let Some(leaf) = self.random.pick(&leaves) else {
@@ -379,6 +379,7 @@ impl Generator<'_> {
     }
 }
 
+/// An upper bound on the bits of the magnitude of an aggregate's integer result.
 fn aggregate_bits(form: &str, ty: Type) -> u32 {
     let is_any_value = form.starts_with("min") || form.starts_with("bit_");
     match ty {

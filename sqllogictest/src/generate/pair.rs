@@ -9,9 +9,9 @@ use crate::server::{Engine, Server, ServerFailure};
 use crate::wire::{Address, WireError};
 
 /// How long either server may compute a statement.
-const STATEMENT_MAX: &str = "10s";
+const STATEMENT_TIMEOUT: &str = "10s";
 /// PostgreSQL JIT-compiles statements over tables without statistics, which takes longer than running them.
-const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_MAX), ("jit", "off")];
+const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_TIMEOUT), ("jit", "off")];
 
 /// Why a comparison cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -48,8 +48,9 @@ impl Answers {
 pub(super) struct Pair {
     postgres: Session,
     pontoon: Session,
-    /// `None` where the caller named a server that runs already.
+    /// The Pontoon server; `None` if the caller named one that is already running.
     server: Option<Server>,
+    /// The PostgreSQL server, which stops when it is dropped.
     _reference: Server,
     encodings: Encodings,
     /// How often Pontoon had to be started again.
@@ -212,7 +213,7 @@ fn encodings(postgres: &mut Session) -> Result<Encodings, WireError> {
     let mut found = Encodings::new();
     for ty in TYPES {
         for value in ty.values() {
-            // A parameter has no length that blanks would fill it up to.
+            // A parameter has no typmod, so it is not padded.
             let sql = match ty {
                 Type::Char => format!("SELECT {}::bpchar", quoted(value)),
                 _ => format!("SELECT {}", literal(ty, value)),

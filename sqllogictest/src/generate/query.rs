@@ -1,4 +1,4 @@
-//! Queries: SELECT in all its forms, set operations, WITH, and the order and limit of the whole.
+//! Generates queries: SELECT, set operations, WITH, ORDER BY and LIMIT.
 
 use super::from::scope;
 use super::generator::{Field, Generator, Relation};
@@ -39,6 +39,7 @@ impl Shape {
 pub(super) struct Query {
     pub(super) tree: Tree,
     pub(super) fields: Vec<Field>,
+    /// An upper bound on its row count.
     pub(super) rows: u64,
 }
 
@@ -54,11 +55,11 @@ impl Generator<'_> {
     /// A query without WITH of its own.
     fn body(&mut self, shape: &Shape, depth: usize) -> Query {
         let mut shape = shape.clone();
-        let is_set = depth > 0 && self.random.chance(14);
+        let is_set_operation = depth > 0 && self.random.chance(14);
         let is_limited = self.random.chance(25);
-        shape.is_distinct_on = !is_set && self.random.chance(5);
-        shape.is_canonical |= is_set || is_limited || shape.is_distinct_on;
-        let mut query = match is_set {
+        shape.is_distinct_on = !is_set_operation && self.random.chance(5);
+        shape.is_canonical |= is_set_operation || is_limited || shape.is_distinct_on;
+        let mut query = match is_set_operation {
             true => self.set_operation(&shape, depth - 1),
             false => self.select(&shape, depth),
         };
@@ -73,7 +74,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Columns of these types, for IN and its relatives; a single row or none is not promised.
+    /// A subquery with columns of these types and any number of rows, for IN, ANY, ALL and EXISTS.
     pub(super) fn subquery(&mut self, types: &[Type], depth: usize) -> Tree {
         let shape = match types {
             [] => Shape::default(),
@@ -128,7 +129,7 @@ impl Generator<'_> {
     }
 
     fn with(&mut self, shape: &Shape, depth: usize) -> Query {
-        let known = self.ctes.len();
+        let outer_cte_count = self.ctes.len();
         let is_recursive = self.random.chance(20);
         let mut definitions = Vec::new();
         for _ in 0..1 + self.random.below(2) {
@@ -149,7 +150,7 @@ impl Generator<'_> {
             });
         }
         let mut query = self.body(shape, depth - 1);
-        self.ctes.truncate(known);
+        self.ctes.truncate(outer_cte_count);
         let form = match is_recursive {
             true => "WITH RECURSIVE {} ",
             false => "WITH {} ",
@@ -298,8 +299,8 @@ impl Generator<'_> {
                 }
                 _ => Tree::empty(),
             };
-            let is_free = shape.types.is_none() && !shape.is_named && !shape.is_canonical;
-            let items = match is_free && group.parts.is_empty() && generator.random.chance(10) {
+            let allows_star = shape.types.is_none() && !shape.is_named && !shape.is_canonical;
+            let items = match allows_star && group.parts.is_empty() && generator.random.chance(10) {
                 true => (outputs(vec![Tree::text("*")]), Vec::new()),
                 false => generator.items(shape, depth),
             };

@@ -13,7 +13,7 @@ use super::table::{NAMES, Table};
 use crate::wire::Address;
 
 /// Statements over the same tables.
-const STATEMENTS_A_ROUND: usize = 30;
+const STATEMENTS_PER_ROUND: usize = 30;
 /// Rounds between two lines of progress.
 const PROGRESS_ROUNDS: u64 = 100;
 /// Percentage of rounds that have one large table.
@@ -59,20 +59,20 @@ pub struct Findings {
 ///
 /// # Errors
 /// When a server cannot be started, or PostgreSQL's session ends.
-pub fn generate(plan: &GenerateOptions) -> Result<Findings, ComparisonFailure> {
+pub fn generate(options: &GenerateOptions) -> Result<Findings, ComparisonFailure> {
     let started = Instant::now();
     let mut run = Run {
-        pair: Pair::start(plan.pontoon.clone())?,
+        pair: Pair::start(options.pontoon.clone())?,
         findings: Findings::default(),
-        kinds: HashMap::new(),
+        counts_by_kind: HashMap::new(),
         zone: ZONES[0],
     };
     let mut done = 0;
     let mut round = 0_u64;
-    while done < plan.statements {
-        let seed = plan.seed.wrapping_mul(1_000_003).wrapping_add(round);
+    while done < options.statements {
+        let seed = options.seed.wrapping_mul(1_000_003).wrapping_add(round);
         round += 1;
-        done += run.round(seed, plan)?;
+        done += run.round(seed, options)?;
         if round.is_multiple_of(PROGRESS_ROUNDS) {
             let Findings {
                 different, slow, ..
@@ -98,13 +98,13 @@ pub fn generate(plan: &GenerateOptions) -> Result<Findings, ComparisonFailure> {
 struct Run {
     pair: Pair,
     findings: Findings,
-    kinds: HashMap<Kind, usize>,
+    counts_by_kind: HashMap<Kind, usize>,
     zone: &'static str,
 }
 
 impl Run {
     /// One set of tables; returns the number of statements.
-    fn round(&mut self, seed: u64, plan: &GenerateOptions) -> Result<usize, ComparisonFailure> {
+    fn round(&mut self, seed: u64, options: &GenerateOptions) -> Result<usize, ComparisonFailure> {
         let mut random = Random::new(seed);
         let has_large = random.chance(LARGE_PERCENT);
         let tables: Vec<Table> = NAMES
@@ -126,20 +126,21 @@ impl Run {
             self.findings.different += 1;
             return Ok(1);
         }
-        for number in 0..STATEMENTS_A_ROUND as u64 {
+        for number in 0..STATEMENTS_PER_ROUND as u64 {
             let statement = generate_statement(&tables, seed ^ ((number + 1) << 40));
             let sql = statement.tree.sql();
-            if plan.left_out.iter().any(|text| sql.contains(text)) {
+            if options.left_out.iter().any(|text| sql.contains(text)) {
                 continue;
             }
             if self.compare(&tables, statement, seed)? {
                 self.pair.recreate_tables(&tables)?.ok();
             }
         }
-        Ok(STATEMENTS_A_ROUND)
+        Ok(STATEMENTS_PER_ROUND)
     }
 
-    /// True where the tables have changed meanwhile.
+    /// Runs a statement on both servers and reports a difference. Returns whether the tables must be
+    /// recreated.
     fn compare(
         &mut self,
         tables: &[Table],
@@ -165,7 +166,7 @@ impl Run {
         };
         self.findings.compared += 1;
         self.findings.different += 1;
-        let count = self.kinds.entry(kind.clone()).or_default();
+        let count = self.counts_by_kind.entry(kind.clone()).or_default();
         *count += 1;
         if *count > SHOWN_MAX {
             return Ok(is_script || kind == Kind::SessionLost);

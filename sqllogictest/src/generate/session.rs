@@ -44,7 +44,7 @@ pub(super) struct Answer {
 }
 
 /// How long an answer may take; the server ends a statement long before.
-const ANSWER_MAX: Duration = Duration::from_secs(90);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A session that is opened again when it is lost.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Session {
     pub(super) fn open(address: Address, setting: &str) -> Result<Self, WireError> {
         let settings = [setting.to_owned(), "SET timezone = 'UTC'".to_owned()];
         let address = Address {
-            wait_max: ANSWER_MAX,
+            wait_max: ANSWER_TIMEOUT,
             ..address
         };
         Ok(Self {
@@ -75,17 +75,17 @@ impl Session {
         })
     }
 
-    /// Sets the time zone, also of later sessions.
+    /// Runs `zone`, a `SET timezone` statement, now and after every reconnect.
     pub(super) fn set_zone(&mut self, zone: &str) -> Result<(), WireError> {
         self.settings[1] = zone.to_owned();
         self.reset()?;
         self.run(zone)
     }
 
-    /// Goes on at another server.
+    /// Reconnects to another server.
     pub(super) fn move_to(&mut self, address: Address) -> Result<(), WireError> {
         self.address = Address {
-            wait_max: ANSWER_MAX,
+            wait_max: ANSWER_TIMEOUT,
             ..address
         };
         self.client = connect(&self.address, &self.settings)?;

@@ -1,4 +1,4 @@
-//! Makes a differing case smaller while the difference stays.
+//! Minimizes a statement and its tables as long as Pontoon and PostgreSQL still answer differently.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// All of it as psql takes it.
+    /// A psql script that reproduces the case.
     pub(super) fn script(&self) -> String {
         let tables: String = self.tables.iter().map(Table::script).collect();
         tables + &self.statement.script()
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_keeps_its_least() {
+    fn a_list_keeps_its_minimum_length() {
         let elements = vec![Tree::text("1"), Tree::text("2")];
         assert_eq!(smaller(&Tree::list(", ", 1, elements.clone())).len(), 2);
         assert!(smaller(&Tree::list(", ", 2, elements)).is_empty());

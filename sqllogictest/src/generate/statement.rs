@@ -1,4 +1,4 @@
-//! A generated step: a statement, a statement with parameters, or several in a row.
+//! A generated test input: a statement, a prepared statement, or a script of several statements ("steps").
 
 use std::collections::HashMap;
 
@@ -26,7 +26,7 @@ pub(super) struct Prepared {
     pub(super) returns_binary: bool,
 }
 
-/// The binary form of a value, as PostgreSQL writes it.
+/// PostgreSQL's binary form of each value, by type name and text form.
 pub(super) type Encodings = HashMap<(&'static str, &'static str), Vec<u8>>;
 
 impl Statement {

@@ -1,4 +1,4 @@
-//! Tables that live for a few statements: their columns, constraints and rows.
+//! Random tables for one round of generated statements: their columns, constraints and rows.
 
 use super::random::Random;
 use super::tree::Tree;
@@ -56,7 +56,7 @@ impl Column {
         let never_null = ["NOT NULL", "PRIMARY KEY"];
         self.constraints
             .iter()
-            .any(|rule| never_null.contains(&rule.as_str()))
+            .any(|constraint| never_null.contains(&constraint.as_str()))
     }
 
     /// An INSERT that leaves it out fails.
@@ -64,7 +64,7 @@ impl Column {
         let has_default = self
             .constraints
             .iter()
-            .any(|rule| rule.starts_with("DEFAULT"));
+            .any(|constraint| constraint.starts_with("DEFAULT"));
         self.is_not_null() && !has_default
     }
 }
@@ -79,7 +79,7 @@ impl Table {
             name: "k",
             ty: Type::Int4,
             declared: "int4",
-            constraints: key_rules(random),
+            constraints: key_constraints(random),
             is_indexed: false,
         }];
         for _ in 0..1 + random.below(6) {
@@ -130,7 +130,7 @@ impl Table {
         rules
             .unwrap_or_default()
             .iter()
-            .any(|rule| unique.contains(&rule.as_str()))
+            .any(|constraint| unique.contains(&constraint.as_str()))
     }
 
     /// The statements that make it, without its rows.
@@ -172,7 +172,7 @@ impl Table {
         out
     }
 
-    /// All of it as psql takes it.
+    /// A psql script that creates and fills the table.
     pub(super) fn script(&self) -> String {
         let mut out = self.definition().join(";\n") + ";\n";
         if self.rows.len() > INSERTED_ROWS_MAX {
@@ -193,14 +193,14 @@ impl Table {
     }
 }
 
-fn key_rules(random: &mut Random) -> Vec<String> {
+fn key_constraints(random: &mut Random) -> Vec<String> {
     let rules: &[&str] = match random.below(10) {
         0..=4 => &["PRIMARY KEY"],
         5 => &["UNIQUE"],
         6 => &["NOT NULL"],
         _ => &[],
     };
-    rules.iter().map(|rule| (*rule).to_owned()).collect()
+    rules.iter().map(|constraint| (*constraint).to_owned()).collect()
 }
 
 fn column(ty: Type, random: &mut Random) -> Column {

@@ -1,7 +1,7 @@
 //! A statement as a tree of text, with a shrinking rule at each node.
 //!
-//! The tree knows no grammar beyond that. A smaller tree may be refused by PostgreSQL; both servers
-//! then refuse it alike and the smaller tree is dropped.
+//! Shrinking minimizes a statement that Pontoon and PostgreSQL answer differently. The tree has no grammar,
+//! so a smaller tree may be invalid SQL; both servers then reject it and it is discarded.
 
 use std::borrow::Cow;
 
@@ -102,7 +102,7 @@ impl Tree {
         out
     }
 
-    /// The same text in one piece: for expressions that must stay equal in two places.
+    /// The same text as a node that does not shrink: for expressions that must stay equal in two places.
     pub(super) fn frozen(&self) -> Self {
         Self::text(self.sql())
     }
@@ -142,7 +142,7 @@ impl Tree {
         1 + self.children().map(Self::size).sum::<usize>()
     }
 
-    /// The node with this number, counted from the root downwards.
+    /// The node with this number, counted in preorder from 0.
     pub(super) fn at_mut(&mut self, index: usize) -> Option<&mut Self> {
         let mut before = index;
         self.after(&mut before)

@@ -1,10 +1,10 @@
 //! The types that generated statements use, and the values that their columns hold.
 //!
-//! Values collide on purpose, and include the empty, the extreme and the equal that looks different.
+//! Values collide on purpose, and include empty values, extremes, and equal values with different text.
 
 use super::tree::{Role, Tree};
 
-/// A type that both servers have.
+/// A type that Pontoon and PostgreSQL both have. Plurals are arrays: `Int4s` is `int4[]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Type {
     Int2,
@@ -100,7 +100,7 @@ impl Type {
         }
     }
 
-    /// The type's number.
+    /// The type's OID.
     pub(super) fn oid(self) -> u32 {
         match self {
             Self::Int2 => 21,
@@ -347,7 +347,7 @@ pub(super) struct Expression {
     pub(super) magnitude_bits: u32,
     /// Equal values are written alike, even if the type has multiple forms.
     pub(super) is_canonical: bool,
-    /// May be named by a subquery.
+    /// It is a qualified column reference, which a subquery may use too.
     pub(super) is_column: bool,
 }
 
@@ -375,7 +375,7 @@ impl Expression {
     }
 
     /// The same value in the one form that all its equals have. The wrapper does not shrink: without
-    /// it the answer would be open.
+    /// it the answer would be unspecified.
     pub(super) fn canonical(self) -> Self {
         let form = match self.ty {
             Type::Numeric => "round({}, 4)",

@@ -1,4 +1,4 @@
-//! Generates top-level statements: a query, a prepared statement with its executions, or a script.
+//! Generates top-level statements: a query, or a prepared statement with its executions.
 
 use super::from::scope;
 use super::generator::{DEPTHS, Generator};
@@ -9,7 +9,7 @@ use super::tree::{Role, Tree};
 use super::types::Type;
 
 impl Generator<'_> {
-    /// A query whose order counts in some cases.
+    /// A top-level query, sometimes ordered by all columns so that the row order is compared too.
     pub(super) fn whole_query(&mut self) -> Tree {
         let shape = Shape {
             is_canonical: self.random.chance(40),

@@ -10,8 +10,7 @@ use super::table::{Column, Table};
 use super::tree::{Part, Role, Tree};
 use super::types::{Expression, Type};
 
-/// The keys that the first INSERT of a script adds begin here; each further one begins four times as
-/// high, above all that copies of earlier rows have.
+/// The keys that the n-th write of a script inserts begin at this times 4^n, above those of earlier inserts.
 const FIRST_KEY: usize = 10_000;
 /// Updates move keys up by this, which keeps them apart.
 const KEY_STEP: usize = 100_000_000;
@@ -54,7 +53,7 @@ impl Generator<'_> {
         }
     }
 
-    /// A change within a savepoint, an error in half of the cases, and the way back.
+    /// A change within a savepoint, an error in half of the cases, then ROLLBACK TO or RELEASE.
     fn savepoint(&mut self, number: usize) -> Vec<Tree> {
         let mut steps = vec![Tree::text("SAVEPOINT s")];
         steps.extend(self.change(number));
@@ -73,7 +72,7 @@ impl Generator<'_> {
         steps
     }
 
-    /// A write and the table after it.
+    /// A write and a SELECT of its table. `number` is its position in the script, which determines new keys.
     fn change(&mut self, number: usize) -> Vec<Tree> {
         let tables = self.tables;
         let Some(table) = self.random.pick(tables) else {
@@ -169,9 +168,9 @@ impl Generator<'_> {
                 vec![Tree::list(", ", 1, values)],
             ));
         }
-        let mut offered = scope(&fields(table, table.name));
-        offered.extend(scope(&fields(table, "excluded")));
-        self.scopes.push(offered);
+        let mut in_scope = scope(&fields(table, table.name));
+        in_scope.extend(scope(&fields(table, "excluded")));
+        self.scopes.push(in_scope);
         let action = match self.random.pick(&columns) {
             Some(column) if self.random.chance(75) => {
                 let value = self.assigned(column);
@@ -210,9 +209,9 @@ impl Generator<'_> {
                 .map(|other| self.aliased_table(other)),
             false => None,
         };
-        let mut offered = scope(&target.fields);
-        offered.extend(other.iter().flat_map(|other| scope(&other.fields)));
-        self.scopes.push(offered);
+        let mut in_scope = scope(&target.fields);
+        in_scope.extend(other.iter().flat_map(|other| scope(&other.fields)));
+        self.scopes.push(in_scope);
         let (values, filter) = self.with_outer_rows(target.rows, |generator| {
             let mut values = Vec::new();
             for column in &columns {
@@ -259,12 +258,12 @@ impl Generator<'_> {
                 .map(|other| self.aliased_table(other)),
             false => None,
         };
-        let mut offered = scope(&target.fields);
-        offered.extend(other.iter().flat_map(|other| scope(&other.fields)));
+        let mut in_scope = scope(&target.fields);
+        in_scope.extend(other.iter().flat_map(|other| scope(&other.fields)));
         let rows = other
             .iter()
             .fold(target.rows, |rows, other| rows * other.rows.max(1));
-        self.scopes.push(offered);
+        self.scopes.push(in_scope);
         let filter = self.with_outer_rows(rows, |generator| generator.value(Type::Bool, 2).tree);
         self.scopes.pop();
         let alias = alias_of(&target);

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A small file system in memory, gone with its handle.
+/// A small file system in memory, unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk(PathBuf);
 

@@ -13,8 +13,8 @@ use super::postgres::PostgresCluster;
 use crate::wire::{Address, Client, WireError};
 
 /// How long a server may take from its start to its first answer.
-const START_MAX: Duration = Duration::from_secs(60);
-/// Pause between two looks at a starting server.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Polling interval while a server starts.
 const START_POLL: Duration = Duration::from_millis(10);
 
 /// Which database answers.
@@ -155,7 +155,7 @@ impl Server {
     }
 }
 
-/// Ports that are drawn begin here.
+/// The lowest port that [`free_port`] picks.
 const PORTS_FROM: u16 = 10_000;
 /// The usual start of the ephemeral port range.
 const EPHEMERAL_PORT_MIN: u16 = 32_768;
@@ -169,10 +169,10 @@ pub(super) fn free_port() -> Result<u16, ServerFailure> {
     static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
     const RECENT_MAX: usize = 64;
     let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
-    let outgoing = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok();
-    let outgoing = outgoing.and_then(|range| range.split_whitespace().next()?.parse().ok());
-    let below = outgoing.unwrap_or(EPHEMERAL_PORT_MIN);
-    let count = below.saturating_sub(PORTS_FROM).max(1);
+    let ephemeral = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok();
+    let ephemeral = ephemeral.and_then(|range| range.split_whitespace().next()?.parse().ok());
+    let ephemeral_min = ephemeral.unwrap_or(EPHEMERAL_PORT_MIN);
+    let count = ephemeral_min.saturating_sub(PORTS_FROM).max(1);
     let mut last = None;
     for draw in 0..DRAWS_MAX {
         // A new hasher has a random key, so concurrent test processes draw different ports.
@@ -223,8 +223,8 @@ pub(super) fn wait_until(
                 output: log_tail(),
             });
         }
-        if started.elapsed() > START_MAX {
-            return Err(ServerFailure::Timeout(START_MAX));
+        if started.elapsed() > START_TIMEOUT {
+            return Err(ServerFailure::Timeout(START_TIMEOUT));
         }
         std::thread::sleep(START_POLL);
     }

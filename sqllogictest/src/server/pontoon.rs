@@ -30,11 +30,11 @@ pub fn pontoon_binary() -> PathBuf {
 }
 
 /// How long a node may take to end.
-const END_MAX: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Polling interval while waiting for a node to exit.
-const END_POLL: Duration = Duration::from_millis(5);
-/// How long a page may take.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const EXIT_POLL: Duration = Duration::from_millis(5);
+/// The read timeout of an HTTP request to the admin port.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where a node runs.
 #[derive(Debug, Clone)]
@@ -60,7 +60,7 @@ impl NodeHost {
 #[derive(Debug)]
 pub struct PontoonNode {
     child: Child,
-    home: NodeHost,
+    node_host: NodeHost,
     data_dir: PathBuf,
     log: PathBuf,
     ports: Ports,
@@ -87,7 +87,7 @@ impl Ports {
     /// The body of an admin page.
     fn admin_page(self, host: &str, path: &str) -> std::io::Result<String> {
         let mut stream = TcpStream::connect((host, self.admin))?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        stream.set_read_timeout(Some(ADMIN_TIMEOUT))?;
         write!(stream, "GET {path} HTTP/1.1\r\n\r\n")?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer)?;
@@ -140,22 +140,22 @@ impl PontoonNode {
         Self::start_at(NodeHost::local(), data_dir, flags)
     }
 
-    /// Starts a node elsewhere than on the loopback, with no flags but these.
+    /// Starts a node on the given host, with no flags but these.
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
     pub fn start_at(
-        home: NodeHost,
+        node_host: NodeHost,
         data_dir: &Path,
         flags: &[&str],
     ) -> Result<Self, ServerFailure> {
         let log = data_dir.with_extension("log");
         let ports = Ports::free()?;
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        let child = spawn(&home, data_dir, &log, ports, &flags)?;
+        let child = spawn(&node_host, data_dir, &log, ports, &flags)?;
         let mut node = Self {
             child,
-            home,
+            node_host,
             data_dir: data_dir.to_owned(),
             log,
             ports,
@@ -178,7 +178,7 @@ impl PontoonNode {
     /// [`PontoonNode::expect_refusal`] with other flags than `--insecure`.
     ///
     /// # Errors
-    /// As there.
+    /// As [`PontoonNode::expect_refusal`].
     pub fn expect_refusal_with(
         data_dir: &Path,
         flags: &[&str],
@@ -221,7 +221,7 @@ impl PontoonNode {
         Ok(())
     }
 
-    /// Asks the process to end in good order.
+    /// Sends SIGTERM for a graceful shutdown.
     ///
     /// # Errors
     /// When the signal cannot be sent.
@@ -239,14 +239,14 @@ impl PontoonNode {
     /// When it cannot be waited for, or does not end.
     pub fn wait_for_end(&mut self) -> Result<Option<i32>, ServerFailure> {
         let since = Instant::now();
-        while since.elapsed() < END_MAX {
+        while since.elapsed() < EXIT_TIMEOUT {
             let status = self.child.try_wait();
             if let Some(status) = status.map_err(ServerFailure::io("wait for the node"))? {
                 return Ok(status.code());
             }
-            std::thread::sleep(END_POLL);
+            std::thread::sleep(EXIT_POLL);
         }
-        Err(ServerFailure::Timeout(END_MAX))
+        Err(ServerFailure::Timeout(EXIT_TIMEOUT))
     }
 
     /// All of its log.
@@ -269,7 +269,7 @@ impl PontoonNode {
     /// When the binary is missing.
     pub fn spawn_again(&mut self) -> Result<(), ServerFailure> {
         self.child = spawn(
-            &self.home,
+            &self.node_host,
             &self.data_dir,
             &self.log,
             self.ports,
@@ -295,26 +295,26 @@ impl PontoonNode {
     /// Where it listens for SQL.
     pub fn address(&self) -> Address {
         Address {
-            host: self.home.host.clone(),
+            host: self.node_host.host.clone(),
             ..Address::local(self.ports.sql)
         }
     }
 
     /// Where it listens for other nodes, `host:port`.
     pub fn rpc_address(&self) -> String {
-        format!("{}:{}", self.home.host, self.ports.rpc)
+        format!("{}:{}", self.node_host.host, self.ports.rpc)
     }
 
-    /// Where it serves its pages, `host:port`.
+    /// Where it serves its admin pages over HTTP, `host:port`.
     pub fn admin_address(&self) -> String {
-        format!("{}:{}", self.home.host, self.ports.admin)
+        format!("{}:{}", self.node_host.host, self.ports.admin)
     }
 
     /// The body of one of the admin pages.
     ///
     /// Fails if the node does not respond.
     pub fn admin_page(&self, path: &str) -> Result<String, ServerFailure> {
-        let page = self.ports.admin_page(&self.home.host, path);
+        let page = self.ports.admin_page(&self.node_host.host, path);
         page.map_err(ServerFailure::io("read an admin page"))
     }
 
@@ -357,7 +357,7 @@ impl PontoonNode {
         }
     }
 
-    /// Whether a thread of long statements is runnable at this moment.
+    /// Whether a thread of the pool for long-running statements is runnable at this moment.
     pub fn is_computing(&self) -> bool {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
         threads.into_iter().flatten().flatten().any(|thread| {
@@ -382,10 +382,10 @@ impl PontoonNode {
         in_a_row == SAMPLES
     }
 
-    fn status_kib(&self, figure: &str) -> Result<u64, ServerFailure> {
+    fn status_kib(&self, field: &str) -> Result<u64, ServerFailure> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()));
         let kib = status.and_then(|status| {
-            let line = status.lines().find_map(|line| line.strip_prefix(figure));
+            let line = status.lines().find_map(|line| line.strip_prefix(field));
             let kib = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
             kib.ok_or_else(|| std::io::Error::other("the process has ended"))
         });
@@ -404,7 +404,7 @@ impl PontoonNode {
 
     fn wait(&mut self) -> Result<(), ServerFailure> {
         let (ports, log) = (self.ports, self.log.clone());
-        let (host, address) = (self.home.host.clone(), self.address());
+        let (host, address) = (self.node_host.host.clone(), self.address());
         let holds_data_only = is_data_only(&self.flags);
         let is_ready = || match holds_data_only {
             true => ports
@@ -430,7 +430,7 @@ impl Drop for PontoonNode {
 }
 
 fn spawn(
-    home: &NodeHost,
+    node_host: &NodeHost,
     data_dir: &Path,
     log: &Path,
     ports: Ports,
@@ -445,7 +445,7 @@ fn spawn(
     let errors = output
         .try_clone()
         .map_err(ServerFailure::io("share the log"))?;
-    let mut command = match home.wrapper.as_slice() {
+    let mut command = match node_host.wrapper.as_slice() {
         [] => Command::new(&binary),
         [program, arguments @ ..] => {
             let mut command = Command::new(program);
@@ -453,7 +453,7 @@ fn spawn(
             command
         }
     };
-    let listen = |port: u16| format!("{}:{port}", home.host);
+    let listen = |port: u16| format!("{}:{port}", node_host.host);
     command
         .arg("start")
         .arg("--data-dir")

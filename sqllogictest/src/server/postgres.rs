@@ -1,7 +1,7 @@
 //! A temporary PostgreSQL cluster, which is removed on drop.
 //!
-//! PostgreSQL refuses to run as root, so as root the account `postgres` runs it. fsync is off:
-//! this cluster is a judge of answers, never of speed.
+//! PostgreSQL refuses to run as root, so as root the account `postgres` runs it. fsync is off: this cluster
+//! is the reference for results, not for performance.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -110,10 +110,10 @@ impl PostgresCluster {
 impl Drop for PostgresCluster {
     fn drop(&mut self) {
         // SIGQUIT: immediate shutdown of the postmaster with all its children.
-        let asked = Command::new("kill")
+        let kill_status = Command::new("kill")
             .args(["-QUIT", &self.child.id().to_string()])
             .status();
-        if !asked.is_ok_and(|status| status.success()) {
+        if !kill_status.is_ok_and(|status| status.success()) {
             let _ = self.child.kill();
         }
         let _ = self.child.wait();

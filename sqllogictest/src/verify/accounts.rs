@@ -13,7 +13,7 @@ const TOTAL: i64 = 1_200;
 #[derive(Default)]
 pub(super) struct Accounts {
     /// Observed sums that differ from the total.
-    wrong: Mutex<Vec<i64>>,
+    wrong_sums: Mutex<Vec<i64>>,
 }
 
 fn sum(client: &mut Client, condition: &str) -> Result<i64, WireError> {
@@ -52,7 +52,7 @@ impl Checker for Accounts {
                 Ok(())
             });
             if ended.txn_outcome == TxnOutcome::Committed && seen != TOTAL {
-                locked(&self.wrong).push(seen);
+                locked(&self.wrong_sums).push(seen);
             }
             return;
         }
@@ -79,9 +79,9 @@ impl Checker for Accounts {
         if level < Level::RepeatableRead {
             return Ok(Vec::new());
         }
-        let seen = locked(&self.wrong).clone().into_iter().chain([last]);
-        let wrong = seen.filter(|sum| *sum != TOTAL);
-        Ok(wrong
+        let seen = locked(&self.wrong_sums).clone().into_iter().chain([last]);
+        let wrong_sums = seen.filter(|sum| *sum != TOTAL);
+        Ok(wrong_sums
             .map(|sum| format!("{sum} in all accounts, not {TOTAL}"))
             .collect())
     }

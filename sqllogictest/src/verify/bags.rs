@@ -1,4 +1,6 @@
 //! Checks inserts into a set: it contains every acknowledged value and no failed one.
+//!
+//! A value (a "thing") becomes a row of `things`, or is appended to the list in a row of `bags`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -9,11 +11,12 @@ use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
 /// Maximum number of values in one row of `bags`, which is read and written whole.
-const BAG: u64 = 200;
+const BAG_VALUES_MAX: u64 = 200;
 
 /// The checker.
 #[derive(Default)]
 pub(super) struct Bags {
+    /// The last value allocated.
     things: AtomicU64,
     outcomes: Mutex<BTreeMap<i64, TxnOutcome>>,
 }
@@ -46,7 +49,7 @@ impl Checker for Bags {
                 .0
                 .txn_outcome
         } else {
-            let bag = thing / BAG;
+            let bag = thing / BAG_VALUES_MAX;
             let ended = worker.transaction(|client| {
                 let found = client.scalar(&format!("SELECT things FROM bags WHERE bag = {bag}"))?;
                 client.query(&match found {
@@ -66,22 +69,22 @@ impl Checker for Bags {
         let all = "SELECT id FROM things UNION ALL \
                    SELECT unnest(string_to_array(things, ','))::bigint FROM bags";
         let found = numbers(&client.query(all)?);
-        let there: BTreeSet<i64> = found.iter().copied().collect();
-        let mut wrong = Vec::new();
-        if there.len() < found.len() {
-            wrong.push("something is there twice".to_owned());
+        let present: BTreeSet<i64> = found.iter().copied().collect();
+        let mut anomalies = Vec::new();
+        if present.len() < found.len() {
+            anomalies.push("something is there twice".to_owned());
         }
         for (thing, txn_outcome) in &*locked(&self.outcomes) {
-            match (txn_outcome, there.contains(thing)) {
+            match (txn_outcome, present.contains(thing)) {
                 (TxnOutcome::Committed, false) if level >= Level::RepeatableRead => {
-                    wrong.push(format!("{thing} was acknowledged and is not there"));
+                    anomalies.push(format!("{thing} was acknowledged and is not there"));
                 }
                 (TxnOutcome::Aborted, true) => {
-                    wrong.push(format!("{thing} has failed and is there"))
+                    anomalies.push(format!("{thing} has failed and is there"))
                 }
                 _ => {}
             }
         }
-        Ok(wrong)
+        Ok(anomalies)
     }
 }

@@ -1,4 +1,4 @@
-//! Checks rows that one client writes in sequence: a reader that sees one sees all earlier ones.
+//! Checks rows that one client writes in sequence (a chain): a reader that sees one sees all earlier ones.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use crate::wire::{Client, WireError};
 /// Ranges over which the rows of a chain are spread, one after the other.
 const SLOTS: u64 = 5;
 
-/// Rows that a client may write while another one looks for some.
+/// How many rows ahead of the writer a reader may start.
 const AHEAD: u64 = 16;
 
 /// The checker.
 #[derive(Default)]
 pub(super) struct Chains {
-    /// How many rows each client has begun to write; all but the last are there.
+    /// How many rows each client has begun to write; all but the last are committed.
     begun: Mutex<Vec<u64>>,
-    wrong: Mutex<Vec<String>>,
+    anomalies: Mutex<Vec<String>>,
 }
 
 impl Chains {
@@ -42,7 +42,7 @@ impl Chains {
         if worker.statement(&insert).0.txn_outcome != TxnOutcome::Committed
             && let Some(begun) = locked(&self.begun).get_mut(chain)
         {
-            // The same one is written until it is there.
+            // Retry the same row until it commits.
             *begun -= 1;
         }
     }
@@ -82,33 +82,32 @@ impl Checker for Chains {
         let Some(begun) = begun.filter(|begun| *begun > 2) else {
             return;
         };
-        // Around where the writer will be when they are looked for: it is to pass two of them between
-        // two looks.
+        // Read near the writer's expected position, so that it may commit two rows between two reads.
         let first = begun - 2 + worker.draw(AHEAD);
         let rows = [first, first + 1, first + 2, first + 3];
-        let mut there = [false; 4];
+        let mut visible = [false; 4];
         // Lets the writer advance between two reads.
         let pause = Duration::from_millis(worker.draw(6));
         let ended = worker.transaction(|client| {
-            for (n, there) in rows.iter().zip(&mut there) {
+            for (n, visible) in rows.iter().zip(&mut visible) {
                 let slot = n % SLOTS;
                 std::thread::sleep(pause);
-                *there = query_i64(client, &format!(
+                *visible = query_i64(client, &format!(
                     "SELECT count(*) FROM chains WHERE slot = {slot} AND chain = {chain} AND n = {n}"
                 ))? > 0;
             }
             Ok(())
         });
-        // None is there after one that is not.
-        let whole = there.is_sorted_by(|earlier, later| earlier >= later);
-        if ended.txn_outcome == TxnOutcome::Committed && !whole {
-            let text = format!("of rows {rows:?} of chain {chain}, these were there: {there:?}");
-            locked(&self.wrong).push(text);
+        // No visible row may follow an invisible one.
+        let is_prefix = visible.is_sorted_by(|earlier, later| earlier >= later);
+        if ended.txn_outcome == TxnOutcome::Committed && !is_prefix {
+            let text = format!("of rows {rows:?} of chain {chain}, these were there: {visible:?}");
+            locked(&self.anomalies).push(text);
         }
     }
 
     fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
-        let wrong = locked(&self.wrong).clone().into_iter();
-        Ok(wrong.filter(|_| level >= Level::RepeatableRead).collect())
+        let anomalies = locked(&self.anomalies).clone().into_iter();
+        Ok(anomalies.filter(|_| level >= Level::RepeatableRead).collect())
     }
 }

@@ -56,18 +56,18 @@ impl Checker for Counts {
 }
 
 fn find_anomalies(numbers: &mut [(TimedOutcome, i64)], level: Level) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut anomalies = Vec::new();
     numbers.sort_unstable_by_key(|(_, n)| *n);
     for pair in numbers.windows(2) {
         if let [(first, a), (second, b)] = pair {
             if a == b && level >= Level::Serializable {
-                wrong.push(format!("{a} was taken twice"));
+                anomalies.push(format!("{a} was taken twice"));
             } else if second.end_ns < first.start_ns && level == Level::Strict {
-                wrong.push(format!("{b} was taken before {a} was asked for"));
+                anomalies.push(format!("{b} was taken before {a} was asked for"));
             }
         }
     }
-    wrong
+    anomalies
 }
 
 #[cfg(test)]

@@ -13,8 +13,8 @@ use crate::wire::{Client, WireError};
 
 /// Steps after which two new rows are written.
 const STEPS: u64 = 12;
-/// The key distance between the rows of the two sides.
-const APART: u64 = 1_000_000;
+/// The key distance between the two rows of a pair, which puts them in different ranges.
+const KEY_DISTANCE: u64 = 1_000_000;
 
 /// The checker.
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl Checker for Forks {
 
     fn step(&self, worker: &mut Worker<'_>) {
         let pair = self.steps.fetch_add(1, Ordering::Relaxed) / STEPS;
-        let rows = [pair, pair + APART];
+        let rows = [pair, pair + KEY_DISTANCE];
         if worker.draw(4) == 0 {
             let row = if worker.draw(2) == 0 {
                 rows[0]
@@ -58,9 +58,9 @@ impl Checker for Forks {
         let second_first = worker.draw(2) == 0;
         // Lets a write happen between the two reads.
         let pause = Duration::from_millis(worker.draw(6));
-        let mut there = [false; 2];
+        let mut visible = [false; 2];
         let ended = worker.transaction(|client| {
-            let mut look = |at: usize| {
+            let mut count_row = |at: usize| {
                 let row = if at == 0 { rows[0] } else { rows[1] };
                 query_i64(
                     client,
@@ -68,16 +68,16 @@ impl Checker for Forks {
                 )
             };
             let order = if second_first { [1, 0] } else { [0, 1] };
-            there[order[0]] = look(order[0])? > 0;
+            visible[order[0]] = count_row(order[0])? > 0;
             std::thread::sleep(pause);
-            there[order[1]] = look(order[1])? > 0;
+            visible[order[1]] = count_row(order[1])? > 0;
             Ok(())
         });
-        if ended.txn_outcome == TxnOutcome::Committed && there[0] != there[1] {
+        if ended.txn_outcome == TxnOutcome::Committed && visible[0] != visible[1] {
             let mut seen = locked(&self.seen);
             let seen = seen.entry(pair).or_default();
-            seen[0] |= there[0];
-            seen[1] |= there[1];
+            seen[0] |= visible[0];
+            seen[1] |= visible[1];
         }
     }
 
@@ -89,7 +89,7 @@ impl Checker for Forks {
             .map(|(n, _)| {
                 format!(
                     "of rows {n} and {}, each was seen without the other",
-                    n + APART
+                    n + KEY_DISTANCE
                 )
             })
             .collect())

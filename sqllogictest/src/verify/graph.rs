@@ -1,4 +1,4 @@
-//! Cycles among transactions that depend on each other.
+//! The dependency graph of transactions, whose cycles are isolation anomalies.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,11 +14,11 @@ pub(super) enum Dependency {
     Wr,
     /// Read-write: the other overwrote a value that it read.
     Rw,
-    /// It was over before the other began.
+    /// Real time: it ended before the other began.
     Time,
 }
 
-/// The dependences between transactions, which are numbers.
+/// The dependencies between transactions, which are identified by their index in the history.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
     edges: BTreeSet<(usize, usize, Dependency)>,
@@ -54,8 +54,7 @@ impl Graph {
         }
     }
 
-    /// Adds the order in time of transactions that began and ended then. Only those edges that the others
-    /// do not imply.
+    /// Adds the real-time edges for `(transaction, start, end)` triples, omitting transitively implied ones.
     pub(super) fn add_times(&mut self, times: &[(usize, u64, u64)]) {
         let mut events = Vec::with_capacity(times.len() * 2);
         for (txn, began, ended) in times {
@@ -131,7 +130,7 @@ impl Graph {
             kinds.contains(dependency) && component.contains(from) && component.contains(to)
         };
         let edges: Vec<_> = self.edges.iter().filter(inside).copied().collect();
-        let without: Vec<Dependency> = kinds
+        let without_rw: Vec<Dependency> = kinds
             .iter()
             .copied()
             .filter(|dependency| *dependency != Dependency::Rw)
@@ -139,7 +138,7 @@ impl Graph {
         // The last kind is the one that this pass adds.
         let new = *kinds.last()?;
         let mut best: Option<Vec<(usize, Dependency)>> = None;
-        for allowed in [without.as_slice(), kinds] {
+        for allowed in [without_rw.as_slice(), kinds] {
             let newest = edges.iter().filter(|edge| edge.2 == new);
             for (from, to, dependency) in newest.take(TRIED_MAX) {
                 let Some(mut path) = shortest_path(&edges, *to, *from, allowed) else {
@@ -180,8 +179,8 @@ fn shortest_path(
     allowed: &[Dependency],
 ) -> Option<Vec<(usize, Dependency)>> {
     let mut predecessors: BTreeMap<usize, (usize, Dependency)> = BTreeMap::new();
-    let mut open = VecDeque::from([from]);
-    while let Some(at) = open.pop_front() {
+    let mut queue = VecDeque::from([from]);
+    while let Some(at) = queue.pop_front() {
         if at == to {
             let mut path = Vec::new();
             let mut at = to;
@@ -198,7 +197,7 @@ fn shortest_path(
         for (_, next, dependency) in next.take_while(|edge| edge.0 == at) {
             if allowed.contains(dependency) && *next != from && !predecessors.contains_key(next) {
                 predecessors.insert(*next, (at, *dependency));
-                open.push_back(*next);
+                queue.push_back(*next);
             }
         }
     }
@@ -218,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn cycles_are_named_by_what_they_are_made_of() {
+    fn cycles_are_named_by_their_dependencies() {
         use Dependency::{Rw, Time, Wr, Ww};
         assert_eq!(named(&[(1, 2, Ww), (2, 3, Rw), (1, 3, Time)]), [""; 0]);
         assert_eq!(named(&[(1, 2, Ww), (2, 1, Ww)]), ["G0 (dirty write)"]);
@@ -226,7 +225,7 @@ mod tests {
         assert_eq!(named(&[(1, 2, Ww), (2, 1, Wr)]), [flow]);
         let skew = "G-single (read skew or lost update)";
         assert_eq!(named(&[(1, 2, Rw), (2, 3, Wr), (3, 1, Ww)]), [skew]);
-        // Of two in one knot, the one with a single anti-dependence.
+        // Of two cycles in one component, the one with a single anti-dependency is reported.
         let both = [(1, 2, Rw), (2, 1, Rw), (2, 3, Wr), (3, 1, Ww)];
         assert_eq!(named(&both), [skew]);
         assert_eq!(named(&[(1, 2, Rw), (2, 1, Rw)]), ["G2 (write skew)"]);
@@ -235,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn time_orders_those_that_were_not_beside_each_other() {
+    fn real_time_edges_order_only_non_overlapping_transactions() {
         let mut graph = Graph::default();
         graph.add_times(&[
             (1, 0, 10),

@@ -36,6 +36,7 @@ struct Txn {
 /// The checker.
 #[derive(Default)]
 pub(super) struct Lists {
+    /// The last value allocated; every append has a unique one.
     values: AtomicU64,
     history: Mutex<Vec<Txn>>,
 }
@@ -51,7 +52,7 @@ fn lists(outcome: &Outcome) -> BTreeMap<u64, Vec<u64>> {
     outcome.rows.iter().filter_map(list).collect()
 }
 
-/// Reads all lists from `first` on, so many; those that are not there are empty.
+/// Reads `count` lists from key `first` on; a list without a row is empty.
 fn read(client: &mut Client, first: u64, count: u64) -> Result<Vec<Op>, WireError> {
     let last = first + count - 1;
     let found = client.query(&format!(
@@ -82,7 +83,7 @@ impl Checker for Lists {
 
     fn step(&self, worker: &mut Worker<'_>) {
         let first = self.values.load(Ordering::Relaxed) / VALUES * LISTS;
-        // A list with a value to append, or so many lists to read.
+        // Per statement: the key, the value to append if any, and the number of lists to read otherwise.
         let mut plan = Vec::new();
         for _ in 0..=worker.draw(STATEMENTS) {
             let k = first + worker.draw(LISTS);
@@ -99,7 +100,7 @@ impl Checker for Lists {
                     ops.extend(read(client, k, count)?);
                     continue;
                 };
-                // It may be there whatever becomes of the statement.
+                // Recorded first: the append may take effect even if the statement reports an error.
                 ops.push(Op::Append(k, value));
                 client.query(&format!(
                     "INSERT INTO lists VALUES ({k}, '{value}') ON CONFLICT (k) DO UPDATE SET v = \
@@ -130,7 +131,7 @@ struct ValueIndex<'a> {
     history: &'a [Txn],
     /// The writer of each value.
     writers: BTreeMap<u64, usize>,
-    /// Each list as it was in the end.
+    /// The version order of each list: its longest read.
     orders: BTreeMap<u64, Vec<u64>>,
     anomalies: BTreeSet<String>,
 }
@@ -193,7 +194,7 @@ impl<'a> ValueIndex<'a> {
             .is_some_and(|record| match record.ended.txn_outcome {
                 TxnOutcome::Committed => true,
                 TxnOutcome::Aborted => false,
-                // If any of it is there.
+                // It committed if any of its appends was read.
                 TxnOutcome::Unknown => record.ops.iter().any(|op| match op {
                     Op::Append(k, value) => self.orders.get(k).is_some_and(|o| o.contains(value)),
                     Op::Read(..) => false,
@@ -234,24 +235,24 @@ impl<'a> ValueIndex<'a> {
                 .get(writer)
                 .into_iter()
                 .flat_map(|record| &record.ops);
-            let later = own.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
-            if writer != txn && later != Some(&Op::Append(k, *last)) && later.is_some() {
+            let last_append = own.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
+            if writer != txn && last_append != Some(&Op::Append(k, *last)) && last_append.is_some() {
                 self.anomalies.insert(format!(
                     "list {k} was read as {list:?}, in the middle of a transaction (G1b)"
                 ));
             }
         }
         for order in self.orders.values() {
-            let once: BTreeSet<&u64> = order.iter().collect();
-            if once.len() < order.len() {
+            let distinct: BTreeSet<&u64> = order.iter().collect();
+            if distinct.len() < order.len() {
                 self.anomalies
                     .insert(format!("a value is twice in {order:?}"));
             }
         }
         for (txn, k, value) in self.appends() {
-            let is_there = self.orders.get(&k).is_some_and(|o| o.contains(&value));
+            let is_present = self.orders.get(&k).is_some_and(|o| o.contains(&value));
             let txn_outcome = self.history.get(txn).map(|record| record.ended.txn_outcome);
-            if txn_outcome == Some(TxnOutcome::Committed) && !is_there {
+            if txn_outcome == Some(TxnOutcome::Committed) && !is_present {
                 let lost = format!("{value} was appended to list {k}, and is not there");
                 self.anomalies.insert(lost);
             }
@@ -261,7 +262,7 @@ impl<'a> ValueIndex<'a> {
         }
     }
 
-    /// Whether transactions have seen a list grow by others' values.
+    /// Finds non-repeatable reads: two reads of a list in one transaction that differ in others' values.
     fn check_snapshots(&mut self) {
         let mut seen: BTreeMap<(usize, u64), &[u64]> = BTreeMap::new();
         for (txn, k, list) in self.reads() {
@@ -303,11 +304,11 @@ impl<'a> ValueIndex<'a> {
 
     fn describe(&self, cycle: &Cycle) -> String {
         let mut text = format!("{}:", cycle.name);
-        for (txn, why) in &cycle.steps {
+        for (txn, dependency) in &cycle.steps {
             let Some(record) = self.history.get(*txn) else {
                 continue;
             };
-            let why = match why {
+            let dependency = match dependency {
                 Dependency::Ww => "was written over by",
                 Dependency::Wr => "was read by",
                 Dependency::Rw => "did not see",
@@ -319,7 +320,7 @@ impl<'a> ValueIndex<'a> {
                 Op::Read(k, list) => format!("{k} = ..{:?}", list.last()),
             };
             let ops: Vec<String> = record.ops.iter().map(short).collect();
-            let _ = write!(text, " T{txn} [{}] {why}", ops.join("; "));
+            let _ = write!(text, " T{txn} [{}] {dependency}", ops.join("; "));
         }
         let first = cycle.steps.first().map_or(0, |(txn, _)| *txn);
         let _ = write!(text, " T{first}");
@@ -327,7 +328,7 @@ impl<'a> ValueIndex<'a> {
     }
 }
 
-/// Whether a cycle of that name must not be.
+/// Whether the isolation level forbids the anomaly of that name.
 fn is_forbidden(name: &str, level: Level) -> bool {
     level
         >= match name.split(' ').next() {
@@ -397,7 +398,7 @@ mod tests {
     }
 
     /// Passes below `level`, and is found at it by a text that has `what` in it.
-    fn found_from(level: Level, what: &str, history: &str) {
+    fn assert_found_from(level: Level, what: &str, history: &str) {
         use Level::{ReadCommitted, RepeatableRead, Serializable, Strict};
         for at in [ReadCommitted, RepeatableRead, Serializable, Strict] {
             let found = anomalies_of(history, at);
@@ -422,34 +423,34 @@ mod tests {
     #[test]
     fn anomalies_are_found_at_the_levels_that_forbid_them() {
         let all = Level::ReadCommitted;
-        found_from(all, "G1a", "0-9 failed 1+1 \n 1-2 ok 1=1");
-        found_from(all, "G1b", "0-9 ok 1+1 1+2 \n 1-2 ok 1=1 \n 20-21 ok 1=1,2");
-        found_from(all, "nobody wrote", "0-1 ok 1=5");
-        found_from(all, "is not there", "0-1 ok 1+5 \n 2-3 ok 1=");
-        found_from(
+        assert_found_from(all, "G1a", "0-9 failed 1+1 \n 1-2 ok 1=1");
+        assert_found_from(all, "G1b", "0-9 ok 1+1 1+2 \n 1-2 ok 1=1 \n 20-21 ok 1=1,2");
+        assert_found_from(all, "nobody wrote", "0-1 ok 1=5");
+        assert_found_from(all, "is not there", "0-1 ok 1+5 \n 2-3 ok 1=");
+        assert_found_from(
             all,
             "lost update",
             "0-1 ok 1+1 \n 0-1 ok 1+2 \n 2-3 ok 1=1 \n 2-3 ok 1=2",
         );
-        found_from(all, "twice", "0-1 ok 1+1 \n 2-3 ok 1=1,1");
-        found_from(
+        assert_found_from(all, "twice", "0-1 ok 1+1 \n 2-3 ok 1=1,1");
+        assert_found_from(
             all,
             "G0",
             "0-9 ok 1+1 2+2 \n 0-9 ok 1+3 2+4 \n 10-11 ok 1=1,3 2=4,2",
         );
-        found_from(
+        assert_found_from(
             all,
             "G1c",
             "0-9 ok 1+1 2=2 \n 0-9 ok 2+2 1=1 \n 10-11 ok 1=1 2=2",
         );
         let read = "one transaction has read list 1";
         let history = "0-9 ok 1= 1=1 \n 1-2 ok 1+1 \n 10-11 ok 1=1";
-        found_from(Level::RepeatableRead, read, history);
+        assert_found_from(Level::RepeatableRead, read, history);
         let skew = "0-9 ok 1= 2=2 \n 1-2 ok 1+1 2+2 \n 10-11 ok 1=1 2=2";
-        found_from(Level::RepeatableRead, "G-single", skew);
+        assert_found_from(Level::RepeatableRead, "G-single", skew);
         let skew = "0-9 ok 1= 2+2 \n 0-9 ok 2= 1+1 \n 10-11 ok 1=1 2=2";
-        found_from(Level::Serializable, "G2", skew);
+        assert_found_from(Level::Serializable, "G2", skew);
         let stale = "0-1 ok 1+1 \n 2-3 ok 1= \n 4-5 ok 1=1";
-        found_from(Level::Strict, "order of time", stale);
+        assert_found_from(Level::Strict, "order of time", stale);
     }
 }

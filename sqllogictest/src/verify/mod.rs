@@ -33,7 +33,7 @@ use worker::Worker;
 
 /// The schema of all tables; it is dropped before and after.
 const SCHEMA: &str = "pontoon_verify";
-/// How long a cluster may take to answer when all is over.
+/// How long the schema's creation, the final reads and the cleanup are retried.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// An isolation level, defined by the anomalies that it forbids.
@@ -45,7 +45,7 @@ pub enum Level {
     RepeatableRead,
     /// As if transactions ran one after the other.
     Serializable,
-    /// The same, in an order that fits to when they ran.
+    /// Strict serializability: the serial order also respects real time.
     Strict,
 }
 
@@ -65,7 +65,7 @@ impl Level {
 pub struct Options {
     /// The nodes; clients are spread over them, and go to another when one is lost.
     pub addresses: Vec<Address>,
-    /// At which the transactions run.
+    /// The isolation level at which the transactions run.
     pub level: Level,
     /// The level that is verified. A stricter one than the clients use shows that a checker finds anomalies.
     pub verified_level: Level,
@@ -146,7 +146,7 @@ trait Checker: Sync {
     fn about(&self) -> &'static str;
     /// Statements that create its tables in the shared schema.
     fn tables(&self) -> Vec<String>;
-    /// Where to split a table into ranges, if the server has ranges.
+    /// The statement that splits a table into ranges, if the server has ranges.
     fn split_points(&self) -> Option<&'static str> {
         None
     }
@@ -211,9 +211,9 @@ pub fn run(
         for statement in checker.tables() {
             client.simple(&statement)?;
         }
-        if let Some(cuts) = checker.split_points() {
+        if let Some(split_statement) = checker.split_points() {
             // Only Pontoon has ranges.
-            let _ = client.simple(cuts);
+            let _ = client.simple(split_statement);
         }
     }
     drop(client);
@@ -269,7 +269,7 @@ pub fn run(
 /// Retries an operation on the nodes in turn until one succeeds.
 fn with_retries<T>(
     options: &Options,
-    mut what: impl FnMut(&mut Client) -> Result<T, WireError>,
+    mut operation: impl FnMut(&mut Client) -> Result<T, WireError>,
 ) -> Result<Client, WireError> {
     let since = Instant::now();
     let mut nodes = options.addresses.iter().cycle();
@@ -279,7 +279,7 @@ fn with_retries<T>(
         };
         let done = Client::connect(address).and_then(|mut client| {
             client.simple(&format!("SET search_path = {SCHEMA}, public"))?;
-            what(&mut client)?;
+            operation(&mut client)?;
             Ok(client)
         });
         match done {

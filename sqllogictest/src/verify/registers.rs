@@ -20,7 +20,7 @@ struct RegisterAccess {
 /// The checker.
 #[derive(Default)]
 pub(super) struct Registers {
-    uses: Mutex<Vec<RegisterAccess>>,
+    accesses: Mutex<Vec<RegisterAccess>>,
 }
 
 impl Checker for Registers {
@@ -66,7 +66,7 @@ impl Checker for Registers {
             })
         };
         if ended.txn_outcome == TxnOutcome::Committed {
-            locked(&self.uses).push(RegisterAccess {
+            locked(&self.accesses).push(RegisterAccess {
                 register,
                 ended,
                 writes,
@@ -76,18 +76,18 @@ impl Checker for Registers {
     }
 
     fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
-        Ok(find_anomalies(&mut locked(&self.uses), level))
+        Ok(find_anomalies(&mut locked(&self.accesses), level))
     }
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "there are few registers")]
-fn find_anomalies(uses: &mut [RegisterAccess], level: Level) -> Vec<String> {
-    let mut wrong = Vec::new();
+fn find_anomalies(accesses: &mut [RegisterAccess], level: Level) -> Vec<String> {
+    let mut anomalies = Vec::new();
     if level < Level::RepeatableRead {
-        return wrong;
+        return anomalies;
     }
     for register in 1..=REGISTERS {
-        let mut versions: Vec<i64> = uses
+        let mut versions: Vec<i64> = accesses
             .iter()
             .filter(|access| access.register == register && access.writes)
             .map(|access| access.version)
@@ -97,23 +97,23 @@ fn find_anomalies(uses: &mut [RegisterAccess], level: Level) -> Vec<String> {
             .windows(2)
             .filter(|pair| pair.first() == pair.last())
         {
-            wrong.push(format!(
+            anomalies.push(format!(
                 "register {register} was written twice as {pair:?} (lost update)"
             ));
         }
     }
     if level < Level::Strict {
-        return wrong;
+        return anomalies;
     }
     // Compares each access, in start order, with those that ended before it began.
-    uses.sort_unstable_by_key(|access| access.ended.start_ns);
-    let mut over: Vec<RegisterAccess> = uses.to_vec();
-    over.sort_unstable_by_key(|access| access.ended.end_ns);
-    let mut over = over.into_iter().peekable();
+    accesses.sort_unstable_by_key(|access| access.ended.start_ns);
+    let mut by_end_time: Vec<RegisterAccess> = accesses.to_vec();
+    by_end_time.sort_unstable_by_key(|access| access.ended.end_ns);
+    let mut by_end_time = by_end_time.into_iter().peekable();
     let mut newest = [0; REGISTERS as usize + 1];
-    for access in uses {
+    for access in accesses {
         while let Some(earlier) =
-            over.next_if(|earlier| earlier.ended.end_ns < access.ended.start_ns)
+            by_end_time.next_if(|earlier| earlier.ended.end_ns < access.ended.start_ns)
         {
             if let Some(newest) = newest.get_mut(earlier.register as usize) {
                 *newest = earlier.version.max(*newest);
@@ -124,7 +124,7 @@ fn find_anomalies(uses: &mut [RegisterAccess], level: Level) -> Vec<String> {
             .copied()
             .unwrap_or_default();
         if access.version < known + i64::from(access.writes) {
-            wrong.push(format!(
+            anomalies.push(format!(
                 "register {} was {} as {} after somebody had seen {known} (not linearizable)",
                 access.register,
                 if access.writes { "written" } else { "read" },
@@ -132,14 +132,14 @@ fn find_anomalies(uses: &mut [RegisterAccess], level: Level) -> Vec<String> {
             ));
         }
     }
-    wrong
+    anomalies
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn found(uses: &[(u64, u64, bool, i64)]) -> usize {
+    fn found(accesses: &[(u64, u64, bool, i64)]) -> usize {
         let access = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
             register: 1,
             ended: TimedOutcome {
@@ -151,14 +151,14 @@ mod tests {
             version: *version,
         };
         find_anomalies(
-            &mut uses.iter().map(access).collect::<Vec<_>>(),
+            &mut accesses.iter().map(access).collect::<Vec<_>>(),
             Level::Strict,
         )
         .len()
     }
 
     #[test]
-    fn observed_values_are_not_forgotten() {
+    fn stale_accesses_and_lost_updates_are_found() {
         assert_eq!(
             found(&[(0, 2, true, 1), (1, 5, false, 0), (3, 4, false, 1)]),
             0

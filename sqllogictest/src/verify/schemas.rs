@@ -18,7 +18,7 @@ const CHECK_QUERIES: [&str; 2] = [
 #[derive(Default)]
 pub(super) struct Schemas {
     ids: AtomicU64,
-    wrong: Mutex<Vec<String>>,
+    anomalies: Mutex<Vec<String>>,
 }
 
 impl Checker for Schemas {
@@ -68,23 +68,23 @@ impl Checker for Schemas {
                 });
                 if ended.txn_outcome == TxnOutcome::Committed && counts[0] != counts[1] {
                     let text = format!("{} rows by the index, {} without", counts[0], counts[1]);
-                    locked(&self.wrong).push(text);
+                    locked(&self.anomalies).push(text);
                 }
             }
         }
     }
 
     fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
-        let mut wrong = locked(&self.wrong).clone();
-        wrong.retain(|_| level >= Level::RepeatableRead);
+        let mut anomalies = locked(&self.anomalies).clone();
+        anomalies.retain(|_| level >= Level::RepeatableRead);
         client.simple("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;
-        let [by_index, without] = CHECK_QUERIES.map(|query| query_i64(client, query));
-        let (by_index, without) = (by_index?, without?);
-        if by_index != without {
-            wrong.push(format!(
-                "{by_index} rows by the index in the end, {without} without"
+        let [by_index, without_index] = CHECK_QUERIES.map(|query| query_i64(client, query));
+        let (by_index, without_index) = (by_index?, without_index?);
+        if by_index != without_index {
+            anomalies.push(format!(
+                "{by_index} rows by the index in the end, {without_index} without"
             ));
         }
-        Ok(wrong)
+        Ok(anomalies)
     }
 }

@@ -21,8 +21,8 @@ pub(super) struct TimedOutcome {
 pub(super) struct Worker<'a> {
     options: &'a Options,
     tally: &'a Tally,
-    clock: Instant,
-    /// Among those of its checker, from 0.
+    run_start: Instant,
+    /// Its index among the clients of its checker.
     pub(super) number: usize,
     pub(super) rng: SmallRng,
     connection: Option<Client>,
@@ -41,14 +41,14 @@ impl<'a> Worker<'a> {
     pub(super) fn new(
         options: &'a Options,
         tally: &'a Tally,
-        clock: Instant,
+        run_start: Instant,
         number: usize,
         seed: u64,
     ) -> Self {
         Self {
             options,
             tally,
-            clock,
+            run_start,
             number,
             rng: SmallRng::seed_from_u64(seed),
             connection: None,
@@ -62,7 +62,7 @@ impl<'a> Worker<'a> {
     }
 
     fn now(&self) -> u64 {
-        u64::try_from(self.clock.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.run_start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     fn connect(&mut self) -> Result<Client, WireError> {
@@ -80,18 +80,18 @@ impl<'a> Worker<'a> {
     /// Runs an operation on the connection, which is opened on demand and dropped on failure.
     fn with_connection<T>(
         &mut self,
-        what: impl FnOnce(&mut Client) -> Result<T, WireError>,
+        operation: impl FnOnce(&mut Client) -> Result<T, WireError>,
     ) -> Result<T, WireError> {
-        let done = match self.connection.take() {
+        let result = match self.connection.take() {
             Some(client) => Ok(client),
             None => self.connect(),
         }
         .and_then(|mut client| {
-            let done = what(&mut client);
+            let result = operation(&mut client);
             self.connection = Some(client).filter(|client| !client.is_dead());
-            done
+            result
         });
-        if let Err(error) = &done {
+        if let Err(error) = &result {
             let code = error.code().unwrap_or("no answer").to_owned();
             *locked(&self.tally.errors).entry(code).or_default() += 1;
             if self.connection.is_none() {
@@ -99,7 +99,7 @@ impl<'a> Worker<'a> {
                 std::thread::sleep(std::time::Duration::from_millis(20));
             }
         }
-        done
+        result
     }
 
     fn end(&self, began: u64, txn_outcome: TxnOutcome) -> TimedOutcome {
@@ -123,14 +123,14 @@ impl<'a> Worker<'a> {
         body: impl FnOnce(&mut Client) -> Result<(), WireError>,
     ) -> TimedOutcome {
         let began = self.now();
-        let done = self.with_connection(|client| {
-            let done = client.simple("BEGIN").and_then(|_| body(client));
-            if done.is_err() && !client.is_dead() {
+        let result = self.with_connection(|client| {
+            let result = client.simple("BEGIN").and_then(|_| body(client));
+            if result.is_err() && !client.is_dead() {
                 client.simple("ROLLBACK")?;
             }
-            done
+            result
         });
-        if done.is_err() {
+        if result.is_err() {
             // No commit was sent.
             return self.end(began, TxnOutcome::Aborted);
         }

@@ -100,6 +100,7 @@ pub struct Client {
     reader: FrameReader,
     address: Address,
     pid: i32,
+    /// The cancel key from BackendKeyData.
     secret: Vec<u8>,
     status: u8,
     dead: bool,
@@ -323,6 +324,7 @@ impl Client {
         }
     }
 
+    /// Answers CopyInResponse with `data`, or with CopyFail if there is none.
     fn feed(&mut self, data: Option<&[u8]>) -> Result<(), WireError> {
         let out = match data {
             Some(bytes) => {
