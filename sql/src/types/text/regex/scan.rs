@@ -116,7 +116,7 @@ impl<'a> Scanner<'a> {
         at - before.map_or(0, char::len_utf8)
     }
 
-    /// Scans from `from` to `to` and calls `on_match_end` at each match end, until the callback stops the scan.
+    /// Scans from `from` to `to` and calls `on_match_end` at each match end, until it returns true.
     pub(super) fn run(
         &mut self,
         fragment: Fragment,
