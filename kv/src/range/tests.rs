@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::*;
 use crate::keys::Span;
-use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
+use crate::mvcc::{self, Mark, Record, Replaced, Write, encode_version};
 use crate::storage::{Engine, MemoryEngine, Space};
 use crate::timestamp::Timestamp;
 
@@ -32,20 +32,20 @@ pub(super) fn open(engine: &Arc<MemoryEngine>) -> (Arc<RangeState>, RangeMachine
         generation: 1,
         span: span(),
     };
-    let (children, _) = tokio::sync::mpsc::unbounded_channel();
-    let state = RangeState::open(engine, InitialState::Empty(descriptor), children).unwrap();
+    let (replica_events, _) = tokio::sync::mpsc::unbounded_channel();
+    let state = RangeState::open(engine, InitialState::Empty(descriptor), replica_events).unwrap();
     let machine = RangeMachine::new(Arc::clone(&state)).unwrap();
     (state, machine)
 }
 
-pub(super) fn write(key: &str, value: Option<&str>, commit: u64, fresh: bool) -> Write {
+pub(super) fn write(key: &str, value: Option<&str>, commit: u64, is_new_key: bool) -> Write {
     let mut stored = Vec::new();
     let value = value.map(str::as_bytes);
     encode_version(&mut stored, Timestamp(commit), Timestamp(commit - 1), value);
     Write {
         key: Bytes::copy_from_slice(key.as_bytes()),
         stored: stored.into(),
-        replaces: match fresh {
+        replaces: match is_new_key {
             true => Replaced::Nothing,
             false => Replaced::Unknown,
         },
@@ -81,7 +81,7 @@ fn get(state: &RangeState, key: &str, at: u64) -> Option<Bytes> {
 }
 
 #[test]
-fn a_range_says_that_its_store_may_stall() {
+fn apply_may_block_while_the_engine_may_stall() {
     let engine = Arc::new(MemoryEngine::new());
     let (_state, machine) = open(&engine);
     assert!(!machine.apply_may_block(1, 1));
@@ -93,7 +93,7 @@ fn a_range_says_that_its_store_may_stall() {
 }
 
 #[test]
-fn entries_with_keys_that_the_engine_does_not_take_are_refused_as_a_whole() {
+fn an_entry_with_an_overlong_key_is_refused_as_a_whole() {
     let engine = Arc::new(MemoryEngine::new());
     let (state, mut machine) = open(&engine);
     let long = |bytes: usize| "b".repeat(bytes);
@@ -116,7 +116,7 @@ fn entries_with_keys_that_the_engine_does_not_take_are_refused_as_a_whole() {
     };
     let rollback = |primary: String| {
         let record = Record {
-            outcome: Ending::RolledBack,
+            outcome: mvcc::Outcome::RolledBack,
             spans: Vec::new(),
         };
         command(Body::Resolve(Resolve {
@@ -235,7 +235,7 @@ fn unsynced_state_is_replayed_from_the_log() {
 }
 
 #[test]
-fn windows_and_safe_points_only_rise_and_survive() {
+fn oracle_bounds_and_safe_points_only_rise_and_survive_a_restart() {
     let engine = Arc::new(MemoryEngine::new());
     let (_, mut machine) = open(&engine);
     let entries = [
@@ -344,7 +344,7 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
         mark: Mark::None,
     };
     let record = Record {
-        outcome: Ending::Committed(Timestamp(20)),
+        outcome: mvcc::Outcome::Committed(Timestamp(20)),
         spans: vec![span()],
     };
     let decided = Resolve {
@@ -360,7 +360,7 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
     ];
     machine.apply(&entries).unwrap();
     assert_eq!(get(&state, "b", 20).unwrap(), "1");
-    let holds = |state: &RangeState| {
+    let assert_intents_and_record = |state: &RangeState| {
         let has = |key: &[u8]| state.intents.has(key, start).unwrap();
         assert!(!has(b"b") && has(b"c") && has(b"d"));
         assert_eq!(
@@ -368,9 +368,9 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
             (2, 1)
         );
     };
-    holds(&state);
+    assert_intents_and_record(&state);
     let (reopened, machine_again) = open(&engine);
-    holds(&reopened);
+    assert_intents_and_record(&reopened);
 
     let mut chunks = Vec::new();
     let applied = machine_again
@@ -383,7 +383,7 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
     target
         .install_snapshot(applied, &mut *pieces(chunks))
         .unwrap();
-    holds(&other);
+    assert_intents_and_record(&other);
 
     let resolved = Resolve {
         start,
@@ -493,7 +493,7 @@ fn an_entry_that_cannot_be_read_stops_the_replica() {
 
 proptest! {
     #[test]
-    fn commands_round_trip_and_cuts_are_refused(
+    fn commands_round_trip_and_truncated_ones_are_refused(
         rows in prop::collection::vec((any::<Vec<u8>>(), any::<Vec<u8>>(), any::<bool>()), 0..5),
         numbers: (u64, u64, u64),
         kind in 0..13,
@@ -501,11 +501,11 @@ proptest! {
     ) {
         let keys: Vec<Bytes> = rows.iter().map(|(key, _, _)| key.clone().into()).collect();
         let primary = keys.first().cloned().unwrap_or_default();
-        let writes: Vec<Write> = rows.iter().cloned().map(|(key, stored, fresh)| {
+        let writes: Vec<Write> = rows.iter().cloned().map(|(key, stored, is_new_key)| {
             let old = stored.clone().into();
             let replaces = match change {
                 0 => Replaced::Version(old),
-                _ if fresh => Replaced::Nothing,
+                _ if is_new_key => Replaced::Nothing,
                 _ => Replaced::Unknown,
             };
             Write { key: key.into(), stored: stored.into(), replaces }

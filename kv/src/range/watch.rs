@@ -39,6 +39,7 @@ struct Entry {
     written: Weak<Mutex<Written>>,
 }
 
+/// The writes that one watch has recorded.
 #[derive(Debug, Default)]
 struct Written {
     /// Each key with the first commit that wrote it.
@@ -46,20 +47,20 @@ struct Written {
     /// Bytes of `keys`.
     bytes: usize,
     /// The watch is invalid: it may have missed writes.
-    lost: bool,
+    is_invalid: bool,
 }
 
 impl Written {
     fn invalidate(&mut self) {
         self.keys.clear();
         self.bytes = 0;
-        self.lost = true;
+        self.is_invalid = true;
     }
 
     fn note(&mut self, key: &Bytes, commit: Timestamp) {
         if let Some(first) = self.keys.get(key) {
             debug_assert!(*first <= commit, "versions of a key are applied in order");
-        } else if self.lost || self.keys.len() >= KEYS_MAX || self.bytes >= BYTES_MAX {
+        } else if self.is_invalid || self.keys.len() >= KEYS_MAX || self.bytes >= BYTES_MAX {
             self.invalidate();
         } else {
             self.bytes += key.len();
@@ -73,8 +74,8 @@ impl Written {
         let keys = self.keys.split_off(key);
         let bytes = keys.keys().map(Bytes::len).sum();
         self.bytes -= bytes;
-        let lost = self.lost;
-        Self { keys, bytes, lost }
+        let is_invalid = self.is_invalid;
+        Self { keys, bytes, is_invalid }
     }
 }
 
@@ -82,6 +83,7 @@ impl Written {
 #[derive(Debug)]
 pub struct Watch {
     span: Span,
+    /// The read timestamp of the initial scan.
     since: Timestamp,
     written: Arc<Mutex<Written>>,
     watches: Arc<Watches>,
@@ -92,13 +94,13 @@ impl Watches {
     pub(crate) fn begin(self: &Arc<Self>, span: Span, since: Timestamp) -> Watch {
         let written = Arc::new(Mutex::new(Written::default()));
         let mut by_start = self.by_start.write();
-        let in_the_way: Vec<Bytes> = by_start
+        let overlapping: Vec<Bytes> = by_start
             .range::<Bytes, _>(..&span.end)
             .rev()
             .take_while(|(_, entry)| entry.end > span.start)
             .map(|(start, _)| start.clone())
             .collect();
-        for start in in_the_way {
+        for start in overlapping {
             let ended = by_start.remove(&start);
             if let Some(ended) = ended.and_then(|entry| entry.written.upgrade()) {
                 ended.lock().invalidate();
@@ -169,7 +171,7 @@ impl Watch {
         let mut own = self.written.lock();
         let rest = Arc::new(Mutex::new(own.split_off(&key)));
         let end = std::mem::replace(&mut self.span.end, key.clone());
-        if !own.lost
+        if !own.is_invalid
             && let Some(entry) = by_start.get_mut(&self.span.start)
         {
             entry.end = key.clone();
@@ -197,7 +199,7 @@ impl Watch {
     pub(crate) fn written_until(&self, within: &Span, at: Timestamp) -> Option<Vec<Bytes>> {
         let written = self.written.lock();
         let inside = self.span.start <= within.start && within.end <= self.span.end;
-        if written.lost || at < self.since || !inside {
+        if written.is_invalid || at < self.since || !inside {
             return None;
         }
         if within.start >= within.end {
@@ -256,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_share_what_was_noted_and_go_on() {
+    fn a_split_watch_divides_its_keys_and_keeps_recording() {
         let watches = Arc::new(Watches::default());
         let mut left = watches.begin(span(0, 100), Timestamp(0));
         watches.note(Timestamp(1), [key(3), key(50)].iter());
@@ -270,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overlapped_or_full_watch_is_lost() {
+    fn an_overlapped_or_full_watch_is_invalid() {
         let watches = Arc::new(Watches::default());
         let (one, two) = (
             watches.begin(span(0, 10), Timestamp(0)),

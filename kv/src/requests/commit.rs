@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::Span;
-use crate::mvcc::Outcome as Ending;
+use crate::mvcc::Outcome;
 use crate::range::{CommitRequest, PrewriteRequest, Prewritten, Probe, Push, Refusal, Status};
 use crate::requests::{Evaluate, Leader};
 use crate::timestamp::Timestamp;
@@ -60,7 +60,7 @@ pub struct Decide {
 }
 
 impl Evaluate for Decide {
-    type Reply = Ending;
+    type Reply = Outcome;
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         let (keys, spans) = (&self.keys, &self.spans);
@@ -164,7 +164,7 @@ impl Evaluate for HeartbeatTxn {
 pub struct ResolveIntents {
     pub(crate) primary: Bytes,
     pub(crate) start: Timestamp,
-    pub(crate) ending: Ending,
+    pub(crate) ending: Outcome,
     pub(crate) span: Span,
     /// The maximum number of log entries to propose.
     pub(crate) entries: usize,

@@ -5,7 +5,7 @@ use pontoon_raft::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use crate::concurrency::Owner;
-use crate::mvcc::Outcome as Ending;
+use crate::mvcc::Outcome;
 use crate::oracle::TimestampSource;
 use crate::range::{
     FrozenRange, LockRequest, Locked, MergeOutcome, PrefetchRequest, PrefetchedRow,
@@ -79,7 +79,7 @@ pub enum Response {
     Timestamps(Vec<Option<Timestamp>>),
     Committed(Timestamp),
     Prewritten(Prewritten),
-    Ending(Ending),
+    Ending(Outcome),
     Status(Status),
     Probe(Probe),
     Closed((Timestamp, Option<LogPosition>)),

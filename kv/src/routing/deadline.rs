@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// An attempt gets at least this fraction of the timeout, so that the last one can succeed.
-const ATTEMPT_SHARE: u32 = 10;
+/// An attempt gets at least the timeout divided by this, so that the last one can succeed.
+const ATTEMPT_TIMEOUT_DIVISOR: u32 = 10;
 
 /// Bounds the time for which a request finds no leader that answers. It runs from the start of the first failed
 /// attempt. Times are those of [`crate::shell::Runtime::monotonic`].
@@ -30,7 +30,7 @@ impl Deadline {
 
     /// The timeout of an attempt that starts `now`.
     pub(super) fn attempt_timeout(&self, now: Duration) -> Duration {
-        let left = |end: Duration| end.saturating_sub(now).max(self.timeout / ATTEMPT_SHARE);
+        let left = |end: Duration| end.saturating_sub(now).max(self.timeout / ATTEMPT_TIMEOUT_DIVISOR);
         self.ends_at.lock().map_or(self.timeout, left)
     }
 

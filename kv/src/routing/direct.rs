@@ -46,7 +46,7 @@ impl Router {
         }
     }
 
-    /// [`Get`], or a follower read.
+    /// Reads one key at the leader, or by a follower read.
     pub(crate) async fn get(
         &self,
         route: &Route,
@@ -59,7 +59,7 @@ impl Router {
         }
         if let Some(value) = route
             .local_replica()
-            .and_then(|held| held.get_closed(key, at))
+            .and_then(|follower| follower.get_closed(key, at))
         {
             return value.map_err(Refusal::from);
         }
@@ -67,7 +67,7 @@ impl Router {
         self.send(route, Get { key, at }, deadline).await
     }
 
-    /// [`GetMany`], or a follower read.
+    /// Reads a prefix of `keys` at the leader, or by a follower read.
     pub(crate) async fn get_many(
         &self,
         route: &Route,
@@ -79,11 +79,11 @@ impl Router {
         if let Some(replica) = self.local_leader(route, deadline).await? {
             return replica.get_many(&keys, at, bytes_max).await;
         }
-        if let Some(held) = route.local_replica() {
-            let here = keys.iter().map_while(|key| held.get_closed(key, at));
-            let here: Vec<_> = here.collect::<Result<_, _>>()?;
-            if !here.is_empty() {
-                return Ok(here);
+        if let Some(follower) = route.local_replica() {
+            let values = keys.iter().map_while(|key| follower.get_closed(key, at));
+            let values: Vec<_> = values.collect::<Result<_, _>>()?;
+            if !values.is_empty() {
+                return Ok(values);
             }
         }
         let request = GetMany {
@@ -107,8 +107,8 @@ impl Router {
             let rows = replica.scan(&span, reverse, at).await?;
             return Ok((ScannedRows::Store(rows), span));
         }
-        let held = route.local_replica();
-        if let Some(rows) = held.and_then(|held| held.scan_closed(&span, reverse, at)) {
+        let follower = route.local_replica();
+        if let Some(rows) = follower.and_then(|follower| follower.scan_closed(&span, reverse, at)) {
             return Ok((ScannedRows::Store(rows?), span));
         }
         let request = ScanPage {
@@ -139,7 +139,8 @@ impl Router {
         ))
     }
 
-    /// [`Validate`].
+    /// Checks that `reads`, all in one range, are unchanged up to `upto`. Ignores the intents of transaction
+    /// `own`.
     pub(crate) async fn validate_in(
         &self,
         route: &Route,
@@ -157,7 +158,7 @@ impl Router {
             .await
     }
 
-    /// [`LastWritten`].
+    /// The last commit timestamps of a prefix of `keys`, after waiting for the commits up to `upto`.
     pub(crate) async fn last_written(
         &self,
         route: &Route,
@@ -171,7 +172,7 @@ impl Router {
         self.send(route, LastWritten { keys, upto }, deadline).await
     }
 
-    /// [`CommitInRange`].
+    /// Commits a single-range transaction at the range's leader.
     pub(crate) async fn commit(
         &self,
         route: &Route,

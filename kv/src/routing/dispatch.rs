@@ -16,7 +16,7 @@ use crate::routing::{Deadline, Route, Router};
 /// Time without a known leader after which a range's address is looked up again.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(300);
 /// Timeout of a range lookup.
-const LOOK_UP_MAX: Duration = Duration::from_millis(1_000);
+const LOOK_UP_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// How often a pending request checks that its target still leads.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -204,8 +204,8 @@ impl Router {
         }
         *look_up_at = now + LOOK_UP_AFTER;
         if route.range() != SYSTEM_RANGE {
-            let looked = self.look_up_ranges().boxed();
-            let _ = self.runtime.timeout(LOOK_UP_AFTER, looked).await;
+            let lookup = self.look_up_ranges().boxed();
+            let _ = self.runtime.timeout(LOOK_UP_AFTER, lookup).await;
         }
         let first = replica.state().descriptor().span.start;
         matches!(self.route(&first), Ok(Route::Remote(_)))
@@ -240,8 +240,8 @@ impl Router {
         }
         self.runtime.sleep(RETRY_DELAY).await;
         // Boxed: the lookup is itself a range request and would enlarge every caller's future.
-        let looked = self.look_up_ranges().boxed();
-        if let Some(Err(refusal)) = self.runtime.timeout(LOOK_UP_MAX, looked).await {
+        let lookup = self.look_up_ranges().boxed();
+        if let Some(Err(refusal)) = self.runtime.timeout(LOOK_UP_TIMEOUT, lookup).await {
             tracing::debug!(error = %into_error(refusal), "could not look up where ranges are");
         }
         Ok(())

@@ -1,5 +1,8 @@
 //! Intent resolution: for intents that block a request, that belong to finished transactions, or
 //! that are abandoned. The same background task releases abandoned row locks.
+//!
+//! A transaction is identified by its `start` timestamp; the range of its `primary` key holds its record.
+//! [`Status::Open`] means that a large transaction is still writing intents and has no commit timestamp yet.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +15,7 @@ use futures::FutureExt;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Span, after};
-use crate::mvcc::Outcome as Ending;
+use crate::mvcc::Outcome;
 use crate::range::{ForeignIntent, Probe, Push, ReadEntry, Refusal, Replica, Status, into_error};
 use crate::requests::{Decide, ProbeKey, PushTxn, RaiseMinCommit, RemoveRecord, ResolveIntents};
 use crate::routing::{Deadline, Router};
@@ -57,9 +60,9 @@ impl Router {
             // A follower's state may be stale.
             let leading = route
                 .local_replica()
-                .filter(|held| held.leadership().is_some());
-            if let Some(held) = leading
-                && !held.state().intents.has(&foreign.key, foreign.start)?
+                .filter(|replica| replica.leadership().is_some());
+            if let Some(replica) = leading
+                && !replica.state().intents.has(&foreign.key, foreign.start)?
             {
                 return Ok(());
             }
@@ -67,9 +70,9 @@ impl Router {
                 return Ok(());
             }
             match leading {
-                Some(held) => {
-                    let gone = held.state().intents.wait_for_removal(foreign);
-                    self.runtime.timeout(backoff, gone).await;
+                Some(replica) => {
+                    let removal = replica.state().intents.wait_for_removal(foreign);
+                    self.runtime.timeout(backoff, removal).await;
                 }
                 None => self.runtime.sleep(backoff).await,
             }
@@ -105,7 +108,7 @@ impl Router {
             // Invariant: the transaction takes its commit timestamp after this response, and `upto`
             // was issued before the request.
             Status::Open if only_reads => None,
-            Status::Ended(Ending::Committed(at)) if policy.upto < at => None,
+            Status::Ended(Outcome::Committed(at)) if policy.upto < at => None,
             Status::Ended(ending) => Some(ending),
             Status::Pending | Status::Open | Status::AsyncUndecided { .. } | Status::Forgotten => {
                 return Ok(false);
@@ -194,10 +197,10 @@ impl Router {
         &self,
         primary: &Bytes,
         start: Timestamp,
-        from: Timestamp,
+        min_commit: Timestamp,
         others: &[Bytes],
     ) -> Result<Status, Error> {
-        let mut commit = from;
+        let mut commit = min_commit;
         let others = match self.planted.has(Fault::SkipsProbes) {
             true => &[],
             false => others,
@@ -208,7 +211,7 @@ impl Router {
                 start,
             };
             match self.send_to_key(key, request).await? {
-                Probe::Intent(from) => commit = commit.max(from),
+                Probe::Intent(min_commit) => commit = commit.max(min_commit),
                 Probe::Committed(at) => {
                     commit = at;
                     break;
@@ -229,29 +232,29 @@ impl Router {
             }],
             _ => others.iter().map(|key| Span::point(key)).collect(),
         };
-        let primary_keys = Arc::from([primary.clone()]);
-        let recorded = self.record_commit(primary, (start, commit), &primary_keys, &spans);
+        let primary_range_keys = Arc::from([primary.clone()]);
+        let recorded = self.record_commit(primary, (start, commit), &primary_range_keys, &spans);
         recorded.await.map(Status::Ended)
     }
 
     /// Records a transaction as committed unless it was rolled back, and returns the outcome.
-    /// `primary_keys` holds the primary key and other keys in its range, whose intents are resolved
+    /// `primary_range_keys` holds the primary key and other keys in its range, whose intents are resolved
     /// immediately; the intents in `spans` are resolved later.
     pub(crate) async fn record_commit(
         &self,
         primary: &Bytes,
         (start, commit): (Timestamp, Timestamp),
-        primary_keys: &Arc<[Bytes]>,
+        primary_range_keys: &Arc<[Bytes]>,
         spans: &[Span],
-    ) -> Result<Ending, Error> {
+    ) -> Result<Outcome, Error> {
         let deadline = &self.deadline();
         let decided = || async {
             let route = self.route(primary)?;
-            let (here, ends) = (route.span(), primary_keys.first().zip(primary_keys.last()));
-            let whole =
-                ends.is_some_and(|(first, last)| here.contains(first) && here.contains(last));
-            let keys = match whole {
-                true => Arc::clone(primary_keys),
+            let (range_span, ends) = (route.span(), primary_range_keys.first().zip(primary_range_keys.last()));
+            let has_all_keys =
+                ends.is_some_and(|(first, last)| range_span.contains(first) && range_span.contains(last));
+            let keys = match has_all_keys {
+                true => Arc::clone(primary_range_keys),
                 false => Arc::from([primary.clone()]),
             };
             let request = Decide {
@@ -297,7 +300,7 @@ impl Router {
     }
 
     /// Validates the read set of transaction `own`, range by range: no key that it read may have
-    /// been written since, up to `upto`.
+    /// been written since, up to `upto`. With `force`, younger transactions that block it are aborted.
     ///
     /// Invariant: every part of every read is checked in the range that holds it.
     pub(crate) async fn validate(
@@ -314,9 +317,9 @@ impl Router {
                 self.wait_for_ranges(deadline).await?;
                 continue;
             };
-            let (here, elsewhere) = partition_reads(left.clone(), &route.span());
-            match self.validate_in(&route, &here, own, upto, deadline).await {
-                Ok(()) if here.is_empty() => self.wait_for_ranges(deadline).await?,
+            let (inside, elsewhere) = partition_reads(left.clone(), &route.span());
+            match self.validate_in(&route, &inside, own, upto, deadline).await {
+                Ok(()) if inside.is_empty() => self.wait_for_ranges(deadline).await?,
                 Ok(()) => {
                     left = elsewhere;
                     deadline.reset();
@@ -342,7 +345,7 @@ impl Router {
         &self,
         primary: &Bytes,
         start: Timestamp,
-        ending: Option<Ending>,
+        ending: Option<Outcome>,
         spans: &[Span],
     ) -> Result<(), Error> {
         let ending = match ending {
@@ -369,7 +372,7 @@ impl Router {
                 request.span.start = self.resolve_first(&request).await?;
             }
         }
-        if let Ending::Committed(_) = ending {
+        if let Outcome::Committed(_) = ending {
             self.remove_record(primary, start).await?;
         }
         Ok(())
@@ -414,13 +417,13 @@ impl Router {
         let safe_point = replica.state().safe_point();
         for (primary, start, record) in replica.records(SWEPT_MAX)? {
             match record.outcome {
-                Ending::Committed(_) if start < before => {
+                Outcome::Committed(_) if start < before => {
                     let spans = &record.spans;
                     self.clean_up(&primary, start, Some(record.outcome), spans)
                         .await?;
                 }
                 // Below the safe point late intents are rejected even without the record.
-                Ending::RolledBack if start < safe_point => {
+                Outcome::RolledBack if start < safe_point => {
                     self.remove_record(&primary, start).await?
                 }
                 _ => {}
@@ -440,13 +443,13 @@ impl SweepTimes {
     fn note(&mut self, at: Duration, now: Timestamp) -> Timestamp {
         let Self(sweeps) = self;
         sweeps.push_back((at, now));
-        let long_ago = |sweep: Option<&(Duration, Timestamp)>| {
+        let is_old_enough = |sweep: Option<&(Duration, Timestamp)>| {
             sweep.is_some_and(|l| l.0 + ABANDONED_AFTER <= at)
         };
-        while long_ago(sweeps.get(1)) {
+        while is_old_enough(sweeps.get(1)) {
             sweeps.pop_front();
         }
-        let first = sweeps.front().filter(|first| long_ago(Some(first)));
+        let first = sweeps.front().filter(|first| is_old_enough(Some(first)));
         first.map_or(Timestamp::ZERO, |first| first.1)
     }
 }
@@ -464,13 +467,13 @@ pub(crate) fn unambiguous(error: Error) -> Error {
 
 /// Splits reads into the parts inside and outside `span`.
 fn partition_reads(reads: Vec<ReadEntry>, span: &Span) -> (Vec<ReadEntry>, Vec<ReadEntry>) {
-    let (mut here, mut elsewhere) = (Vec::new(), Vec::new());
+    let (mut inside, mut elsewhere) = (Vec::new(), Vec::new());
     for ReadEntry { span: read, at } in reads {
-        here.extend(read.within(span).map(|span| ReadEntry { span, at }));
+        inside.extend(read.within(span).map(|span| ReadEntry { span, at }));
         let rest = read.outside(span).into_iter();
         elsewhere.extend(rest.map(|span| ReadEntry { span, at }));
     }
-    (here, elsewhere)
+    (inside, elsewhere)
 }
 
 #[cfg(test)]

@@ -94,7 +94,7 @@ impl Router {
         (span.end <= replica.state().descriptor().span.end).then_some(replica)
     }
 
-    /// The address of range 1, as reported by the coordinator.
+    /// The address of the system range, as reported by the coordinator.
     fn system_address(&self) -> Option<Arc<RemoteRange>> {
         let members = self.view_cache.system_members();
         if members.is_empty() {

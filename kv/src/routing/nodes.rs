@@ -1,4 +1,4 @@
-//! Sends requests to a given node or to the coordinator, without retries.
+//! Sends requests to a given node or to the coordinator (the leader of range 1), without retries.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -56,8 +56,8 @@ impl Router {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(PeerError::Refused(refusal))) => {
                 if let Refusal::NotLeader(leader) = &refusal {
-                    let named = leader.as_ref().map(|leader| leader.place.node);
-                    self.coordinator_hint.redirected(&recipient, named);
+                    let leader_node = leader.as_ref().map(|leader| leader.place.node);
+                    self.coordinator_hint.redirected(&recipient, leader_node);
                 }
                 Err(refusal)
             }
@@ -68,6 +68,7 @@ impl Router {
         }
     }
 
+    /// Sends a request to another node; `None` on an error or after [`RPC_TIMEOUT`].
     pub(crate) async fn try_call_node(&self, node: NodeId, call: Call) -> Option<Answer> {
         let called = self.peers.as_ref()?.call(Recipient::Node(node), call);
         self.runtime.timeout(RPC_TIMEOUT, called).await?.ok()
@@ -80,8 +81,8 @@ impl Router {
         let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
         let nodes = others.map(|row| row.place.node).chain([self.id()]);
         let ask = async |node| {
-            let asked = self.call_node(node, call.clone());
-            self.runtime.timeout(ANSWER_TIME_MAX, asked).await?.ok()
+            let response = self.call_node(node, call.clone());
+            self.runtime.timeout(ANSWER_TIME_MAX, response).await?.ok()
         };
         join_all(nodes.map(ask)).await
     }

@@ -18,7 +18,7 @@ use crate::range::Replica;
 pub(crate) struct RemoteRange {
     address: Address,
     leader: Mutex<Option<NodeId>>,
-    turn: AtomicUsize,
+    next_member: AtomicUsize,
 }
 
 impl RemoteRange {
@@ -26,15 +26,15 @@ impl RemoteRange {
         Self {
             address,
             leader: Mutex::new(None),
-            turn: AtomicUsize::new(0),
+            next_member: AtomicUsize::new(0),
         }
     }
 
     /// Whether it is newer than the state of a local replica.
-    pub(crate) fn is_newer_than(&self, held: &Replica) -> bool {
-        let known = held.group().status().membership.position;
-        let generation = held.state().descriptor().generation;
-        (self.address.descriptor.generation, self.address.position) > (generation, known)
+    pub(crate) fn is_newer_than(&self, replica: &Replica) -> bool {
+        let membership_position = replica.group().status().membership.position;
+        let generation = replica.state().descriptor().generation;
+        (self.address.descriptor.generation, self.address.position) > (generation, membership_position)
     }
 
     /// The next target: the presumed leader, or else the members in round-robin order.
@@ -43,8 +43,8 @@ impl RemoteRange {
             return Some(leader);
         }
         let members = &self.address.members;
-        let turn = self.turn.load(Ordering::Relaxed) % members.len().max(1);
-        members.get(turn).map(|peer| peer.place.node)
+        let next_member = self.next_member.load(Ordering::Relaxed) % members.len().max(1);
+        members.get(next_member).map(|peer| peer.place.node)
     }
 
     /// The node that leads it, if one has answered as such.
@@ -55,7 +55,7 @@ impl RemoteRange {
     /// Switches to `leader` if known, or else to the next member.
     pub(crate) fn try_other_node(&self, leader: Option<NodeId>) {
         *self.leader.lock() = leader;
-        self.turn.fetch_add(1, Ordering::Relaxed);
+        self.next_member.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records that `node` responded as the leader.
@@ -129,15 +129,15 @@ impl RangeCache {
         let mut by_start = self.by_start.write();
         let span = &address.descriptor.span;
         let overlapping =
-            |known: &Arc<RemoteRange>| known.address.descriptor.span.intersection(span).is_some();
-        let newer = |known: &&Arc<RemoteRange>| {
-            overlapping(known)
-                && (known.address == address || known.address.is_newer_than(&address))
+            |cached: &Arc<RemoteRange>| cached.address.descriptor.span.intersection(span).is_some();
+        let newer = |cached: &&Arc<RemoteRange>| {
+            overlapping(cached)
+                && (cached.address == address || cached.address.is_newer_than(&address))
         };
         if by_start.values().find(newer).is_some() {
             return;
         }
-        by_start.retain(|_, known| !overlapping(known));
+        by_start.retain(|_, cached| !overlapping(cached));
         by_start.insert(span.start.clone(), Arc::new(RemoteRange::new(address)));
     }
 

@@ -23,18 +23,22 @@ pub struct Router {
     pub(crate) local_handler: OnceLock<Weak<dyn CallHandler>>,
     pub(crate) config: DbConfig,
     pub(crate) runtime: Runtime,
+    /// This node and its store, with its replica id in the cluster's initial ranges.
     pub(crate) me: Peer,
     /// This node's identity, addresses and roles.
     pub(crate) row: Mutex<NodeRow>,
     /// The node is about to stop.
     pub(crate) stopping: AtomicBool,
+    /// The transport to other nodes; `None` on a standalone node.
     pub(crate) peers: Option<Arc<dyn Peers>>,
     pub(crate) ranges: LocalReplicas,
     /// Addresses of remote ranges that have been looked up.
     pub(crate) range_cache: RangeCache,
+    /// The cluster's nodes and their liveness, as last reported by the coordinator.
     pub(crate) view_cache: Arc<ViewCache>,
     pub(crate) coordinator_hint: Arc<CoordinatorHint>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
+    /// The bug that a test has injected, if any.
     pub(crate) planted: Planted,
 }
 

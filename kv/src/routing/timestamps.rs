@@ -1,5 +1,8 @@
 //! [`OracleService`]: the timestamp oracle on the local replica of range 1, and the client for a
 //! remote one.
+//!
+//! The oracle issues timestamps from a *window*, whose upper bound is replicated first. A *reading* is a
+//! timestamp together with that of the last catalog change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,9 +23,9 @@ use crate::shell::Runtime;
 use crate::timestamp::Timestamp;
 
 /// The maximum number of attempts per request across leader changes.
-const CHANGES_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 
-fn changes_leaders() -> Error {
+fn leader_changes_error() -> Error {
     Error::Unavailable {
         message: "the timestamp oracle changes leaders".into(),
     }
@@ -39,6 +42,7 @@ pub struct OracleService {
     /// The background task was asked to refill.
     refill_requested: AtomicBool,
     refill_wake: Notify,
+    /// The bug that a test has injected, if any.
     pub(crate) planted: Planted,
 }
 
@@ -128,7 +132,7 @@ impl OracleService {
             let at = window.for_catalog_change(term, wall_ms)?;
             Some((term, at))
         };
-        for _ in 0..CHANGES_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             let (term, at) = self
                 .take_or_refill(|| self.try_take(for_catalog_change))
                 .await?;
@@ -147,19 +151,19 @@ impl OracleService {
                 return Ok(at);
             }
         }
-        Err(changes_leaders())
+        Err(leader_changes_error())
     }
 
     /// Runs `take` on the window, refilling the window when it is exhausted.
     async fn take_or_refill<T>(&self, take: impl Fn() -> Option<T>) -> Result<T, Error> {
         // A refill may race with a leader change; the retry runs in the new term.
-        for _ in 0..CHANGES_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             if let Some(taken) = take() {
                 return Ok(taken);
             }
             self.refill().await?;
         }
-        Err(changes_leaders())
+        Err(leader_changes_error())
     }
 
     /// Replicates a new bound and opens the window up to it.
@@ -171,19 +175,19 @@ impl OracleService {
         if !self.window.wants_refill(term, wall_ms) {
             return Ok(());
         }
-        let before = replica.state().window.load(Ordering::Acquire);
+        let previous_bound = replica.state().window.load(Ordering::Acquire);
         let catalog_changed_at = match replica.state().catalog_changed_at.load(Ordering::Acquire) {
             // Unknown: it may be any timestamp below the previous bound.
-            0 => before,
+            0 => previous_bound,
             catalog_changed_at => catalog_changed_at,
         };
-        let bound = self.window.next_bound(wall_ms, before);
-        let led = replica
+        let bound = self.window.next_bound(wall_ms, previous_bound);
+        let leadership = replica
             .propose(Body::Window(bound))
             .await
             .map_err(into_error)?;
-        if led.term == term {
-            self.window.open(term, before, catalog_changed_at, bound);
+        if leadership.term == term {
+            self.window.open(term, previous_bound, catalog_changed_at, bound);
         }
         Ok(())
     }
@@ -289,14 +293,14 @@ impl TimestampSource for ClusterTimestamps {
     }
 
     fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        let asked = self.inner.ask(OracleRequest::Block(count));
-        asked.map(|answer| Ok(answer?.at)).boxed()
+        let response = self.inner.ask(OracleRequest::Block(count));
+        response.map(|answer| Ok(answer?.at)).boxed()
     }
 
     fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
         // Too rare to need batching.
-        let asked = self.inner.ask(OracleRequest::CatalogChange);
-        asked.map(|answer| Ok(answer?.at)).boxed()
+        let response = self.inner.ask(OracleRequest::CatalogChange);
+        response.map(|answer| Ok(answer?.at)).boxed()
     }
 
     fn reading(&self) -> BoxFuture<'_, Result<OracleReading, Error>> {
@@ -312,8 +316,8 @@ impl TimestampSource for ClusterTimestamps {
             };
             if first {
                 // A separate task, so that cancelling this caller does not affect the other waiters.
-                let asking = Arc::clone(&self.inner);
-                self.inner.runtime.spawn(asking.serve_all());
+                let client = Arc::clone(&self.inner);
+                self.inner.runtime.spawn(client.serve_all());
             }
             receiver
                 .await
@@ -431,8 +435,8 @@ impl OracleClient {
             OracleRequest::Block(count) => Call::Now { count },
             OracleRequest::CatalogChange => Call::CatalogTimestamp,
         };
-        let asked = self.peers.call(recipient.clone(), call);
-        let reason = match self.runtime.timeout(RPC_TIMEOUT, asked).await {
+        let response = self.peers.call(recipient.clone(), call);
+        let reason = match self.runtime.timeout(RPC_TIMEOUT, response).await {
             Some(Ok(Answer::Now(now))) => {
                 if let Recipient::Node(node) = recipient {
                     self.coordinator_hint.found(node);
@@ -440,8 +444,8 @@ impl OracleClient {
                 return Ok(now);
             }
             Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
-                let named = peer.map(|peer| peer.place.node);
-                self.coordinator_hint.redirected(&recipient, named);
+                let leader_node = peer.map(|peer| peer.place.node);
+                self.coordinator_hint.redirected(&recipient, leader_node);
                 return Err(format!("{recipient} does not coordinate"));
             }
             Some(Ok(_)) => format!("{recipient} sent an unexpected response"),

@@ -32,8 +32,8 @@ impl Router {
     /// An address does not tell learners from voters.
     pub fn range_voters(&self) -> Vec<RangeVoters> {
         let replicas = self.replicas().into_iter();
-        let placed = replicas.filter(|replica| replica.state().is_initialized());
-        let mut ranges: Vec<RangeVoters> = placed
+        let initialized = replicas.filter(|replica| replica.state().is_initialized());
+        let mut ranges: Vec<RangeVoters> = initialized
             .map(|replica| RangeVoters {
                 range: replica.state().range,
                 span: replica.state().descriptor().span,
@@ -41,8 +41,8 @@ impl Router {
             })
             .collect();
         let remote = self.range_cache.addresses().into_iter().filter(|address| {
-            let held = self.ranges.at(&address.descriptor.span.start);
-            held.is_none_or(|replica| !replica.state().is_initialized())
+            let local = self.ranges.at(&address.descriptor.span.start);
+            local.is_none_or(|replica| !replica.state().is_initialized())
         });
         ranges.extend(remote.map(|address| RangeVoters {
             range: address.descriptor.range,

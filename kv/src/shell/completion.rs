@@ -12,7 +12,7 @@ use super::Runtime;
 pub(crate) struct RunToCompletion<T: Send + 'static> {
     runtime: Runtime,
     /// `None` once it has ended.
-    left: Option<BoxFuture<'static, T>>,
+    unfinished: Option<BoxFuture<'static, T>>,
 }
 
 impl Runtime {
@@ -23,7 +23,7 @@ impl Runtime {
     ) -> RunToCompletion<T> {
         RunToCompletion {
             runtime: self.clone(),
-            left: Some(Box::pin(future)),
+            unfinished: Some(Box::pin(future)),
         }
     }
 }
@@ -32,12 +32,12 @@ impl<T: Send + 'static> Future for RunToCompletion<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        let Some(left) = &mut self.left else {
+        let Some(unfinished) = &mut self.unfinished else {
             return Poll::Pending;
         };
-        let polled = left.as_mut().poll(cx);
+        let polled = unfinished.as_mut().poll(cx);
         if polled.is_ready() {
-            self.left = None;
+            self.unfinished = None;
         }
         polled
     }
@@ -45,9 +45,9 @@ impl<T: Send + 'static> Future for RunToCompletion<T> {
 
 impl<T: Send + 'static> Drop for RunToCompletion<T> {
     fn drop(&mut self) {
-        if let Some(left) = self.left.take() {
+        if let Some(unfinished) = self.unfinished.take() {
             self.runtime.spawn(async move {
-                left.await;
+                unfinished.await;
             });
         }
     }
@@ -66,15 +66,15 @@ mod tests {
     async fn a_started_future_completes_without_its_caller() {
         let runtime = Runtime::current().unwrap();
         assert_eq!(runtime.run_to_completion(async { 7 }).await, 7);
-        let (go, gone) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-        let (goes, ended) = (Arc::clone(&go), Arc::clone(&gone));
-        let through = runtime.run_to_completion(async move {
-            goes.notified().await;
-            ended.notify_one();
+        let (resume, finished) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let (resumed, finish) = (Arc::clone(&resume), Arc::clone(&finished));
+        let running = runtime.run_to_completion(async move {
+            resumed.notified().await;
+            finish.notify_one();
         });
-        let left = runtime.timeout(Duration::from_millis(1), through).await;
-        assert_eq!(left, None);
-        go.notify_one();
-        gone.notified().await;
+        let result = runtime.timeout(Duration::from_millis(1), running).await;
+        assert_eq!(result, None);
+        resume.notify_one();
+        finished.notified().await;
     }
 }

@@ -1,5 +1,7 @@
 //! The file system of a data directory: free space, the ballast file, and preallocation of the
 //! engine's journal.
+//!
+//! The *ballast* is a preallocated file that is deleted to free space when the disk is full.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -287,14 +289,14 @@ mod tests {
 
     /// A transient error, such as a lack of file descriptors, must not disable preallocation.
     #[test]
-    fn room_ahead_is_allocated_again_after_an_error_that_passes() {
+    fn preallocation_resumes_after_a_transient_error() {
         let directory = tempfile::tempdir().unwrap();
-        let room = JournalSpace::new(directory.path());
+        let space = JournalSpace::new(directory.path());
         // There is no journal yet: it cannot be opened.
-        room.reserve(1);
+        space.reserve(1);
         let journal = directory.path().join("1.jnl");
         File::create(&journal).unwrap();
-        room.reserve(JOURNAL_AHEAD);
+        space.reserve(JOURNAL_AHEAD);
         let blocks = fs::metadata(&journal).unwrap().blocks() * 512;
         assert!(blocks >= JOURNAL_AHEAD, "{blocks} bytes are allocated");
     }
@@ -315,11 +317,11 @@ mod tests {
         // tmpfs cannot evict pages, and some kernels do not support the probe.
         if in_memory().is_ok() && rustix::fs::fstatfs(&journal).unwrap().f_type != TMPFS {
             // The probe starts a readahead, which may finish before the probe does.
-            let is_forgotten = (0..100).any(|_| {
+            let is_evicted = (0..100).any(|_| {
                 forget_cached_journals(directory.path()).unwrap();
                 in_memory() == Err(rustix::io::Errno::AGAIN)
             });
-            assert!(is_forgotten);
+            assert!(is_evicted);
         }
     }
 }

@@ -16,6 +16,7 @@ type FreeBytes = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 /// Whether the memtables fit on the disk, and the writes that wait for that.
 pub(crate) struct FlushSpace {
     free_bytes: FreeBytes,
+    /// The last check found too little space for a flush.
     was_lacking: AtomicBool,
     waiting: AtomicUsize,
 }

@@ -35,7 +35,7 @@ const ITEM: u8 = 2;
 const END: u8 = 3;
 const CLEAR: u8 = 4;
 /// The size of the read buffer.
-const PIECE_BYTES: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// A file that records up to which batch the journal is synced.
 #[derive(Debug)]
@@ -86,11 +86,11 @@ pub(crate) fn cut_unsynced(directory: &Path) -> io::Result<bool> {
     };
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut batches = Batches {
-        from: BufReader::with_capacity(PIECE_BYTES, &file),
-        at: 0,
+        reader: BufReader::with_capacity(READ_BUFFER_BYTES, &file),
+        offset: 0,
     };
     loop {
-        let start = batches.at;
+        let start = batches.offset;
         match batches.next() {
             Ok(Some(batch)) if batch.is_intact => {}
             Ok(Some(batch)) if batch.seqno >= synced => {
@@ -113,15 +113,15 @@ struct Batch {
 
 /// The batches of a journal.
 struct Batches<R> {
-    from: R,
-    at: u64,
+    reader: R,
+    offset: u64,
 }
 
 impl<R: BufRead> Batches<R> {
     fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
-        self.from.read_exact(&mut bytes)?;
-        self.at += N as u64;
+        self.reader.read_exact(&mut bytes)?;
+        self.offset += N as u64;
         Ok(bytes)
     }
 
@@ -173,7 +173,7 @@ impl<R: BufRead> Batches<R> {
 
     fn hash_bytes(&mut self, mut left: u64, sum: &mut Xxh3) -> io::Result<()> {
         while left > 0 {
-            let piece = self.from.fill_buf()?;
+            let piece = self.reader.fill_buf()?;
             let length = usize::try_from(left).unwrap_or(usize::MAX);
             let piece = piece.get(..length).unwrap_or(piece);
             if piece.is_empty() {
@@ -181,8 +181,8 @@ impl<R: BufRead> Batches<R> {
             }
             sum.update(piece);
             let length = piece.len();
-            self.from.consume(length);
-            self.at += length as u64;
+            self.reader.consume(length);
+            self.offset += length as u64;
             left -= length as u64;
         }
         Ok(())

@@ -145,7 +145,7 @@ impl OwnRuntime {
     {
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let (sender, receiver) = std::sync::mpsc::channel();
-        let failed = |message: String| Error::Unavailable { message };
+        let unavailable = |message: String| Error::Unavailable { message };
         let body = move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_time()
@@ -153,7 +153,7 @@ impl OwnRuntime {
             let runtime = match runtime {
                 Ok(runtime) => runtime,
                 Err(error) => {
-                    let _ = sender.send(Err(failed(error.to_string())));
+                    let _ = sender.send(Err(unavailable(error.to_string())));
                     return;
                 }
             };
@@ -165,10 +165,10 @@ impl OwnRuntime {
         std::thread::Builder::new()
             .name("pontoon-memory".into())
             .spawn(body)
-            .map_err(|error| failed(error.to_string()))?;
+            .map_err(|error| unavailable(error.to_string()))?;
         let started = receiver
             .recv()
-            .map_err(|error| failed(error.to_string()))??;
+            .map_err(|error| unavailable(error.to_string()))??;
         Ok((Self { stop: Some(stop) }, started))
     }
 }
@@ -218,6 +218,7 @@ pub(crate) struct DataDirectory {
     _lock: File,
 }
 
+/// The error for a failed `action` on `path`.
 fn cannot(action: &str, path: &Path, error: &io::Error) -> Error {
     if disk::is_full(error) {
         return Error::DiskFull;

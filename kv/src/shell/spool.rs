@@ -1,4 +1,4 @@
-//! Snapshots that are being received, as files in the data directory.
+//! Raft snapshots that are being received, as files in the data directory.
 //!
 //! ```text
 //! incoming/GROUP-NUMBER.snapshot
@@ -35,6 +35,7 @@ struct FileSpooled {
     path: PathBuf,
     number: u64,
     keep_free: u64,
+    /// The pieces written so far or, once sealed, read so far.
     pieces: u32,
     file: State,
 }

@@ -31,7 +31,7 @@ fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
 }
 
 #[test]
-fn splits_of_a_range_take_turns() {
+fn concurrent_splits_of_a_range_are_serialized() {
     for seed in 0..5 {
         assert!(second_split_sees_the_first(seed, Bug::None), "seed {seed}");
     }
@@ -59,7 +59,7 @@ fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
 }
 
 #[test]
-fn keys_of_a_child_that_is_not_open_yet_are_claimed() {
+fn a_split_off_range_claims_its_keys_before_it_is_open() {
     without_faults(1, |cluster| async move {
         let db = cluster.db(0).unwrap();
         let (mut batch, child) = (WriteBatch::default(), opening(900, 1, [0, 4]).descriptor);

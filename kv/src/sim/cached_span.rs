@@ -17,14 +17,14 @@ pub(super) struct CachedSpan {
 
 /// Reads a span through the cache, rebuilding the cache if it is unusable.
 pub(super) async fn read(
-    kept: &mut Option<CachedSpan>,
+    cache: &mut Option<CachedSpan>,
     txn: &Txn,
     span: &Span,
 ) -> Result<BTreeMap<Key, Value>, Error> {
-    if let Some(kept) = kept
-        && let Some(keys) = txn.changes(&kept.watch, span).await?
+    if let Some(cache) = cache
+        && let Some(keys) = txn.changes(&cache.watch, span).await?
     {
-        let mut rows = kept.rows.clone();
+        let mut rows = cache.rows.clone();
         for key in keys {
             match txn.get(&key).await? {
                 Some(value) => rows.insert(key, value),
@@ -35,7 +35,7 @@ pub(super) async fn read(
     }
     let watch = txn.watch(span);
     let (rows, saw_newer_version) = scan(txn, span).await?;
-    *kept = watch
+    *cache = watch
         .filter(|_| !saw_newer_version)
         .map(|watch| CachedSpan {
             watch,
@@ -60,18 +60,18 @@ async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Er
 
 /// Reads a span both ways in one transaction; the inner error describes any difference.
 pub(super) async fn compare(
-    kept: &mut Option<CachedSpan>,
+    cache: &mut Option<CachedSpan>,
     txn: &Txn,
     span: &Span,
 ) -> Result<Result<(), String>, Error> {
-    let by_kept = read(kept, txn, span).await?;
+    let by_cache = read(cache, txn, span).await?;
     let (by_scan, _) = scan(txn, span).await?;
     let at: Timestamp = txn.read_timestamp();
-    Ok(if by_kept == by_scan {
+    Ok(if by_cache == by_scan {
         Ok(())
     } else {
         Err(format!(
-            "at {at} kept rows with their changes are {by_kept:?}, a scan finds {by_scan:?}"
+            "at {at} kept rows with their changes are {by_cache:?}, a scan finds {by_scan:?}"
         ))
     })
 }

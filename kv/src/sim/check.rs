@@ -65,7 +65,7 @@ fn real_time(history: &[Record]) -> Result<(), String> {
 fn inserted_once(history: &[Record]) -> Result<(), String> {
     let mut by_key = BTreeMap::new();
     for record in history {
-        if let (Operation::Insert { key, there: false }, End::Done(_)) = (&record.what, record.end)
+        if let (Operation::Insert { key, existed: false }, End::Done(_)) = (&record.what, record.end)
             && let Some(other) = by_key.insert(*key, record)
         {
             return Err(format!("inserted twice: {other:?} and {record:?}"));
@@ -78,7 +78,7 @@ fn inserted_once(history: &[Record]) -> Result<(), String> {
 /// whose outcome is unknown may take effect at any moment, once.
 fn check_register(history: &[Record], register: u64) -> Result<(), String> {
     let mut events: BTreeMap<(Timestamp, u64), &Record> = BTreeMap::new();
-    let mut possible: BTreeSet<u64> = BTreeSet::new();
+    let mut ambiguous_writes: BTreeSet<u64> = BTreeSet::new();
     for record in history {
         let subject = match record.what {
             Operation::Write { register, .. }
@@ -95,7 +95,7 @@ fn check_register(history: &[Record], register: u64) -> Result<(), String> {
                 events.insert((at, record.began), record);
             }
             (End::Unknown, Operation::Write { value, .. } | Operation::Swap { value, .. }) => {
-                possible.insert(*value);
+                ambiguous_writes.insert(*value);
             }
             _ => {}
         }
@@ -113,7 +113,7 @@ fn check_register(history: &[Record], register: u64) -> Result<(), String> {
         if let Some(seen) = seen
             && seen != current
         {
-            if !possible.remove(&seen) {
+            if !ambiguous_writes.remove(&seen) {
                 return Err(format!(
                     "register {register} holds {current}, yet {record:?}"
                 ));

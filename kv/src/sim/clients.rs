@@ -1,4 +1,7 @@
 //! Simulated clients: their workloads and the recorded history.
+//!
+//! Workloads: registers (linearizability), bank transfers (constant total), two people of whom at least one
+//! stays on call (write skew), contended inserts, and writes that depend on the catalog.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,14 +26,15 @@ use crate::txn::{CatalogCacheEntry, IsolationLevel, ScanOptions, Txn, TxnOptions
 pub(super) const REGISTERS: u64 = 4;
 pub(super) const CATALOG: u64 = REGISTERS - 1;
 pub(super) const ACCOUNTS: u64 = 5;
+/// The initial balance of each account.
 pub(super) const FUNDS: u64 = 100;
 const REGISTER_TABLE: u32 = 1;
 const BANK_TABLE: u32 = 2;
-const CALL_TABLE: u32 = 3;
-const FRESH_TABLE: u32 = 4;
+const ON_CALL_TABLE: u32 = 3;
+const INSERT_TABLE: u32 = 4;
 const ROWS_TABLE: u32 = 5;
 /// The contended insert key changes after this many history events.
-const INSERTS: u64 = 12;
+const EVENTS_PER_INSERT_KEY: u64 = 12;
 /// Timeout for an operation, after which its outcome is unknown.
 const TIMEOUT: Duration = Duration::from_millis(4_000);
 
@@ -64,11 +68,12 @@ pub(super) enum Operation {
     OnCall {
         people: u64,
     },
+    /// Takes one person off call if both are on call; otherwise puts both on call.
     LeaveOrReturn,
     /// Inserts a key if it is absent, without read validation.
     Insert {
         key: u64,
-        there: bool,
+        existed: bool,
     },
 }
 
@@ -110,8 +115,8 @@ impl History {
     }
 
     /// A key that concurrent clients also try to insert.
-    fn fresh_key(&self) -> u64 {
-        self.events.load(Ordering::SeqCst) / INSERTS
+    fn contended_key(&self) -> u64 {
+        self.events.load(Ordering::SeqCst) / EVENTS_PER_INSERT_KEY
     }
 
     pub(super) fn records(&self) -> Vec<Record> {
@@ -138,7 +143,7 @@ pub(super) fn splits() -> Vec<Key> {
         key(REGISTER_TABLE, 1),
         key(BANK_TABLE, 2),
         key(BANK_TABLE, 4),
-        key(CALL_TABLE, 1),
+        key(ON_CALL_TABLE, 1),
     ]
 }
 
@@ -149,7 +154,7 @@ pub(super) fn later_splits() -> Vec<Key> {
         key(BANK_TABLE, 0),
         key(BANK_TABLE, 1),
         key(BANK_TABLE, 3),
-        key(CALL_TABLE, 0),
+        key(ON_CALL_TABLE, 0),
         key(ROWS_TABLE, 1),
     ]
 }
@@ -166,6 +171,7 @@ async fn get(txn: &Txn, key: &Key) -> Result<u64, Error> {
     Ok(txn.get(key).await?.map_or(0, |value| decode(&value)))
 }
 
+/// Prefetches rows, and locks those whose flag is set.
 pub(super) async fn prefetch(txn: &Txn, rows: &[(Key, bool)]) {
     let rows = rows.iter().map(|(key, locks)| PrefetchRow {
         key: key.clone(),
@@ -176,8 +182,8 @@ pub(super) async fn prefetch(txn: &Txn, rows: &[(Key, bool)]) {
             PrefetchLock::None
         },
     });
-    if let Some(asked) = txn.prefetch(rows) {
-        asked.await;
+    if let Some(request) = txn.prefetch(rows) {
+        request.await;
     }
 }
 
@@ -207,7 +213,7 @@ pub(super) struct Client {
     /// A historical read of the bank, to be repeated and compared.
     past: Option<(Timestamp, Vec<u64>)>,
     /// The error of the last operation, if it failed.
-    pub(super) refused: Option<String>,
+    pub(super) last_error: Option<String>,
 }
 
 /// The period and the duration of the pause that all clients take together.
@@ -226,7 +232,7 @@ impl Client {
             bank: None,
             catalog: CatalogCacheEntry::default(),
             past: None,
-            refused: None,
+            last_error: None,
         }
     }
 
@@ -274,8 +280,8 @@ impl Client {
             },
             8 => Operation::OnCall { people: 0 },
             9 => Operation::Insert {
-                key: self.history.fresh_key(),
-                there: false,
+                key: self.history.contended_key(),
+                existed: false,
             },
             10 => Operation::LeaveOrReturn,
             _ => Operation::CatalogWrite {
@@ -292,7 +298,7 @@ impl Client {
         };
         let began = self.history.event();
         let outcome = tokio::time::timeout(TIMEOUT, self.attempt(&db, &mut what)).await;
-        self.refused = match &outcome {
+        self.last_error = match &outcome {
             Ok(Ok(_)) => None,
             Ok(Err(error)) => Some(error.to_string()),
             Err(_) => Some("it takes too long".to_owned()),
@@ -397,41 +403,41 @@ impl Client {
                     self.cluster.fail(differs);
                 }
             }
-            Operation::Insert { key: n, there } => {
-                let key = key(FRESH_TABLE, *n);
+            Operation::Insert { key: n, existed } => {
+                let key = key(INSERT_TABLE, *n);
                 let wait = LockWait::Wait(Some(500));
                 txn.lock(std::slice::from_ref(&key), LockStrength::Update, wait)
                     .await?;
-                *there = txn.get(&key).await?.is_some();
+                *existed = txn.get(&key).await?.is_some();
                 if self.rng.random_bool(0.3) {
                     // A leader failure may drop the lock meanwhile.
                     let think_ms = self.rng.random_range(1..400);
                     tokio::time::sleep(Duration::from_millis(think_ms)).await;
                 }
-                if !*there {
+                if !*existed {
                     txn.put(key, encode(*n))?;
                 }
             }
             Operation::OnCall { people } => {
-                *people = rows(&txn, keys::table_span(CALL_TABLE)).await?.iter().sum();
+                *people = rows(&txn, keys::table_span(ON_CALL_TABLE)).await?.iter().sum();
             }
             Operation::LeaveOrReturn => {
-                let people: u64 = rows(&txn, keys::table_span(CALL_TABLE)).await?.iter().sum();
+                let people: u64 = rows(&txn, keys::table_span(ON_CALL_TABLE)).await?.iter().sum();
                 // One person leaves only if both are on call; otherwise the absent one returns.
                 let who = self.rng.random_range(0..2);
                 if self.rng.random_bool(0.3) {
                     // The earlier read may be stale by the time the lock is granted.
                     txn.begin_statement(false).await?;
-                    let row = key(CALL_TABLE, who);
+                    let row = key(ON_CALL_TABLE, who);
                     let wait = LockWait::Wait(Some(500));
                     txn.lock(std::slice::from_ref(&row), LockStrength::Update, wait)
                         .await?;
                 }
                 if people == 2 {
-                    txn.put(key(CALL_TABLE, who), encode(0))?;
+                    txn.put(key(ON_CALL_TABLE, who), encode(0))?;
                 } else {
-                    txn.put(key(CALL_TABLE, 0), encode(1))?;
-                    txn.put(key(CALL_TABLE, 1), encode(1))?;
+                    txn.put(key(ON_CALL_TABLE, 0), encode(1))?;
+                    txn.put(key(ON_CALL_TABLE, 1), encode(1))?;
                 }
             }
         }
@@ -539,7 +545,7 @@ impl Client {
                     txn.put(key(BANK_TABLE, account), encode(FUNDS))?;
                 }
                 for person in 0..2 {
-                    txn.put(key(CALL_TABLE, person), encode(1))?;
+                    txn.put(key(ON_CALL_TABLE, person), encode(1))?;
                 }
             }
             txn.commit().await

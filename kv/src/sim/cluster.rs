@@ -87,6 +87,7 @@ impl Shape {
     }
 }
 
+/// A node's simulated disks, and its process while it runs.
 struct Slot {
     disk: SimDisk,
     engine: Arc<MemoryEngine>,
@@ -110,7 +111,7 @@ struct Inner {
     network: Arc<MemoryNetwork>,
     slots: Mutex<Vec<Slot>>,
     /// Partitioned pairs of nodes.
-    cuts: Mutex<BTreeSet<(usize, usize)>>,
+    partitions: Mutex<BTreeSet<(usize, usize)>>,
     /// The probability of message loss.
     loss: Mutex<f64>,
     rng: Mutex<SmallRng>,
@@ -224,7 +225,7 @@ impl Peers for SimPeers {
         recipient: Recipient,
         call: Call,
     ) -> BoxFuture<'static, Result<Answer, PeerError>> {
-        let (cluster, from, from_life) = (Weak::clone(&self.cluster), self.node, self.incarnation);
+        let (cluster, from, sender_incarnation) = (Weak::clone(&self.cluster), self.node, self.incarnation);
         let to = match recipient {
             Recipient::Node(node) => node.0 as usize - 1,
             Recipient::Address(address) => address.parse().unwrap_or(usize::MAX),
@@ -235,8 +236,8 @@ impl Peers for SimPeers {
             };
             let inner = cluster.upgrade().ok_or_else(unreachable)?;
             // Futures of a crashed node keep running in the simulator, but must not send anything.
-            let lives = inner.slots.lock().get(from).map(|slot| slot.incarnation);
-            if lives != Some(from_life) {
+            let current_incarnation = inner.slots.lock().get(from).map(|slot| slot.incarnation);
+            if current_incarnation != Some(sender_incarnation) {
                 return Err(unreachable());
             }
             let cluster = Cluster { inner };
@@ -246,9 +247,9 @@ impl Peers for SimPeers {
                 cluster.db(to).ok_or_else(unreachable)?,
                 cluster.incarnation(to),
             );
-            let carried_out = async move { db.node().answer(call).await };
+            let execution = async move { db.node().answer(call).await };
             // The request keeps running if its sender is cancelled.
-            let answer = tokio::spawn(carried_out).await;
+            let answer = tokio::spawn(execution).await;
             // A crashed node's remaining tasks work on detached disks; drop their responses.
             if cluster.incarnation(to) != incarnation {
                 return Err(PeerError::Lost);
@@ -281,7 +282,7 @@ impl Cluster {
             seed,
             network: MemoryNetwork::new(seed ^ 0x5eed),
             slots: Mutex::new((0..shape.nodes as u64).map(slot).collect()),
-            cuts: Mutex::default(),
+            partitions: Mutex::default(),
             loss: Mutex::default(),
             rng: Mutex::new(SmallRng::seed_from_u64(seed ^ 0xc10c)),
             failures: Mutex::default(),
@@ -479,7 +480,7 @@ impl Cluster {
         }
         tokio::time::sleep(Duration::from_millis(delay)).await;
         let pair = (from.min(to), from.max(to));
-        (!self.inner.cuts.lock().contains(&pair)).then_some(())
+        (!self.inner.partitions.lock().contains(&pair)).then_some(())
     }
 
     /// The store of a node, if it runs.
@@ -654,8 +655,8 @@ impl Cluster {
     /// Partitions a node from the others.
     pub(super) fn isolate(&self, node: usize) {
         self.inner.network.isolate(peer(node).place.node);
-        let mut cuts = self.inner.cuts.lock();
-        cuts.extend(
+        let mut partitions = self.inner.partitions.lock();
+        partitions.extend(
             (0..self.nodes())
                 .filter(|o| *o != node)
                 .map(|o| (o.min(node), o.max(node))),
@@ -665,7 +666,7 @@ impl Cluster {
     /// Heals all partitions.
     pub(super) fn heal(&self) {
         self.inner.network.heal();
-        self.inner.cuts.lock().clear();
+        self.inner.partitions.lock().clear();
     }
 
     /// Sets the network's loss probability and maximum delay.

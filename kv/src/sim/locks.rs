@@ -19,7 +19,7 @@ use crate::txn::{Txn, TxnOptions};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Long enough for leader rebalancing in a new cluster to finish.
-const SETTLED: Duration = Duration::from_secs(20);
+const REBALANCE_TIME: Duration = Duration::from_secs(20);
 
 /// Runs `what` on a healthy three-node cluster, and returns the recorded failures.
 pub(super) fn with_three_nodes<F: Future<Output = ()>>(
@@ -45,7 +45,7 @@ pub(super) fn with_three_nodes<F: Future<Output = ()>>(
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         // Wait for leader rebalancing, since a leader change may lose locks.
-        tokio::time::sleep(SETTLED).await;
+        tokio::time::sleep(REBALANCE_TIME).await;
         what(cluster.clone()).await;
         let failures = cluster.failures();
         for node in 0..cluster.nodes() {
@@ -157,7 +157,7 @@ fn a_deadlock_across_nodes_aborts_the_youngest_transaction() {
             lock(&older, &a, LockWait::NoWait).await.unwrap();
             lock(&younger, &b, LockWait::NoWait).await.unwrap();
             let since = Instant::now();
-            let waits = tokio::spawn(async move {
+            let waiter = tokio::spawn(async move {
                 lock(&older, &b, LockWait::Wait(None)).await.unwrap();
                 older.commit().await.unwrap();
             });
@@ -175,13 +175,13 @@ fn a_deadlock_across_nodes_aborts_the_youngest_transaction() {
                 since.elapsed()
             );
             younger.rollback();
-            waits.await.unwrap();
+            waiter.await.unwrap();
         });
     }
 }
 
 #[test]
-fn a_session_that_holds_with_one_transaction_and_waits_with_another_is_one() {
+fn deadlock_detection_treats_a_sessions_transactions_as_one_waiter() {
     without_faults(1, |cluster| async move {
         let (a, b) = keys_in_two_ranges();
         let (one, other) = (cluster.db(1).unwrap(), cluster.db(2).unwrap());
@@ -189,26 +189,26 @@ fn a_session_that_holds_with_one_transaction_and_waits_with_another_is_one() {
         lock(&holds_a, &a, LockWait::NoWait).await.unwrap();
         lock(&holds_b, &b, LockWait::NoWait).await.unwrap();
         let (wants_b, wants_a) = (begin(&one, 11).await, begin(&other, 12).await);
-        let waits = tokio::spawn(async move {
+        let waiter = tokio::spawn(async move {
             lock(&wants_b, &b, LockWait::Wait(None)).await.unwrap();
         });
         let victim = lock(&wants_a, &a, LockWait::Wait(None)).await;
         assert!(matches!(victim, Err(Error::Deadlock { .. })), "{victim:?}");
         holds_b.rollback();
-        waits.await.unwrap();
+        waiter.await.unwrap();
         drop(holds_a);
     });
 }
 
 #[test]
-fn a_transaction_that_begins_again_keeps_its_locks() {
+fn a_retried_transaction_keeps_its_locks() {
     without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (row, read) = keys_in_two_ranges();
         for db in &dbs {
             let mut txn = begin(db, 1).await;
-            let now = LockWait::Wait(Some(500));
-            lock(&txn, &row, now).await.unwrap();
+            let short_wait = LockWait::Wait(Some(500));
+            lock(&txn, &row, short_wait).await.unwrap();
             for _ in 0..3 {
                 txn.get(&read).await.unwrap();
                 let other = begin(&dbs[0], 2).await;
@@ -233,13 +233,13 @@ fn a_transaction_that_begins_again_keeps_its_locks() {
             }
             txn.put(row.clone(), "1".into()).unwrap();
             txn.commit().await.unwrap();
-            lock(&begin(&dbs[1], 3).await, &row, now).await.unwrap();
+            lock(&begin(&dbs[1], 3).await, &row, short_wait).await.unwrap();
         }
     });
 }
 
 #[test]
-fn a_lock_that_is_still_on_its_way_back_is_no_deadlock() {
+fn a_delayed_unlock_of_the_same_session_is_no_deadlock() {
     without_faults(1, |cluster| async move {
         let (row, _) = keys_in_two_ranges();
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
@@ -280,9 +280,9 @@ fn a_prefetch_stops_at_the_first_locked_row() {
         let (row, _) = keys_in_two_ranges();
         let (leader, other) = leader_and_other(&dbs, &row).await;
         let near = |n: u8| Key::from([&row[..], &[n]].concat());
-        let (a, absent, busy, behind) = (near(1), near(2), near(3), near(4));
+        let (a, absent, busy, after_busy) = (near(1), near(2), near(3), near(4));
         let setup = begin(leader, 1).await;
-        for key in [&a, &busy, &behind] {
+        for key in [&a, &busy, &after_busy] {
             setup.put(key.clone(), "1".into()).unwrap();
         }
         setup.commit().await.unwrap();
@@ -290,13 +290,13 @@ fn a_prefetch_stops_at_the_first_locked_row() {
         lock(&holder, &busy, LockWait::NoWait).await.unwrap();
 
         let txn = begin(other, 2).await;
-        let wanted = [&a, &absent, &busy, &behind].map(|key| (key.clone(), true));
+        let wanted = [&a, &absent, &busy, &after_busy].map(|key| (key.clone(), true));
         prefetch(&txn, &wanted).await;
         for (key, free) in [
             (&a, false),
             (&absent, true),
             (&busy, false),
-            (&behind, true),
+            (&after_busy, true),
         ] {
             let third = begin(&dbs[0], 3).await;
             let locked = lock(&third, key, LockWait::NoWait).await;
@@ -314,14 +314,14 @@ fn a_prefetch_stops_at_the_first_locked_row() {
             lock: crate::PrefetchLock::Update,
         };
         by_index.prefetch([wanted]).unwrap().await;
-        let third = lock(&begin(leader, 3).await, &behind, LockWait::NoWait).await;
+        let third = lock(&begin(leader, 3).await, &after_busy, LockWait::NoWait).await;
         assert!(matches!(third, Err(Error::LockNotAvailable)), "{third:?}");
         // Neither transaction needs another RPC, which would advance the simulated clock.
         let since = Instant::now();
         assert_eq!(txn.get(&a).await.unwrap().unwrap(), "1");
         assert_eq!(txn.get(&absent).await.unwrap(), None);
-        assert_eq!(by_index.get(&behind).await.unwrap().unwrap(), "1");
-        lock(&by_index, &behind, LockWait::NoWait).await.unwrap();
+        assert_eq!(by_index.get(&after_busy).await.unwrap().unwrap(), "1");
+        lock(&by_index, &after_busy, LockWait::NoWait).await.unwrap();
         lock(&txn, &a, LockWait::NoWait).await.unwrap();
         assert_eq!(since.elapsed(), Duration::ZERO);
         txn.put(a.clone(), "2".into()).unwrap();
@@ -333,19 +333,19 @@ fn a_prefetch_stops_at_the_first_locked_row() {
 }
 
 #[test]
-fn locks_of_a_node_that_is_gone_end() {
+fn locks_of_a_crashed_node_are_released() {
     without_faults(1, |cluster| async move {
         let (a, b) = keys_in_two_ranges();
-        let (gone, other) = (cluster.db(2).unwrap(), cluster.db(0).unwrap());
-        let holder = begin(&gone, 1).await;
+        let (crashed, other) = (cluster.db(2).unwrap(), cluster.db(0).unwrap());
+        let holder = begin(&crashed, 1).await;
         lock(&holder, &a, LockWait::NoWait).await.unwrap();
         lock(&holder, &b, LockWait::NoWait).await.unwrap();
         cluster.crash(2).await;
-        let waits = begin(&other, 2).await;
+        let waiter = begin(&other, 2).await;
         let since = Instant::now();
         for row in [a, b] {
             // Attempts may fail while the range has no leader.
-            while let Err(error) = lock(&waits, &row, LockWait::Wait(Some(1_000))).await {
+            while let Err(error) = lock(&waiter, &row, LockWait::Wait(Some(1_000))).await {
                 assert!(since.elapsed() < TIMEOUT, "{error}");
             }
         }
@@ -356,14 +356,14 @@ fn locks_of_a_node_that_is_gone_end() {
 /// Transfers the leadership and the locks of a row's range to `next`.
 async fn transfer_leadership(row: &Key, leader: &Db, next: &Db) {
     let replica_of = |db: &Db| db.node().router.ranges.at(row).unwrap();
-    let (here, there) = (replica_of(leader), replica_of(next));
-    let handed = leader
+    let (old_leader, new_leader) = (replica_of(leader), replica_of(next));
+    let transfer = leader
         .node()
         .store
-        .transfer_leadership(&here, there.group().replica());
-    handed.await.unwrap();
+        .transfer_leadership(&old_leader, new_leader.group().replica());
+    transfer.await.unwrap();
     let since = Instant::now();
-    while !there.leads() {
+    while !new_leader.leads() {
         assert!(since.elapsed() < TIMEOUT, "the range has no new leader");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -379,8 +379,8 @@ fn locks_go_with_a_range_to_its_next_leader() {
                 let (leader, next) = leader_and_other(&dbs, &row).await;
                 let holder = begin(if holds_on_leader { leader } else { next }, 1).await;
                 // The previous unlock may have been in flight during the transfer.
-                let soon = LockWait::Wait(Some(500));
-                lock(&holder, &row, soon).await.unwrap();
+                let short_wait = LockWait::Wait(Some(500));
+                lock(&holder, &row, short_wait).await.unwrap();
                 transfer_leadership(&row, leader, next).await;
                 for db in &dbs {
                     let refused = lock(&begin(db, 3).await, &row, LockWait::NoWait).await;
@@ -390,31 +390,31 @@ fn locks_go_with_a_range_to_its_next_leader() {
                     );
                 }
                 holder.rollback();
-                let waits = begin(&dbs[2], 3).await;
-                lock(&waits, &row, LockWait::Wait(Some(500))).await.unwrap();
+                let waiter = begin(&dbs[2], 3).await;
+                lock(&waiter, &row, LockWait::Wait(Some(500))).await.unwrap();
             }
         });
     }
 }
 
 #[test]
-fn a_commit_gives_back_locks_that_came_home_with_their_range() {
+fn a_commit_releases_remote_locks_after_its_node_becomes_leader() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
             let (row, _) = keys_in_two_ranges();
-            let (leader, home) = leader_and_other(&dbs, &row).await;
-            let holder = begin(home, 1).await;
+            let (leader, gateway_node) = leader_and_other(&dbs, &row).await;
+            let holder = begin(gateway_node, 1).await;
             lock(&holder, &row, LockWait::Wait(Some(500)))
                 .await
                 .unwrap();
-            transfer_leadership(&row, leader, home).await;
+            transfer_leadership(&row, leader, gateway_node).await;
             holder.put(row.clone(), "1".into()).unwrap();
             holder.commit().await.unwrap();
             // Shorter than the interval of the sweep for abandoned locks.
-            let soon = LockWait::Wait(Some(100));
+            let short_wait = LockWait::Wait(Some(100));
             for db in &dbs {
-                lock(&begin(db, 2).await, &row, soon).await.unwrap();
+                lock(&begin(db, 2).await, &row, short_wait).await.unwrap();
             }
         });
     }

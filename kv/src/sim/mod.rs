@@ -24,6 +24,8 @@
 //! A quarter as many run likewise with one node, a quarter with four nodes and moving replicas, an
 //! eighth with frequent leader changes, and an eighth with constant message delay and loss. The
 //! seeds are sharded over several test cases, so that the test runner uses every core.
+//!
+//! Each test named `..._found` injects a bug and asserts that the checks detect it.
 
 #![expect(
     clippy::disallowed_methods,
@@ -49,7 +51,7 @@ use crate::fault::Fault;
 use cluster::{Bug, Shape, Stress};
 use run::{Report, run_seed};
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -60,10 +62,10 @@ const SHARDS: u64 = 8;
 
 /// The seeds of one shard. A replayed seed runs in every shard.
 fn seeds(shard: u64) -> impl Iterator<Item = u64> {
-    let replayed = number("PONTOON_SIM_SEED");
+    let replayed = env_number("PONTOON_SIM_SEED");
     let seeds = match replayed {
         Some(seed) => seed..seed + 1,
-        None => 0..number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_USUAL),
+        None => 0..env_number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_USUAL),
     };
     seeds.filter(move |seed| replayed.is_some() || seed % SHARDS == shard)
 }
@@ -119,7 +121,7 @@ fn run_shard(shard: u64) {
 }
 
 fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
-    let (mut runs, mut acknowledged, mut held, mut quiescent_total, mut hashes) = (0, 0, 0, 0, 0);
+    let (mut runs, mut acknowledged, mut ranges_total, mut quiescent_total, mut hashes) = (0, 0, 0, 0, 0);
     let (mut merges, mut received) = (0, 0);
     for seed in seeds {
         match run_seed(shape, seed, Bug::None) {
@@ -136,7 +138,7 @@ fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
                 received += watched;
                 quiescent_total += quiescent_samples;
                 acknowledged += operations;
-                held += ranges;
+                ranges_total += ranges;
                 hashes ^= hash;
             }
             Err(failure) => panic!(
@@ -148,7 +150,7 @@ fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
     }
     // The last number is the same in every run of the same seeds.
     println!(
-        "{runs} seeds, {acknowledged} acknowledged operations, {held} ranges in the end, {merges} \
+        "{runs} seeds, {acknowledged} acknowledged operations, {ranges_total} ranges in the end, {merges} \
          merged, {received} changes watched, {quiescent_total} samples of quiescent replicas, {hashes:x}"
     );
     assert!(
@@ -290,7 +292,7 @@ fn validation_that_is_skipped_is_found() {
 }
 
 #[test]
-fn writes_that_are_not_noted_are_found() {
+fn writes_that_a_watch_misses_are_found() {
     is_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 60);
 }
 
@@ -321,7 +323,7 @@ fn timestamps_that_are_taken_too_early_are_found() {
 }
 
 #[test]
-fn changes_that_are_not_announced_are_found() {
+fn unreported_catalog_changes_are_found() {
     is_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::UnreportedCatalogChange),
@@ -330,7 +332,7 @@ fn changes_that_are_not_announced_are_found() {
 }
 
 #[test]
-fn announcements_that_a_new_coordinator_forgets_are_found() {
+fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
     is_found(
         THREE_BOUNCES,
         Bug::Protocol(Fault::ForgetCatalogChange),
@@ -339,7 +341,7 @@ fn announcements_that_a_new_coordinator_forgets_are_found() {
 }
 
 #[test]
-fn announcements_that_are_not_replicated_are_found() {
+fn unreplicated_catalog_changes_are_found() {
     is_found(
         THREE_BOUNCES,
         Bug::Protocol(Fault::UnreplicatedCatalogChange),
@@ -348,7 +350,7 @@ fn announcements_that_are_not_replicated_are_found() {
 }
 
 #[test]
-fn splits_without_bounds_are_found() {
+fn skipped_range_bounds_checks_are_found() {
     is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipBounds), 200);
 }
 
@@ -373,7 +375,7 @@ fn leases_that_are_too_long_are_found() {
 }
 
 #[test]
-fn replica_numbers_that_are_used_again_are_found() {
+fn reused_replica_ids_are_found() {
     is_found(FOUR_MOVES, Bug::ReuseReplicas, 1_000);
 }
 
@@ -388,7 +390,7 @@ fn rollbacks_that_leave_no_record_are_found() {
 }
 
 #[test]
-fn intents_that_come_too_late_are_found() {
+fn intents_written_after_a_rollback_are_found() {
     is_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::IntentAfterRollback),
@@ -421,11 +423,11 @@ fn versions_that_are_collected_too_early_are_found() {
 }
 
 #[test]
-fn large_transactions_that_are_taken_for_open_are_found() {
+fn reads_that_skip_a_committing_large_transaction_are_found() {
     is_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 60);
 }
 
 #[test]
-fn async_commits_that_are_not_looked_for_everywhere_are_found() {
+fn async_commit_recoveries_without_probes_are_found() {
     is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 1_000);
 }

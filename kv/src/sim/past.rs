@@ -43,10 +43,10 @@ fn the_past_is_read_from_any_replica_also_without_a_leader() {
                     let txn = as_of(&db, then).await?;
                     txn.count_requests();
                     let value = txn.get(&row).await?;
-                    let asked = txn.take_request_stats();
+                    let stats = txn.take_request_stats();
                     assert!(
-                        asked.iter().all(|asked| asked.rows_received == 0),
-                        "{asked:?}"
+                        stats.iter().all(|stats| stats.rows_received == 0),
+                        "{stats:?}"
                     );
                     let mut scan = txn.scan(Span::point(&row), ScanOptions::default());
                     let batch = scan.next_batch().await?.unwrap();
@@ -118,7 +118,7 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
 }
 
 #[test]
-fn a_moment_that_was_read_stays_as_it_was() {
+fn a_follower_read_is_repeatable_during_an_earlier_commit() {
     let new = Some(Value::from_static(b"new"));
     assert_eq!(read_during_a_commit(None), [new.clone(), new.clone()]);
     // The test detects a leader that closes the timestamp without waiting for the commit.

@@ -1,8 +1,10 @@
-//! Foreign keys: clients of all nodes add children and remove parents, at all isolation levels, while
+//! Foreign keys: clients of all nodes add child rows and remove parent rows, at all isolation levels, while
 //! leaders change and nodes fail. No snapshot may hold a child without its parent.
 //!
 //! Parents, children and the markers of removals lie in three ranges. The seed decides whether children are
 //! found by their span or leave markers. Half of the removals take no lock, as if its leader had lost it.
+//!
+//! A *marker* is a tombstone that a transaction writes only so that the validation of others sees it.
 
 use std::time::Duration;
 
@@ -60,6 +62,7 @@ struct Counts {
     removals: usize,
 }
 
+/// A client of this workload.
 struct Referrer {
     cluster: Cluster,
     relationship: Relationship,

@@ -52,8 +52,8 @@ async fn sample(cluster: &Cluster, quiescent_samples: &mut usize) {
         }
         let nodes = (0..cluster.nodes()).filter_map(|node| cluster.db(node));
         let replicas = nodes.flat_map(|db| db.node().router.replicas());
-        let rest = replicas.filter(|replica| replica.group().is_quiescent());
-        *quiescent_samples += rest.count();
+        let quiescent = replicas.filter(|replica| replica.group().is_quiescent());
+        *quiescent_samples += quiescent.count();
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -194,7 +194,7 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         let node = rng.random_range(0..cluster.nodes());
         let down = Duration::from_millis(rng.random_range(1..1_200));
-        let (bounces, shuffles, storms) = match stress {
+        let (bounces, replica_moves, network_faults) = match stress {
             Stress::None | Stress::Large => (0, 0, 0),
             Stress::Moves => (2, 4, 0),
             Stress::Bounces => (9, 0, 0),
@@ -205,11 +205,11 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
                 cluster.bounce_leadership();
                 continue;
             }
-            n if n < bounces + shuffles => {
+            n if n < bounces + replica_moves => {
                 cluster.change_random_range();
                 continue;
             }
-            n if n < bounces + shuffles + storms => {
+            n if n < bounces + replica_moves + network_faults => {
                 cluster.set_network(rng.random_range(0.02..0.15), rng.random_range(2..40));
                 continue;
             }
@@ -278,20 +278,20 @@ async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<
     ]);
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
     for what in reads {
-        let mut node = seed;
+        let mut client_seed = seed;
         loop {
-            let mut client = Client::new(cluster, history, node);
+            let mut client = Client::new(cluster, history, client_seed);
             if client.perform(what.clone()).await {
                 break;
             }
             if Instant::now() > deadline {
                 return Err(format!(
                     "the healed cluster does not answer: {what:?}: {:?}\n{}",
-                    client.refused,
+                    client.last_error,
                     dump(cluster)
                 ));
             }
-            node = node.wrapping_add(1);
+            client_seed = client_seed.wrapping_add(1);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -377,17 +377,17 @@ fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
             for replica in report.membership.voters() {
                 let place = report.membership.members[&replica];
                 let node = &nodes[place.node.0 as usize - 1];
-                let held = node.node().router.ranges.of(range);
-                let held = held.filter(|held| held.group().replica() == replica);
-                let held =
-                    held.ok_or_else(|| format!("{replica} of range {range} is not there"))?;
+                let local = node.node().router.ranges.of(range);
+                let local = local.filter(|local| local.group().replica() == replica);
+                let local =
+                    local.ok_or_else(|| format!("{replica} of range {range} is not there"))?;
                 if !report.settled
-                    || held.state().descriptor() != report.descriptor
-                    || !held.state().intents.is_empty()
+                    || local.state().descriptor() != report.descriptor
+                    || !local.state().intents.is_empty()
                 {
                     return Err(format!("{replica} of range {range} is behind"));
                 }
-                positions.insert(held.state().applied().position);
+                positions.insert(local.state().applied().position);
                 members.push((node.clone(), span.clone()));
             }
             if positions.len() > 1 {

@@ -18,7 +18,7 @@ const NAME: &[u8] = b"the only one";
 /// How long the clients work under faults, in simulated time.
 const CHURN: Duration = Duration::from_secs(90);
 /// Longer than a node lease.
-const HEALED: Duration = Duration::from_secs(30);
+const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// The clients that consider themselves holders of the lock.
 #[derive(Default)]
@@ -107,13 +107,13 @@ async fn inject_fault(cluster: &Cluster, holders: &Holders) {
 /// Runs one seed; returns the failures and the number of acquisitions.
 fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
     let holders = Arc::new(Holders::default());
-    let used = Arc::clone(&holders);
+    let shared_holders = Arc::clone(&holders);
     let failures = with_three_nodes(seed, bug, |cluster| async move {
-        let workers = (0..6).map(|n| work(cluster.clone(), Arc::clone(&used), n % 3));
+        let workers = (0..6).map(|n| work(cluster.clone(), Arc::clone(&shared_holders), n % 3));
         let workers: Vec<_> = workers.map(tokio::spawn).collect();
         let faults = async {
             loop {
-                inject_fault(&cluster, &used).await;
+                inject_fault(&cluster, &shared_holders).await;
             }
         };
         let _ = timeout(CHURN, faults).await;
@@ -121,16 +121,16 @@ fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
         for node in 0..cluster.nodes() {
             cluster.start(node, false).await;
         }
-        sleep(HEALED).await;
-        let before = used.taken.load(Ordering::Relaxed);
-        sleep(HEALED).await;
-        if used.taken.load(Ordering::Relaxed) == before {
+        sleep(RECOVERY_TIME).await;
+        let before = shared_holders.taken.load(Ordering::Relaxed);
+        sleep(RECOVERY_TIME).await;
+        if shared_holders.taken.load(Ordering::Relaxed) == before {
             cluster.fail("nobody gets the lock though all is well".into());
         }
         for worker in &workers {
             worker.abort();
         }
-        used.all.lock().clear();
+        shared_holders.all.lock().clear();
     });
     (failures, holders.taken.load(Ordering::Relaxed))
 }

@@ -20,7 +20,7 @@ use crate::txn::{ScanOptions, TxnOptions};
 /// Timeout for a request.
 const TIMEOUT: Duration = Duration::from_millis(4_000);
 /// The number of distinct settings, and of split keys, that the writer changes.
-const NUMBERS: u32 = 4;
+const DISTINCT_KEYS: u32 = 4;
 /// A user table that some of those transactions also write.
 const TABLE: u32 = 5;
 /// One in this many requests resumes from an earlier revision.
@@ -34,6 +34,7 @@ pub(super) struct Watcher {
     cluster: Cluster,
     rng: SmallRng,
     node: usize,
+    /// The revision that `rows` reflects.
     since: Timestamp,
     rows: Rows,
     /// An earlier revision and its rows.
@@ -107,8 +108,8 @@ impl Watcher {
         let Some(db) = self.cluster.db(self.node) else {
             return false;
         };
-        let asked = db.watch(&Topic::ALL, self.since, wait);
-        let Ok(Ok(watched)) = tokio::time::timeout(TIMEOUT, asked).await else {
+        let request = db.watch(&Topic::ALL, self.since, wait);
+        let Ok(Ok(watched)) = tokio::time::timeout(TIMEOUT, request).await else {
             return false;
         };
         let revision = watched.revision;
@@ -190,7 +191,7 @@ pub(super) async fn change_metadata(cluster: Cluster, seed: u64, until: Instant)
 async fn write(db: &Db, rng: &mut SmallRng) -> Result<(), Error> {
     let txn = db.begin(TxnOptions::default()).await?;
     for _ in 0..rng.random_range(1..3) {
-        let number = rng.random_range(0..NUMBERS);
+        let number = rng.random_range(0..DISTINCT_KEYS);
         let key = match rng.random_bool(0.7) {
             true => keys::setting_key(&number.to_string()),
             // This row causes no split; it only prevents a merge at the key.

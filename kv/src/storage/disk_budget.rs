@@ -16,7 +16,7 @@
 //!
 //! Commits that free space are admitted from the reserve ([`ReserveUse`]).
 //!
-//! This module is synchronous and driven by disk samples, which `crate::db` takes. Rationale:
+//! This module is synchronous and driven by disk samples, which `crate::store` takes. Rationale:
 //! `docs/internals/full-disk.md`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -145,6 +145,7 @@ pub struct DiskBudget {
     limit: AtomicU64,
     /// Bytes admitted since the last sample, after amplification.
     admitted: AtomicU64,
+    /// Admission is closed: [`Self::admit`] rejects every commit.
     closed: AtomicBool,
     /// Another process has filled the disk, and space has been low since. What the node frees itself
     /// does not end that: its ranges would then refuse writes for its sake.
@@ -178,9 +179,9 @@ impl Allowance {
 
     fn renew(&self, limit: u64) {
         self.limit.store(limit, Ordering::Relaxed);
-        let forgotten = self.drawn.load(Ordering::Relaxed).div_ceil(DECAY_DIVISOR);
+        let decay = self.drawn.load(Ordering::Relaxed).div_ceil(DECAY_DIVISOR);
         // Cannot underflow: only this call subtracts.
-        self.drawn.fetch_sub(forgotten, Ordering::Relaxed);
+        self.drawn.fetch_sub(decay, Ordering::Relaxed);
     }
 }
 
@@ -483,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn exhaustion_needs_the_last_byte_or_a_lasting_want_of_headroom() {
+    fn the_reserve_is_exhausted_by_a_full_disk_or_a_lasting_lack_of_headroom() {
         let disk_budget = disk_budget();
         let after = |samples: u64, free: u64, headroom: u64, busy: bool| {
             for _ in 0..samples {
@@ -507,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_frees_room_gets_the_ballast_for_its_merges() {
+    fn the_ballast_is_released_for_the_compactions_of_a_reclaim_job() {
         let (disk_budget, headroom) = (disk_budget(), 60 * MIB);
         let sample = |reclaims| Sample {
             headroom,
@@ -520,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_takes_what_makes_room_but_not_without_end() {
+    fn the_reserve_admits_deletes_and_metadata_up_to_a_limit() {
         let disk_budget = disk_budget();
         disk_budget.observe(sample(32 * MIB));
         assert!(disk_budget.admit(1).is_err());
@@ -567,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn it_closes_below_the_floor_and_opens_a_little_above() {
+    fn admission_closes_at_the_floor_and_reopens_above_it() {
         let disk_budget = disk_budget();
         disk_budget.observe(sample(32 * MIB + 1));
         assert!(!disk_budget.stats().refuses);
@@ -585,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn background_work_waits_while_the_merges_of_the_engine_do_not_fit() {
+    fn background_work_waits_while_compactions_do_not_fit() {
         let is_tight = |disk_budget: DiskBudget, free, headroom| {
             disk_budget.observe(Sample {
                 headroom,
@@ -609,13 +610,13 @@ mod tests {
             ..sample(0)
         };
         assert_eq!(disk_budget.observe(starved), BallastMove::GiveUp);
-        let bare = |free| Sample {
+        let without_ballast = |free| Sample {
             ballast: 0,
             ..sample(free)
         };
-        assert_eq!(disk_budget.observe(bare(32 * MIB)), BallastMove::Keep);
+        assert_eq!(disk_budget.observe(without_ballast(32 * MIB)), BallastMove::Keep);
         assert!(disk_budget.stats().refuses);
-        assert_eq!(disk_budget.observe(bare(69 * MIB)), BallastMove::TakeBack);
+        assert_eq!(disk_budget.observe(without_ballast(69 * MIB)), BallastMove::TakeBack);
         assert!(!disk_budget.stats().refuses);
         assert_eq!(disk_budget.observe(sample(37 * MIB)), BallastMove::Keep);
         assert!(!disk_budget.stats().refuses, "open as it was before");
@@ -624,18 +625,18 @@ mod tests {
     #[test]
     fn without_a_reserve_what_is_free_may_be_used() {
         let disk_budget = DiskBudget::new(Reserve::default());
-        let bare = |free| Sample {
+        let without_ballast = |free| Sample {
             free,
             headroom: MIB,
             ..Sample::default()
         };
-        disk_budget.observe(bare(1));
+        disk_budget.observe(without_ballast(1));
         assert!(!disk_budget.stats().refuses);
         for _ in 0..2 {
-            disk_budget.observe(bare(0));
+            disk_budget.observe(without_ballast(0));
             assert!(disk_budget.stats().refuses, "no flutter");
         }
-        disk_budget.observe(bare(1));
+        disk_budget.observe(without_ballast(1));
         assert!(!disk_budget.stats().refuses);
     }
 }

@@ -1,4 +1,4 @@
-//! [`Engine`] on a fjall database.
+//! [`Engine`] on fjall, an LSM tree. Here a *table* is an SSTable, and the *journal* is fjall's WAL.
 //!
 //! Batches are written without a sync or a flush, because the Raft log replays writes lost in a
 //! crash. [`Engine::persist`] syncs. Snapshots are fjall's.
@@ -74,8 +74,9 @@ impl Default for FjallConfig {
 pub struct FjallEngine {
     database: Database,
     spaces: Spaces,
-    /// For [`Space::Kv`], where rows are overwritten in place.
+    /// Counts the overwritten memtable entries that scans of [`Space::Kv`] skip.
     shadowed: Arc<ShadowedVersions>,
+    /// Records how far the journal is synced.
     synced: SyncedMark,
     path: PathBuf,
     journal: JournalSpace,
@@ -114,7 +115,7 @@ impl Drop for JournalCleanup {
 /// How long to wait for the write buffer size to reflect a finished flush.
 const FLUSH_ACCOUNTING_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum output of a compaction, in memtables: level 0 and its overlap in the next level.
-const MERGE_MEMTABLES: u64 = 16;
+const COMPACTION_MEMTABLES: u64 = 16;
 /// A generous bound on the journal overhead per change.
 const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
 /// Large enough for a large transaction's short-lived intents to stay in the [`Space::Meta`] memtable.
@@ -224,7 +225,7 @@ impl FjallEngine {
         };
         let synced = SyncedMark::open(path, sync).map_err(fail)?;
         let memtable_bytes = config.memtable_bytes.max(1 << 20);
-        let small = keyspace_options(META_MEMTABLE_BYTES);
+        let meta_options = keyspace_options(META_MEMTABLE_BYTES);
         let spaces = Spaces {
             kv: database
                 .keyspace("kv", || rows_options(memtable_bytes))
@@ -232,7 +233,7 @@ impl FjallEngine {
             history: database
                 .keyspace("history", || rows_options(memtable_bytes / 2))
                 .map_err(fail)?,
-            meta: database.keyspace("meta", || small).map_err(fail)?,
+            meta: database.keyspace("meta", || meta_options).map_err(fail)?,
         };
         let directory = path.to_path_buf();
         Ok(Self {
@@ -306,8 +307,8 @@ impl FjallEngine {
 
     /// The maximum output of a compaction in a keyspace.
     fn compaction_bytes(&self, space: &Keyspace) -> u64 {
-        let merge_max = self.memtable_bytes.saturating_mul(MERGE_MEMTABLES);
-        space.disk_space().min(merge_max)
+        let compaction_max = self.memtable_bytes.saturating_mul(COMPACTION_MEMTABLES);
+        space.disk_space().min(compaction_max)
     }
 
     /// If a batch with `bytes` of journal may fill a memtable, waits until the disk has space for
@@ -325,12 +326,12 @@ impl FjallEngine {
             let size = keyspace.tree.active_memtable().size();
             let is_written = batch.changes.iter().any(|(changed, ..)| *changed == space);
             if is_written && size + growth + MEMTABLE_SLACK > limit {
-                let merge = match keyspace.l0_table_count() + 1 >= L0_TABLES_COMPACTED {
+                let compaction = match keyspace.l0_table_count() + 1 >= L0_TABLES_COMPACTED {
                     true => self.compaction_bytes(keyspace),
                     false => 0,
                 };
                 let flush = self.database.write_buffer_size() + growth;
-                self.flushes.wait_for(flush + merge);
+                self.flushes.wait_for(flush + compaction);
             }
         }
     }
@@ -534,9 +535,9 @@ impl Engine for FjallEngine {
             let has_removed = space.tree.tombstone_count() > space.table_count() as u64;
             if has_removed && bytes <= spare_bytes {
                 self.rewritten_bytes.store(bytes, Ordering::Release);
-                let merged = space.major_compact();
+                let compacted = space.major_compact();
                 self.rewritten_bytes.store(0, Ordering::Release);
-                merged.map_err(|error| storage_error(&self.path, "merge", &error))?;
+                compacted.map_err(|error| storage_error(&self.path, "merge", &error))?;
                 self.delete_unused_files()?;
             }
         }
@@ -566,11 +567,11 @@ impl Engine for FjallEngine {
         let starved =
             self.journal.check_space() | self.flushes.check_space(in_memtables + MEMTABLE_SLACK);
         let Spaces { kv, history, meta } = &self.spaces;
-        let merges = [kv, history, meta].map(|space| self.compaction_bytes(space));
+        let compactions = [kv, history, meta].map(|space| self.compaction_bytes(space));
         let rewritten = self.rewritten_bytes.load(Ordering::Acquire);
-        let merges = merges.iter().sum::<u64>().max(rewritten);
+        let compactions = compactions.iter().sum::<u64>().max(rewritten);
         DiskNeeds {
-            headroom_bytes: in_memtables.saturating_add(merges),
+            headroom_bytes: in_memtables.saturating_add(compactions),
             busy: rewritten > 0
                 || self.database.outstanding_flushes() > 0
                 || self.database.active_compactions() > 0,
@@ -651,7 +652,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_merge_writes_its_filters_in_partitions() {
+    fn a_compaction_writes_its_filters_in_partitions() {
         const ROUNDS: u32 = 4;
         const KEYS: u32 = 40_000;
         let directory = tempfile::tempdir().unwrap();
@@ -670,16 +671,16 @@ mod tests {
         }
         for space in spaces {
             let keyspace = engine.spaces.of(space);
-            let is_merged = || keyspace.table_count() < ROUNDS as usize;
-            assert!(wait_for(Duration::from_secs(60), is_merged));
+            let is_compacted = || keyspace.table_count() < ROUNDS as usize;
+            assert!(wait_for(Duration::from_secs(60), is_compacted));
             // Only unpartitioned filters are pinned.
             let version = keyspace.tree.current_version();
-            let merged = version
+            let compacted = version
                 .iter_tables()
                 .max_by_key(|table| table.filter_size());
-            let merged = merged.unwrap();
-            assert!(merged.filter_size() > 8 << 10, "{space:?}");
-            assert_eq!(merged.pinned_filter_size(), 0, "{space:?}");
+            let compacted = compacted.unwrap();
+            assert!(compacted.filter_size() > 8 << 10, "{space:?}");
+            assert_eq!(compacted.pinned_filter_size(), 0, "{space:?}");
             for key in 0..KEYS + 100 {
                 let found = engine.get(space, &key.to_be_bytes()).unwrap();
                 assert_eq!(found.is_some(), key < KEYS, "{space:?} {key}");
@@ -688,7 +689,7 @@ mod tests {
     }
 
     #[test]
-    fn merged_tables_are_deleted_without_a_write_once_no_snapshot_reads_them() {
+    fn compacted_tables_are_deleted_without_a_write_once_no_snapshot_reads_them() {
         let directory = tempfile::tempdir().unwrap();
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
         let rows = &engine.spaces.kv;

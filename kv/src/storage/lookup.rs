@@ -26,6 +26,7 @@ pub struct Lookup<'a> {
     pass: Option<Pass>,
 }
 
+/// The scan that serves the lookups while their keys are dense.
 struct Pass {
     rows: Box<dyn Cursor>,
     /// The row at the cursor.

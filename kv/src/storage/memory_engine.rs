@@ -43,14 +43,14 @@ impl Maps {
 
 #[derive(Default)]
 struct State {
-    now: Maps,
+    current: Maps,
     durable: Maps,
 }
 
 /// An engine in memory.
 pub struct MemoryEngine {
     state: Mutex<State>,
-    crashes: bool,
+    tracks_crashes: bool,
     /// The value that [`Engine::may_stall`] returns.
     #[cfg(test)]
     pub(crate) stalls: std::sync::atomic::AtomicBool,
@@ -61,7 +61,7 @@ impl MemoryEngine {
     pub fn new() -> Self {
         Self {
             state: Mutex::default(),
-            crashes: false,
+            tracks_crashes: false,
             #[cfg(test)]
             stalls: std::sync::atomic::AtomicBool::default(),
         }
@@ -71,7 +71,7 @@ impl MemoryEngine {
     pub fn with_crashes() -> Self {
         Self {
             state: Mutex::default(),
-            crashes: true,
+            tracks_crashes: true,
             #[cfg(test)]
             stalls: std::sync::atomic::AtomicBool::default(),
         }
@@ -82,12 +82,12 @@ impl MemoryEngine {
     pub fn after_crash(&self) -> Self {
         let durable = self.state.lock().durable.clone();
         let state = State {
-            now: durable.clone(),
+            current: durable.clone(),
             durable,
         };
         Self {
             state: Mutex::new(state),
-            crashes: true,
+            tracks_crashes: true,
             #[cfg(test)]
             stalls: std::sync::atomic::AtomicBool::default(),
         }
@@ -96,7 +96,7 @@ impl MemoryEngine {
     /// Forgets everything written since the last [`Engine::persist`].
     pub fn crash(&self) {
         let mut state = self.state.lock();
-        state.now = state.durable.clone();
+        state.current = state.durable.clone();
     }
 }
 
@@ -118,12 +118,12 @@ impl Engine for MemoryEngine {
     }
 
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self.state.lock().now.of(space).get(key).cloned())
+        Ok(self.state.lock().current.of(space).get(key).cloned())
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
         Box::new(Snapshot {
-            maps: self.state.lock().now.clone(),
+            maps: self.state.lock().current.clone(),
         })
     }
 
@@ -131,7 +131,7 @@ impl Engine for MemoryEngine {
         batch.check()?;
         let mut state = self.state.lock();
         for (space, key, value) in batch.changes {
-            let map = state.now.of_mut(space);
+            let map = state.current.of_mut(space);
             match value {
                 Some(value) => map.insert(key, value),
                 None => map.remove(&key),
@@ -141,9 +141,9 @@ impl Engine for MemoryEngine {
     }
 
     fn persist(&self) -> Result<(), Error> {
-        if self.crashes {
+        if self.tracks_crashes {
             let mut state = self.state.lock();
-            state.durable = state.now.clone();
+            state.durable = state.current.clone();
         }
         Ok(())
     }

@@ -79,8 +79,8 @@ impl Row {
     }
 
     fn value_of(&self, key: &[u8], epoch: u64) -> Option<Bytes> {
-        let is_it = self.epoch == epoch && self.is_of(key);
-        is_it.then(|| self.bytes.slice(self.key_len..))
+        let is_hit = self.epoch == epoch && self.is_of(key);
+        is_hit.then(|| self.bytes.slice(self.key_len..))
     }
 }
 
@@ -165,8 +165,8 @@ impl Drop for PendingWrite<'_> {
 impl Engine for RowCache {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let epoch = self.large.epoch();
-        let keeps = space == Space::Kv && LargeBatches::is_idle(epoch);
-        let slot = self.slot(key).filter(|_| keeps);
+        let is_cacheable = space == Space::Kv && LargeBatches::is_idle(epoch);
+        let slot = self.slot(key).filter(|_| is_cacheable);
         let Some(slot) = slot else {
             return self.engine.get(space, key);
         };
@@ -274,33 +274,33 @@ mod tests {
 
     /// An engine that can pause a call midway.
     #[derive(Default)]
-    struct Held {
+    struct PausableEngine {
         engine: MemoryEngine,
-        hold: Mutex<Option<(Sender<()>, Receiver<()>)>>,
+        pause: Mutex<Option<(Sender<()>, Receiver<()>)>>,
     }
 
-    impl Held {
+    impl PausableEngine {
         /// Makes the next call signal its arrival and wait.
-        fn hold(&self) -> (Receiver<()>, Sender<()>) {
-            let (there, is_there) = channel();
-            let (go_on, goes_on) = channel();
-            *self.hold.lock() = Some((there, goes_on));
-            (is_there, go_on)
+        fn pause(&self) -> (Receiver<()>, Sender<()>) {
+            let (arrive, arrived) = channel();
+            let (resume, resumed) = channel();
+            *self.pause.lock() = Some((arrive, resumed));
+            (arrived, resume)
         }
 
-        fn stop_if_held(&self) {
-            let held = self.hold.lock().take();
-            if let Some((there, goes_on)) = held {
-                there.send(()).unwrap();
-                goes_on.recv().unwrap();
+        fn wait_if_paused(&self) {
+            let channels = self.pause.lock().take();
+            if let Some((arrive, resumed)) = channels {
+                arrive.send(()).unwrap();
+                resumed.recv().unwrap();
             }
         }
     }
 
-    impl Engine for Held {
+    impl Engine for PausableEngine {
         fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
             let found = self.engine.get(space, key);
-            self.stop_if_held();
+            self.wait_if_paused();
             found
         }
 
@@ -309,7 +309,7 @@ mod tests {
         }
 
         fn write(&self, batch: WriteBatch) -> Result<(), Error> {
-            self.stop_if_held();
+            self.wait_if_paused();
             self.engine.write(batch)
         }
 
@@ -343,15 +343,15 @@ mod tests {
     #[test]
     fn a_read_before_a_write_is_not_cached_after_it() {
         for others in [0, BATCH_MAX] {
-            let held = Arc::new(Held::default());
-            let cache = RowCache::over(Arc::clone(&held) as Arc<dyn Engine>);
-            put(&*held, "old");
+            let pausable = Arc::new(PausableEngine::default());
+            let cache = RowCache::over(Arc::clone(&pausable) as Arc<dyn Engine>);
+            put(&*pausable, "old");
             std::thread::scope(|scope| {
-                let (is_there, go_on) = held.hold();
+                let (arrived, resume) = pausable.pause();
                 let reader = scope.spawn(|| get(&cache));
-                is_there.recv().unwrap();
+                arrived.recv().unwrap();
                 put_with(&cache, "new", others);
-                go_on.send(()).unwrap();
+                resume.send(()).unwrap();
                 assert_eq!(reader.join().unwrap(), "old");
             });
             assert_eq!(get(&cache), "new");
@@ -363,16 +363,16 @@ mod tests {
         // Too long to cache, so the write cannot mask a stale row left by the reader.
         let new = "new".repeat(ROW_BYTES_MAX);
         for others in [0, BATCH_MAX] {
-            let held = Arc::new(Held::default());
-            let cache = RowCache::over(Arc::clone(&held) as Arc<dyn Engine>);
+            let pausable = Arc::new(PausableEngine::default());
+            let cache = RowCache::over(Arc::clone(&pausable) as Arc<dyn Engine>);
             put(&cache, "old");
             assert_eq!(get(&cache), "old");
             std::thread::scope(|scope| {
-                let (is_there, go_on) = held.hold();
+                let (arrived, resume) = pausable.pause();
                 let writer = scope.spawn(|| put_with(&cache, &new, others));
-                is_there.recv().unwrap();
+                arrived.recv().unwrap();
                 assert_eq!(get(&cache), "old", "it is not written yet");
-                go_on.send(()).unwrap();
+                resume.send(()).unwrap();
                 writer.join().unwrap();
             });
             assert_eq!(get(&cache), new);
@@ -381,13 +381,13 @@ mod tests {
 
     #[test]
     fn a_cached_row_needs_no_engine_read() {
-        let held = Arc::new(Held::default());
-        let cache = RowCache::over(Arc::clone(&held) as Arc<dyn Engine>);
+        let pausable = Arc::new(PausableEngine::default());
+        let cache = RowCache::over(Arc::clone(&pausable) as Arc<dyn Engine>);
         put(&cache, "read");
         assert_eq!(get(&cache), "read");
         put(&cache, "written");
-        let (is_there, _go_on) = held.hold();
+        let (arrived, _resume) = pausable.pause();
         assert_eq!(get(&cache), "written");
-        assert!(is_there.try_recv().is_err(), "the engine was asked");
+        assert!(arrived.try_recv().is_err(), "the engine was asked");
     }
 }

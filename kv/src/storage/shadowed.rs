@@ -28,6 +28,7 @@ const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 /// The count for one keyspace.
 #[derive(Default)]
 pub(super) struct ShadowedVersions {
+    /// Advances by [`GOLDEN_RATIO`] per scan, wrapping; a scan that finds it small is sampled.
     phase: AtomicU64,
     /// A memtable, and an estimate of the entries that all scans have skipped in it.
     skipped: Mutex<(MemtableId, u64)>,

@@ -70,7 +70,7 @@ fn flushed_writes_are_freed_unless_a_snapshot_reads_them() {
 }
 
 #[test]
-fn keys_that_no_engine_takes_are_refused_and_may_bound_scans() {
+fn overlong_keys_are_refused_in_writes_and_valid_as_scan_bounds() {
     let directory = tempfile::tempdir().unwrap();
     let fjall = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
     let longest = vec![b'm'; ENGINE_KEY_BYTES_MAX];

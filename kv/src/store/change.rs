@@ -62,8 +62,8 @@ impl Store {
                     .unwrap_or(Err(MembershipError::Ambiguous))
             }
             ChangeKind::Remove(learner) => {
-                let gone = BTreeSet::from([learner]);
-                let changed = group.change_members(MemberChange::RemoveLearners(gone), only_if);
+                let removed = BTreeSet::from([learner]);
+                let changed = group.change_members(MemberChange::RemoveLearners(removed), only_if);
                 changed.await
             }
             ChangeKind::Lead(to) => self.transfer_leadership(&replica, to).await,

@@ -1,4 +1,4 @@
-//! A node's part in discarding a key span; [`crate::Db::discard`] drives the steps.
+//! Erases a node's versions of a span that is no longer read; [`crate::Db::discard`] drives the steps.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use crate::store::Store;
 use crate::timestamp::Timestamp;
 
 impl Store {
+    /// Whether this node stores at least `bytes_min` bytes of versions in `span`.
     pub(crate) async fn holds_bytes(&self, span: Span, bytes_min: usize) -> Result<bool, Error> {
         let engine = Arc::clone(&self.engine);
         let measure = move || holds_bytes(&*engine, &span, bytes_min);
@@ -20,7 +21,8 @@ impl Store {
             .unwrap_or(Err(Error::Cancelled))
     }
 
-    /// Answers [`Call::IntentFreeSpans`].
+    /// The spans of the ranges that this node leads and that hold no intent of a transaction started before
+    /// `at`.
     pub(crate) async fn intent_free_spans(&self, at: Timestamp) -> Vec<Span> {
         let mut replicas = self.router.replicas();
         replicas.retain(|replica| replica.leads());
@@ -42,15 +44,16 @@ impl Store {
         (intents.is_empty() && is_same).then_some(before.span)
     }
 
-    /// Answers [`Call::Discard`].
+    /// Raises the safe point of the ranges inside `span` to `at`, and schedules the erasure of their
+    /// versions. Returns whether both are complete on this node.
     pub(crate) async fn discard_local(&self, span: Span, at: Timestamp) -> Result<bool, Error> {
-        let mut is_raised = true;
+        let mut are_safe_points_raised = true;
         for replica in self.router.replicas() {
             let state = replica.state();
             if !span.covers(&state.descriptor().span) || state.safe_point() >= at {
                 continue;
             }
-            is_raised = false;
+            are_safe_points_raised = false;
             if replica.leads() {
                 replica
                     .propose(Body::SafePoint(at))
@@ -62,6 +65,6 @@ impl Store {
             self.reclaim.request_erase(span, at);
             return Ok(false);
         }
-        Ok(is_raised)
+        Ok(are_safe_points_raised)
     }
 }

@@ -1,4 +1,7 @@
 //! Samples free disk space a few times a second, so that commits are rejected before the disk is full.
+//!
+//! The *floor* is the space that commits leave free. The *ballast* is a preallocated file that is deleted
+//! when the disk is full.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,12 +27,12 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
         strong.sample_disk(&volume).await;
         let stats = strong.disk_budget.stats();
         let above = |free: u64| free.saturating_sub(stats.floor_bytes);
-        let far = stats
+        let has_ample_space = stats
             .free_bytes
             .is_some_and(|free| above(free) > SLOW_SAMPLING_FREE_BYTES);
         drop(strong);
         runtime
-            .sleep(if far { SLOW_SAMPLE_INTERVAL } else { INTERVAL })
+            .sleep(if has_ample_space { SLOW_SAMPLE_INTERVAL } else { INTERVAL })
             .await;
     }
 }

@@ -32,16 +32,16 @@ impl Store {
             if led.is_empty() || self.runtime.monotonic() >= until {
                 return led.len();
             }
-            let handed = led.iter().map(|(transfer_target, replica)| async {
+            let transfers = led.iter().map(|(transfer_target, replica)| async {
                 let transferred = self.transfer_leadership(replica, *transfer_target).await;
                 if let Err(error) = transferred {
                     let range = replica.state().range;
                     tracing::debug!(range, %error, "the range could not be handed over");
                 }
             });
-            let handed = futures::future::join_all(handed);
+            let transfers = futures::future::join_all(transfers);
             let left = until.saturating_sub(self.runtime.monotonic());
-            self.runtime.timeout(left, handed).await;
+            self.runtime.timeout(left, transfers).await;
             self.runtime.sleep(RETRY_DELAY).await;
         }
     }
@@ -60,7 +60,7 @@ impl Store {
             return group.transfer_leader(to).await;
         };
         let (range, locks) = (replica.state().range, table.all());
-        let given = locks.owners();
+        let sent_owners = locks.owners();
         let inherited = self
             .router
             .try_call_node(place.node, Call::TransferLocks { range, locks });
@@ -68,7 +68,7 @@ impl Store {
             tracing::debug!(node = %place.node, "does not take row locks over");
         }
         group.transfer_leader(to).await?;
-        for txn in given.difference(&table.all().owners()) {
+        for txn in sent_owners.difference(&table.all().owners()) {
             let (txn, what) = (*txn, Unlock::All);
             let route = Route::Local(Arc::clone(replica));
             self.router
@@ -94,8 +94,8 @@ impl Store {
         alive.max_by_key(|voter| {
             let place = status.membership.members.get(voter);
             // A node without the `data` role would have to transfer leadership again.
-            let stays = place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
-            (stays, status.matched.get(voter).copied().flatten())
+            let has_data_role = place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
+            (has_data_role, status.matched.get(voter).copied().flatten())
         })
     }
 }

@@ -40,7 +40,7 @@ impl Store {
             .collect()
     }
 
-    /// Answers [`Call::DiskFull`] and [`Call::ReserveExhausted`].
+    /// Records a node's full-disk notice, and applies it to the local replicas.
     pub(crate) fn note_full(&self, node: NodeId, is_exhausted: bool) {
         let last = (self.runtime.monotonic(), is_exhausted);
         self.full_nodes.0.lock().insert(node, last);
@@ -103,6 +103,8 @@ impl Store {
         }
     }
 
+    /// Tells each local replica which full voter, if any, blocks its writes, and whether to pause replication
+    /// to this node.
     fn apply_full_disks(&self) {
         let disks = self.full_disks();
         let is_any_full = disks.notices.values().any(FullNotice::is_in_force);

@@ -73,12 +73,12 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
             continue;
         }
         let replicas = strong.router.replicas();
-        let mut elsewhere = None;
-        let held: BTreeSet<u64> = replicas
+        let mut oldest_remote_read = None;
+        let local_ranges: BTreeSet<u64> = replicas
             .iter()
             .map(|replica| replica.state().range)
             .collect();
-        gc_state.retain(|range, _| held.contains(range));
+        gc_state.retain(|range, _| local_ranges.contains(range));
         for replica in replicas {
             let retention = strong
                 .metadata
@@ -89,12 +89,12 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
                 continue;
             }
             // A follower does not advance the safe point, so it need not ask other nodes.
-            let elsewhere = match elsewhere {
+            let oldest_remote_read = match oldest_remote_read {
                 Some(known) => known,
                 None if !replica.leads() => Timestamp::ZERO,
-                None => *elsewhere.insert(strong.oldest_read_elsewhere().await),
+                None => *oldest_remote_read.insert(strong.oldest_read_elsewhere().await),
             };
-            if let Err(error) = strong.collect(&replica, elsewhere).await {
+            if let Err(error) = strong.collect(&replica, oldest_remote_read).await {
                 tracing::debug!(%error, "garbage collection has to wait");
             }
             // Advancing the safe point counts as a change too.
@@ -110,27 +110,27 @@ impl Store {
         let view = self.router.view();
         let others = view.nodes.iter().filter(|node| node.alive);
         let others = others.map(|node| node.row.place.node);
-        let asked = others
+        let requests = others
             .filter(|node| *node != self.router.id())
             .map(|node| self.router.try_call_node(node, Call::OldestRead));
         let mut oldest = Timestamp::MAX;
-        for answer in futures::future::join_all(asked).await {
-            if let Some(Answer::OldestRead(Some(there))) = answer {
-                oldest = oldest.min(there);
+        for answer in futures::future::join_all(requests).await {
+            if let Some(Answer::OldestRead(Some(node_oldest))) = answer {
+                oldest = oldest.min(node_oldest);
             }
         }
         oldest
     }
 
-    /// Advances a range's safe point, at most to `elsewhere`, if this node leads it, and removes
+    /// Advances a range's safe point, at most to `oldest_remote_read`, if this node leads it, and removes
     /// the garbage below the safe point. Returns the number of removed entries.
     pub(crate) async fn collect(
         &self,
         replica: &Replica,
-        elsewhere: Timestamp,
+        oldest_remote_read: Timestamp,
     ) -> Result<usize, Error> {
         if replica.leads() && !replica.state().is_frozen() {
-            // In this order: a transaction that begins between the two reads above `now`.
+            // In this order: a transaction that begins between the two lines has a timestamp above `now`.
             let now = self.router.timestamps.now().await?;
             let oldest = self.gateway.active.oldest();
             let kept = self
@@ -138,7 +138,7 @@ impl Store {
                 .retention_ms(&replica.state().descriptor().span);
             let kept = now.millis().saturating_sub(kept);
             // Invariant: the safe point never passes an active read timestamp.
-            let oldest = oldest.unwrap_or(now).min(elsewhere);
+            let oldest = oldest.unwrap_or(now).min(oldest_remote_read);
             let safe_point = Timestamp::from_millis(kept).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;

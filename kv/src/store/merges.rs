@@ -71,8 +71,8 @@ impl Store {
             only_if.is_none_or(|only_if| only_if == *position)
         });
         let position = position.ok_or_else(|| refuse("the members of the range have changed"))?;
-        let other = self.router.ranges.of(right);
-        let Some(other) = other.filter(|other| other.state().descriptor().span.start == span.end)
+        let right_replica = self.router.ranges.of(right);
+        let Some(right_replica) = right_replica.filter(|replica| replica.state().descriptor().span.start == span.end)
         else {
             return Err(refuse(format!(
                 "range {right} is not its right neighbour, or has no replica on this node"
@@ -82,7 +82,7 @@ impl Store {
             return Err(refuse("the range has to stay as it is"));
         }
         // Reported sizes may be stale, and are zero after a restart.
-        let bytes = self.bytes_of(left).await? + self.bytes_of(&other).await?;
+        let bytes = self.bytes_of(left).await? + self.bytes_of(&right_replica).await?;
         if bytes > self.router.config.split_bytes / 2 {
             return Err(refuse(format!("{bytes} bytes are too many for one range")));
         }
@@ -90,7 +90,7 @@ impl Store {
             into: left.state().range,
             start: span.start,
         };
-        let route = Route::Local(other);
+        let route = Route::Local(right_replica);
         // The freeze may take effect although its response is lost; the range then unfreezes itself.
         let frozen_range = self
             .router
@@ -120,10 +120,10 @@ impl Store {
         if nodes(&right.membership) != nodes_of_both {
             return Err(refuse("the replicas of the ranges are on different nodes"));
         }
-        let settle = |node| {
+        let await_frozen_on = |node| {
             let call = Call::AwaitFrozen(right.clone());
-            let settled = self.router.call_node(node, call);
-            self.runtime.timeout(FREEZE_TIMEOUT, settled)
+            let response = self.router.call_node(node, call);
+            self.runtime.timeout(FREEZE_TIMEOUT, response)
         };
         let planted = &self.router.planted;
         let nodes_of_both =
@@ -131,8 +131,8 @@ impl Store {
                 true => BTreeSet::new(),
                 false => nodes_of_both,
             };
-        for settled in join_all(nodes_of_both.into_iter().map(settle)).await {
-            settled.unwrap_or_else(|| Err(refuse("a node takes too long to freeze the range")))?;
+        for response in join_all(nodes_of_both.into_iter().map(await_frozen_on)).await {
+            response.unwrap_or_else(|| Err(refuse("a node takes too long to freeze the range")))?;
         }
         left.merge_right(right, position).await
     }
@@ -218,8 +218,8 @@ impl Store {
             if node == self.router.me.place.node {
                 continue;
             }
-            let asked = peers.call(Recipient::Node(node), Call::IsMerged { range });
-            let answer = self.runtime.timeout(FREEZE_TIMEOUT, asked).await;
+            let response = peers.call(Recipient::Node(node), Call::IsMerged { range });
+            let answer = self.runtime.timeout(FREEZE_TIMEOUT, response).await;
             if let Some(Ok(Answer::Merged(true))) = answer {
                 return self.close_merged_elsewhere(range).await;
             }
@@ -252,7 +252,7 @@ impl FirstSeen {
 
 /// Recovers from interrupted merges until the node is dropped.
 pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
-    let (mut frozen, mut lost) = (FirstSeen::default(), FirstSeen::default());
+    let (mut frozen, mut leaderless) = (FirstSeen::default(), FirstSeen::default());
     loop {
         let Some(strong) = store.upgrade() else {
             return;
@@ -280,11 +280,11 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
             }
             let group = replica.group();
             if group.leader_hint().is_none() && !group.leads() && !group.is_quiescent() {
-                if lost.note(&descriptor, now) >= LEADERLESS_QUERY_DELAY {
+                if leaderless.note(&descriptor, now) >= LEADERLESS_QUERY_DELAY {
                     result = result.and(strong.check_leaderless(&replica).await);
                 }
             } else {
-                lost.forget(descriptor.range);
+                leaderless.forget(descriptor.range);
             }
             if let Err(error) = result {
                 let range = descriptor.range;

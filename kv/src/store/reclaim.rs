@@ -20,15 +20,15 @@ const COLLECT_EVERY: Duration = Duration::from_secs(10);
 /// The minimum pause after a collection, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 3;
 /// The time that the disk monitor needs to take a sample and, if necessary, release the ballast file.
-const BALLAST_GOES_WITHIN: Duration = Duration::from_millis(500);
+const BALLAST_RELEASE_DELAY: Duration = Duration::from_millis(500);
 
 /// State shared by the jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Reclaim {
     /// Spans to erase, with the safe point that their replicas must have reached.
     to_erase: Mutex<BTreeMap<Span, Timestamp>>,
-    wake: Notify,
-    trim: Notify,
+    erase_requested: Notify,
+    trim_requested: Notify,
     /// Number of running jobs.
     running: AtomicUsize,
     /// Held while the engine compacts to free space: the spare space suffices for one rewrite.
@@ -39,12 +39,12 @@ impl Reclaim {
     /// Schedules the removal of a span's versions from the replicas that are ready by then.
     pub(super) fn request_erase(&self, span: Span, at: Timestamp) {
         self.to_erase.lock().insert(span, at);
-        self.wake.notify_one();
+        self.erase_requested.notify_one();
     }
 
     /// Schedules the removal of unused Raft log and engine files.
     pub(super) fn request_trim(&self) {
-        self.trim.notify_one();
+        self.trim_requested.notify_one();
     }
 
     /// Whether a job runs, which may use the ballast.
@@ -57,7 +57,7 @@ impl Reclaim {
 /// free them during later writes, which a full disk rejects.
 pub(super) async fn trim_files(store: Weak<Store>) {
     while let Some(reclaim) = store.upgrade().map(|store| Arc::clone(&store.reclaim)) {
-        reclaim.trim.notified().await;
+        reclaim.trim_requested.notified().await;
         let Some(store) = store.upgrade() else { return };
         store.log.shrink();
         let engine = Arc::clone(&store.engine);
@@ -70,10 +70,10 @@ pub(super) async fn trim_files(store: Weak<Store>) {
 /// Erases discarded spans on request, until the node is dropped.
 pub(super) async fn erase_discarded(store: Weak<Store>) {
     while let Some(reclaim) = store.upgrade().map(|store| Arc::clone(&store.reclaim)) {
-        reclaim.wake.notified().await;
+        reclaim.erase_requested.notified().await;
         let Some(store) = store.upgrade() else { return };
-        let asked = std::mem::take(&mut *reclaim.to_erase.lock());
-        match store.with_space(store.erase(asked)).await {
+        let spans = std::mem::take(&mut *reclaim.to_erase.lock());
+        match store.with_space(store.erase(spans)).await {
             Err(Error::DiskFull) => tracing::warn!(
                 "dropped tables keep their room: freeing it takes some, and the reserve of the disk is \
                  gone. Remove other files, or enlarge the disk."
@@ -118,7 +118,7 @@ impl Store {
         }
         self.reclaim.running.fetch_add(1, Ordering::AcqRel);
         if self.disk_budget.stats().refuses {
-            self.runtime.sleep(BALLAST_GOES_WITHIN).await;
+            self.runtime.sleep(BALLAST_RELEASE_DELAY).await;
         }
         let done = match self.disk_budget.is_tight() {
             true => Err(Error::DiskFull),
@@ -128,11 +128,11 @@ impl Store {
         done
     }
 
-    async fn erase(&self, asked: BTreeMap<Span, Timestamp>) -> Result<(), Error> {
+    async fn erase(&self, spans: BTreeMap<Span, Timestamp>) -> Result<(), Error> {
         let replicas = self.router.replicas();
         let erase_all = move || {
             let mut has_erased = false;
-            for (span, at) in &asked {
+            for (span, at) in &spans {
                 let states = replicas.iter().map(|replica| replica.state());
                 for state in states.filter(|state| span.covers(&state.descriptor().span)) {
                     has_erased |= erase(state, span, *at)?;

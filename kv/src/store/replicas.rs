@@ -39,10 +39,12 @@ pub(crate) struct ReplicaOpener {
     pub(crate) me: Peer,
     /// The members with which to bootstrap those ranges.
     pub(crate) bootstrap_members: Option<Vec<Peer>>,
+    /// How long a request waits for its replica to lead.
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
     pub(crate) replica_events: UnboundedSender<ReplicaEvent>,
+    /// Called before a replica allocates its Raft group.
     pub(crate) before_replica: fn(),
 }
 
@@ -62,7 +64,7 @@ impl ReplicaOpener {
             StoredReplica::AwaitsSnapshot(descriptor) => InitialState::Awaits(descriptor),
         });
         // Must precede opening any replica, which may immediately replay a split or a merge.
-        let mut left = orphaned_logs(&*self.engine, log)?;
+        let mut closed_ranges = orphaned_logs(&*self.engine, log)?;
         for initial_state in stored.chain(bootstrap.into_iter().map(InitialState::Empty)) {
             let (InitialState::Empty(of) | InitialState::Awaits(of)) = &initial_state;
             let range = of.range;
@@ -71,10 +73,10 @@ impl ReplicaOpener {
             }
             match open(self, initial_state).await? {
                 Some(replica) => ranges.insert(replica),
-                None => left.push(range),
+                None => closed_ranges.push(range),
             }
         }
-        Ok((ranges, left))
+        Ok((ranges, closed_ranges))
     }
 }
 
@@ -97,8 +99,8 @@ pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<StoredReplica>, Error> {
                 found.push(StoredReplica::Initialized(Descriptor::decode(&value)?))
             }
             Some((range, meta::JOINED)) => {
-                let placed = |stored: &StoredReplica| matches!(stored, StoredReplica::Initialized(d) if d.range == range);
-                if !found.last().is_some_and(placed) {
+                let is_same_range = |stored: &StoredReplica| matches!(stored, StoredReplica::Initialized(d) if d.range == range);
+                if !found.last().is_some_and(is_same_range) {
                     found.push(StoredReplica::AwaitsSnapshot(joined(&value)?.1));
                 }
             }
@@ -123,13 +125,13 @@ fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
 
 /// The ranges that were merged away but still have a Raft log.
 pub(super) fn orphaned_logs(engine: &dyn Engine, log: &dyn LogEngine) -> Result<Vec<u64>, Error> {
-    let mut left = Vec::new();
+    let mut orphaned = Vec::new();
     for (group, _) in log.groups() {
         if closed(engine, group.0)? == Some(ReplicaId(ALL_REPLICAS_REMOVED)) {
-            left.push(group.0);
+            orphaned.push(group.0);
         }
     }
-    Ok(left)
+    Ok(orphaned)
 }
 
 fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
@@ -151,7 +153,7 @@ async fn destroy_log(host: &Host, range: u64) -> Result<(), Error> {
 }
 
 /// Opens a replica. Returns `None` if it has a tombstone, or if this node is not a member of a
-/// split-off range because it was only a learner of the parent.
+/// split-off range because it was only a learner of the range that split.
 pub(super) async fn open(
     opener: &ReplicaOpener,
     initial_state: InitialState,
@@ -285,14 +287,14 @@ impl Store {
         let range = descriptor.range;
         let refuse = |message: String| Refusal::Error(Error::Unavailable { message });
         let _guard = self.replica_mutex.lock().await;
-        if let Some(held) = self.router.ranges.of(range) {
-            let here = held.group().replica();
-            if !held.state().is_initialized() {
-                self.widen_claim(&held, descriptor).await?;
-                return Ok(Some(here));
+        if let Some(local) = self.router.ranges.of(range) {
+            let local_id = local.group().replica();
+            if !local.state().is_initialized() {
+                self.widen_claim(&local, descriptor).await?;
+                return Ok(Some(local_id));
             }
-            if here == *replica {
-                return Ok(Some(here));
+            if local_id == *replica {
+                return Ok(Some(local_id));
             }
             return Err(refuse(format!(
                 "an earlier replica of range {range} is not removed yet"
@@ -353,17 +355,17 @@ impl Store {
     /// Makes an empty replica wait for a newer descriptor, whose bounds may be wider after a merge.
     ///
     /// Invariant: its claim never shrinks, since a snapshot from before a split may be admitted already.
-    async fn widen_claim(&self, held: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
-        let known = held.state().expected_bounds();
+    async fn widen_claim(&self, local: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
+        let known = local.state().expected_bounds();
         let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
             return Ok(());
         };
         let mut claim = descriptor.clone();
         claim.span.end = claim.span.end.max(known.span.end);
         self.check_unclaimed(&claim)?;
-        self.remember_joined(held.group().replica(), &claim).await?;
+        self.remember_joined(local.group().replica(), &claim).await?;
         self.sync_engine().await?;
-        held.state().set_expected_bounds(claim);
+        local.state().set_expected_bounds(claim);
         Ok(())
     }
 
@@ -412,11 +414,11 @@ impl Store {
         if self.is_merged(range)? {
             return Ok(());
         }
-        if let Some(held) = self.router.ranges.of(range)
-            && held.group().replica() == replica
-            && held.state().is_initialized()
+        if let Some(local) = self.router.ranges.of(range)
+            && local.group().replica() == replica
+            && local.state().is_initialized()
         {
-            let known = held.group().status().membership;
+            let known = local.group().status().membership;
             if known.members.contains_key(&replica) && known.position >= removed_at {
                 return Ok(());
             }
@@ -429,7 +431,7 @@ impl Store {
             .router
             .ranges
             .of(range)
-            .is_some_and(|held| held.group().replica() > replica)
+            .is_some_and(|local| local.group().replica() > replica)
         {
             return Ok(());
         }
@@ -440,9 +442,9 @@ impl Store {
             self.write_engine(batch).await?;
             self.sync_engine().await?;
         }
-        if let Some(held) = self.router.ranges.of(range) {
+        if let Some(local) = self.router.ranges.of(range) {
             // Reads in progress must not see partially deleted data.
-            held.state().invalidate_reads(true);
+            local.state().invalidate_reads(true);
         }
         self.router.ranges.remove(range);
         destroy_log(&self.host, range).await?;
@@ -462,8 +464,8 @@ impl Store {
                 false => remove_rows,
             };
             let remove = move || {
-                let gone = unclaimed(&*engine, range, span)?;
-                gone.iter().try_for_each(|span| remove_span(&*engine, span))
+                let unclaimed_spans = unclaimed(&*engine, range, span)?;
+                unclaimed_spans.iter().try_for_each(|span| remove_span(&*engine, span))
             };
             self.runtime.try_blocking(remove).await?;
         }
@@ -474,12 +476,12 @@ impl Store {
         self.write_engine(batch).await
     }
 
-    /// Completes removals that a restart interrupted; `left` lists the ranges that were not opened.
+    /// Completes removals that a restart interrupted; `closed_ranges` lists the ranges that were not opened.
     ///
     /// Invariant: they were in the store before any replica was opened. So a range that log replay
     /// has split off since is not among them, though it is not open yet.
-    pub(crate) async fn clear_closed(&self, left: &[u64]) -> Result<(), Error> {
-        for range in left {
+    pub(crate) async fn clear_closed(&self, closed_ranges: &[u64]) -> Result<(), Error> {
+        for range in closed_ranges {
             destroy_log(&self.host, *range).await?;
             self.delete_replica_data(*range).await?;
         }

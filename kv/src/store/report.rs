@@ -62,7 +62,7 @@ impl Store {
     /// Builds this node's heartbeat report.
     pub fn report(&self) -> Report {
         let replicas = self.router.replicas();
-        let held = |replica: &Arc<Replica>| {
+        let summary = |replica: &Arc<Replica>| {
             let state = replica.state();
             (
                 state.range,
@@ -78,7 +78,7 @@ impl Store {
                 free_bytes: self.disk_budget.stats().free_bytes.unwrap_or_default(),
                 data_bytes: self.engine.disk_bytes(),
             },
-            replicas: replicas.iter().map(held).collect(),
+            replicas: replicas.iter().map(summary).collect(),
             leads: leads.map(|replica| report_of(replica)).collect(),
             stopping: self.router.stopping.load(Ordering::Relaxed),
         }
@@ -99,7 +99,7 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
     let place = status.membership.members.get(&replica.group().replica());
     let descriptor = replica.state().descriptor();
     // A frozen range may be merged away before the report arrives.
-    let stays = descriptor.frozen.is_none();
+    let is_unfrozen = descriptor.frozen.is_none();
     RangeReport {
         descriptor,
         leader: pontoon_raft::Peer {
@@ -107,7 +107,7 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
             place: place.copied().unwrap_or_default(),
         },
         behind,
-        settled: stays && status.membership_committed && status.membership.configs.len() == 1,
+        settled: is_unfrozen && status.membership_committed && status.membership.configs.len() == 1,
         membership: status.membership,
         bytes: replica.state().size(),
         requests: replica.state().load.per_second(),

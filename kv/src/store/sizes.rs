@@ -44,21 +44,21 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
             return;
         };
         // With one data node the halves cannot move apart, so a split only adds overhead.
-        let alone = strong.router.view_cache.data_nodes() < 2;
+        let has_one_data_node = strong.router.view_cache.data_nodes() < 2;
         let now = runtime.monotonic();
-        let passed = now.saturating_sub(last_check);
+        let elapsed = now.saturating_sub(last_check);
         last_check = now;
         let mut still_hot = BTreeMap::new();
-        let mut read = 0;
+        let mut scanned_bytes = 0;
         for replica in strong.router.replicas() {
             let range = replica.state().range;
-            let requests = replica.state().load.update(passed, strong.router.id());
-            if alone {
+            let requests = replica.state().load.update(elapsed, strong.router.id());
+            if has_one_data_node {
                 continue;
             }
             let mut result = strong.split_if_needed(&replica).await;
-            if read < strong.router.config.split_bytes / SMALL_RANGE_DIVISOR {
-                result = result.and(strong.measure_size(&replica, &mut read).await);
+            if scanned_bytes < strong.router.config.split_bytes / SMALL_RANGE_DIVISOR {
+                result = result.and(strong.measure_size(&replica, &mut scanned_bytes).await);
             }
             if strong.is_hot(&replica, requests) {
                 let since = hot.get(&range).copied().unwrap_or(now);
@@ -108,20 +108,20 @@ impl Store {
 
 impl Store {
     /// Measures a range of unknown size that this node leads, stopping at the small-range threshold.
-    async fn measure_size(&self, replica: &Replica, read: &mut u64) -> Result<(), Error> {
+    async fn measure_size(&self, replica: &Replica, scanned_bytes: &mut u64) -> Result<(), Error> {
         let state = Arc::clone(replica.state());
         if state.measured.load(Ordering::Relaxed) || !replica.leads() || state.is_frozen() {
             return Ok(());
         }
-        let most = self.router.config.split_bytes / SMALL_RANGE_DIVISOR;
+        let scan_bytes_max = self.router.config.split_bytes / SMALL_RANGE_DIVISOR;
         let written = state.written.load(Ordering::Relaxed);
         let measured = self.runtime.blocking(move || {
-            measure(&state, u64::MAX, most)?;
+            measure(&state, u64::MAX, scan_bytes_max)?;
             Ok::<_, Error>(state.bytes.load(Ordering::Relaxed))
         });
-        *read += measured.await.unwrap_or(Ok(0))?;
-        let known = &replica.state().written;
-        known.fetch_sub(written, Ordering::Relaxed);
+        *scanned_bytes += measured.await.unwrap_or(Ok(0))?;
+        let written_counter = &replica.state().written;
+        written_counter.fetch_sub(written, Ordering::Relaxed);
         Ok(())
     }
 
@@ -136,11 +136,11 @@ impl Store {
     async fn split_by_load(&self, replica: &Replica, requests: u64) -> Result<(), Error> {
         let state = replica.state();
         let middle = state.load.split_key();
-        let inner = |key: &Bytes| {
+        let is_valid_split_key = |key: &Bytes| {
             let descriptor = state.descriptor();
             descriptor.serves(key) && descriptor.span.start < *key && keys::is_within_limit(key)
         };
-        let Some(middle) = middle.filter(inner) else {
+        let Some(middle) = middle.filter(is_valid_split_key) else {
             return Ok(());
         };
         let range = state.range;
@@ -165,30 +165,29 @@ impl Store {
     }
 }
 
-/// Measures a range, up to `most` bytes; returns the key in its middle when it is larger than `limit`
-/// bytes.
-fn measure(state: &RangeState, limit: u64, most: u64) -> Result<Option<Bytes>, Error> {
+/// Measures a range, up to `scan_bytes_max` bytes; returns its middle key if it is larger than `limit` bytes.
+fn measure(state: &RangeState, limit: u64, scan_bytes_max: u64) -> Result<Option<Bytes>, Error> {
     let span = state.descriptor().span;
     let snapshot = state.engine.snapshot();
     let mut rows = snapshot.scan(Space::Kv, &span.start, &span.end, false);
     let (mut bytes, mut next) = (0_u64, 0_u64);
     let step = (limit / SPLIT_CANDIDATES).max(1);
-    let mut marks: Vec<(u64, Bytes)> = Vec::new();
+    let mut candidates: Vec<(u64, Bytes)> = Vec::new();
     rows.for_each(&mut |key, value| {
         // Skip keys that are too long to be a range's start key.
         if bytes >= next && keys::is_within_limit(key) {
-            marks.push((bytes, Bytes::copy_from_slice(key)));
+            candidates.push((bytes, Bytes::copy_from_slice(key)));
             next = bytes + step;
         }
         bytes += (key.len() + value.len()) as u64;
-        bytes < most
+        bytes < scan_bytes_max
     })?;
     state.bytes.store(bytes, Ordering::Relaxed);
     state.measured.store(true, Ordering::Relaxed);
     if bytes <= limit {
         return Ok(None);
     }
-    let middle = marks.into_iter().find(|(at, _)| *at >= bytes / 2);
+    let middle = candidates.into_iter().find(|(at, _)| *at >= bytes / 2);
     Ok(middle.map(|(_, key)| key).filter(|key| *key > span.start))
 }
 

@@ -1,4 +1,6 @@
 //! Range splits: requests the split, allocates the new range id, and opens the new range on every node.
+//!
+//! The *parent* is the range that splits and keeps the lower keys; the *child* is the new range.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -91,8 +93,8 @@ impl Store {
         self.runtime.spawn(async move {
             for _ in 0..CAMPAIGNS_MAX {
                 let group = replica.group();
-                let led = replica.leads() || group.leader_hint().is_some();
-                if led || !parent.leads() || group.campaign().await.is_err() {
+                let has_leader = replica.leads() || group.leader_hint().is_some();
+                if has_leader || !parent.leads() || group.campaign().await.is_err() {
                     return;
                 }
                 runtime.sleep(CAMPAIGN_RETRY_DELAY).await;

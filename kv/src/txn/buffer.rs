@@ -207,7 +207,8 @@ impl WriteBuffer {
         }
     }
 
-    /// Adds a write. An overwritten key keeps its older base, since the first write depended on that read.
+    /// Adds a write. An overwritten key keeps its older `base`, the read timestamp above which a version
+    /// conflicts, since the first write depended on that read.
     pub(crate) fn put(&mut self, key: Bytes, mut write: WriteEntry) -> Result<(), Error> {
         if let Some(before) = self.get(&key)? {
             write.base = write.base.min(before.base);

@@ -7,7 +7,7 @@
 //!             |                   ... to here; at s too, if nothing was announced after r
 //! ```
 //!
-//! Every timestamp comes with that of the last catalog change (see [`crate::oracle`]), so a
+//! Every timestamp *announces* that of the last catalog change (see [`crate::oracle`]), so a
 //! transaction can check the entry without a request to the catalog's range.
 //!
 //! Invariant: the cached value equals a read at any timestamp from `from` to `upto`.
@@ -21,7 +21,7 @@ use crate::timestamp::Timestamp;
 use crate::txn::Txn;
 
 struct Entry<T> {
-    what: Arc<T>,
+    value: Arc<T>,
     from: Timestamp,
     upto: Timestamp,
 }
@@ -47,24 +47,24 @@ impl<T> CatalogCacheEntry<T> {
 
     fn at(&self, reading: OracleReading) -> Option<Arc<T>> {
         let newest = self.newest.read();
-        let Entry { what, from, upto } = newest.as_ref()?;
-        let holds =
+        let Entry { value, from, upto } = newest.as_ref()?;
+        let is_valid =
             *from <= reading.at && (reading.at <= *upto || reading.catalog_unchanged_since(*upto));
-        holds.then(|| Arc::clone(what))
+        is_valid.then(|| Arc::clone(value))
     }
 
     /// Caches a value read at the transaction's read timestamp, unless a newer one is cached.
-    pub fn note(&self, txn: &Txn, what: Arc<T>) {
+    pub fn note(&self, txn: &Txn, value: Arc<T>) {
         if let Some(reading) = txn.catalog_reading() {
-            self.note_at(reading, what);
+            self.note_at(reading, value);
         }
     }
 
-    fn note_at(&self, reading: OracleReading, what: Arc<T>) {
+    fn note_at(&self, reading: OracleReading, value: Arc<T>) {
         let mut newest = self.newest.write();
         if newest.as_ref().is_none_or(|known| known.upto < reading.at) {
             *newest = Some(Entry {
-                what,
+                value,
                 from: reading.catalog_changed_at.min(reading.at),
                 upto: reading.at,
             });
@@ -85,12 +85,12 @@ mod tests {
     }
 
     #[test]
-    fn it_holds_from_the_last_change_to_the_next() {
+    fn an_entry_is_valid_between_two_catalog_changes() {
         let cache_entry = CatalogCacheEntry::default();
         let at = |at, catalog_changed_at| {
             cache_entry
                 .at(reading(at, catalog_changed_at))
-                .map(|what| *what)
+                .map(|value| *value)
         };
         assert_eq!(at(20, 10), None);
         cache_entry.note_at(reading(20, 10), Arc::new('a'));

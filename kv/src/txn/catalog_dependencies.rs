@@ -22,7 +22,7 @@ pub(super) struct CatalogDependencies {
     /// Each row with the timestamp of its first use.
     rows: SmallVec<[(Key, Timestamp); 2]>,
     /// The read timestamp of the current statement.
-    now: Timestamp,
+    statement_at: Timestamp,
     /// It depends on the whole catalog.
     all: bool,
     /// The current statement has not declared its rows; until then it depends on all.
@@ -35,7 +35,7 @@ impl CatalogDependencies {
         Self {
             at,
             rows: SmallVec::new(),
-            now: at,
+            statement_at: at,
             all: false,
             is_undeclared: true,
         }
@@ -44,7 +44,7 @@ impl CatalogDependencies {
     /// Records that the current statement uses the catalog as of `at`.
     pub(super) fn note_use(&mut self, at: Timestamp) {
         self.at = self.at.min(at);
-        self.now = at;
+        self.statement_at = at;
         self.is_undeclared = true;
     }
 
@@ -53,7 +53,7 @@ impl CatalogDependencies {
         self.is_undeclared = false;
         for row in rows {
             if !self.rows.iter().any(|(known, _)| known == row) {
-                self.rows.push((row.clone(), self.now));
+                self.rows.push((row.clone(), self.statement_at));
             }
         }
         if self.rows.len() > ROWS_MAX {
@@ -65,7 +65,7 @@ impl CatalogDependencies {
     /// Advances the timestamps after validation up to `at`.
     pub(super) fn move_to(&mut self, at: Timestamp) {
         let rows = self.rows.iter_mut().map(|(_, timestamp)| timestamp);
-        for timestamp in rows.chain([&mut self.at, &mut self.now]) {
+        for timestamp in rows.chain([&mut self.at, &mut self.statement_at]) {
             *timestamp = at.max(*timestamp);
         }
     }

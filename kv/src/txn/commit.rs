@@ -100,7 +100,7 @@ impl Txn {
             // admitted.
             let _ = self.spill().boxed().await;
         }
-        let most = self
+        let bytes_max = self
             .inner
             .gateway
             .router
@@ -109,7 +109,7 @@ impl Txn {
             .min(SINGLE_COMMAND_BYTES_MAX);
         let taken = {
             let mut state = self.inner.state.lock();
-            if state.writes.is_spilled() || state.writes.bytes() > most {
+            if state.writes.is_spilled() || state.writes.bytes() > bytes_max {
                 None
             } else {
                 *locks = self.finish(&mut state)?;

@@ -34,9 +34,9 @@ use crate::txn::Gateway;
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of transactions that one deadlock search visits. If a search stops here,
 /// other members of the cycle find it.
-const FOLLOWED_MAX: usize = 256;
+const VISITED_MAX: usize = 256;
 /// The delay after startup before a node removes the session locks of its earlier runs.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+const STARTUP_CLEANUP_DELAY: Duration = Duration::from_secs(30);
 /// The maximum number of locked rows listed per range.
 const SHOWN_MAX: usize = 1_000;
 
@@ -67,10 +67,10 @@ impl Gateway {
         let mut seen = BTreeSet::from([waiter.txn]);
         // Depth-first search: the current path, and the unvisited blockers at each step.
         let mut path = vec![waiter];
-        let mut open = vec![first.by];
-        while let Some(next) = open.last_mut() {
+        let mut unvisited = vec![first.by];
+        while let Some(next) = unvisited.last_mut() {
             let Some(blocker) = next.pop() else {
-                open.pop();
+                unvisited.pop();
                 path.pop();
                 continue;
             };
@@ -82,12 +82,12 @@ impl Gateway {
                 }
                 return Ok(());
             }
-            if seen.len() < FOLLOWED_MAX
+            if seen.len() < VISITED_MAX
                 && seen.insert(blocker.txn)
                 && let Some(blocked) = self.blockers_of(&blocker).await
             {
                 path.push(blocked.waiter);
-                open.push(blocked.by);
+                unvisited.push(blocked.by);
             }
         }
         Ok(())
@@ -143,14 +143,14 @@ impl Gateway {
             if !replica.leads() && !locks.is_empty() {
                 locks.clear();
             }
-            let here = locks.remote_holders();
-            for remote_holder in &here {
+            let holders = locks.remote_holders();
+            for remote_holder in &holders {
                 remote_holders
                     .entry(remote_holder.node)
                     .or_default()
                     .insert(remote_holder.txn);
             }
-            !here.is_empty()
+            !holders.is_empty()
         });
         for (node, mut txns) in remote_holders {
             // Local transactions appear here if they acquired their locks on a previous leader.
@@ -203,7 +203,7 @@ impl Gateway {
         let others = others.map(|node| node.row.place.node);
         for node in others.filter(|node| *node != self.router.id()) {
             match self.router.try_call_node(node, Call::Locks).await {
-                Some(Answer::Locks(there)) => locks.extend(there),
+                Some(Answer::Locks(remote_locks)) => locks.extend(remote_locks),
                 _ => tracing::warn!(
                     "pg_locks leaves out the row locks on {node}: it does not answer"
                 ),
@@ -221,7 +221,7 @@ pub(crate) async fn expire_lock_state(gateway: Weak<Gateway>) {
         };
         let runtime = strong.runtime.clone();
         drop(strong);
-        runtime.sleep(FORGOTTEN_AFTER).await;
+        runtime.sleep(STARTUP_CLEANUP_DELAY).await;
         let Some(strong) = gateway.upgrade() else {
             return;
         };

@@ -1,5 +1,5 @@
 //! Commits of transactions that exceed the memory limit or would block others. Their intents are written in
-//! key order, in batches, a few at a time.
+//! key order, in batches (*pieces*), a few at a time.
 //!
 //! Until all intents are written, the primary intent is marked *open*: the transaction has no commit
 //! timestamp yet. It will commit above all current readers, so they need not wait.

@@ -125,7 +125,7 @@ async fn the_longest_keys_are_written_replaced_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_range_serves_on_whose_log_has_keys_that_the_engine_does_not_take() {
+async fn a_range_keeps_serving_with_overlong_keys_in_its_log() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = open(directory.path()).await;
     put(&db, "a", "1").await;
@@ -155,7 +155,7 @@ async fn a_range_serves_on_whose_log_has_keys_that_the_engine_does_not_take() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_of_earlier_versions_with_keys_that_are_too_long_can_be_deleted() {
+async fn overlong_keys_of_older_releases_can_be_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let db = open(directory.path()).await;
     db.split_at(&key("y")).await.unwrap();
@@ -198,7 +198,7 @@ async fn a_transaction_of_many_wide_rows_leaves_no_intents() {
 }
 
 #[tokio::test]
-async fn numbers_of_rows_rise_and_never_come_twice() {
+async fn row_ids_ascend_and_are_unique() {
     let db = Db::in_memory();
     let mut before = 0;
     for count in [1, 5, 1, 0, 4_000] {

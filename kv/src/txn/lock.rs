@@ -2,6 +2,8 @@
 //!
 //! Locks are taken at the range leader in key order, so statements that lock the same rows do not deadlock.
 //! Waiters check periodically for the deadlocks that remain possible.
+//!
+//! *Compressed locks* cover many sorted rows at a few bytes each, and are released together.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum rows per lock request. Rows are locked in order, so requests are sequential.
 const ROWS_MAX: usize = 4_096;
 
-/// A row that was locked, with when it was last written, if that is known.
+/// A locked row with its last commit timestamp: `None` if unknown, `Some(None)` if the row has no version.
 type LockedRow = (Key, Option<Option<Timestamp>>);
 
 /// The strength and wait policy of a lock request.
@@ -171,7 +173,7 @@ impl Txn {
             };
             &sorted
         };
-        // Private keys come after all others, and need no lock.
+        // Keys of temporary tables come after all others, and need no lock.
         let shared = keys.partition_point(|key| private_index(key).is_none());
         let (mut left, private) = keys.split_at(shared);
         let mut held: Vec<LockedRow> = Vec::with_capacity(keys.len());
@@ -222,19 +224,19 @@ impl Txn {
             found = self.last_written(&unknown).boxed().await?;
         }
         let mut found = found.into_iter();
-        let (mut keys, mut moved) = (Vec::with_capacity(held.len()), false);
+        let (mut keys, mut has_newer_version) = (Vec::with_capacity(held.len()), false);
         {
             let mut state = self.inner.state.lock();
             for (key, written) in held {
                 let written = written.unwrap_or_else(|| found.next().flatten());
                 match written {
-                    Some(newest) => moved |= newest > read,
+                    Some(newest) => has_newer_version |= newest > read,
                     None => state.absent_keys.add(read, key.clone()),
                 }
                 keys.push(key);
             }
         }
-        if moved {
+        if has_newer_version {
             self.refresh().boxed().await?;
         }
         Ok(keys)
@@ -327,8 +329,8 @@ impl Txn {
         if replica.leadership().is_none() {
             replica.await_leadership().await?;
         }
-        let asked = replica.request_lock(owner, key, policy.strength, policy.queues());
-        let mut ticket = match asked.ok_or(Refusal::Moved)? {
+        let outcome = replica.request_lock(owner, key, policy.strength, policy.queues());
+        let mut ticket = match outcome.ok_or(Refusal::Moved)? {
             Ok(LockOutcome::Granted) => {
                 self.inner.state.lock().locks.push(key.clone());
                 return Ok(true);
@@ -387,7 +389,7 @@ impl Txn {
         let count = left.len();
         // Register first, so that the locks are released even if the call fails or is cancelled.
         self.inner.state.lock().note_remote(route);
-        let mut place = RemoteQueueEntry {
+        let mut queue_entry = RemoteQueueEntry {
             inner: &self.inner,
             route,
             key: None,
@@ -395,9 +397,9 @@ impl Txn {
         let mut until = None;
         let (mut waiting, mut timer) = (None, None);
         while let Some(next) = left.first() {
-            if place.key.as_ref() != Some(next) {
+            if queue_entry.key.as_ref() != Some(next) {
                 until = policy.until(gateway.runtime.monotonic());
-                place.key = policy.queues().then(|| next.clone());
+                queue_entry.key = policy.queues().then(|| next.clone());
                 (waiting, timer) = (None, Some(self.time_wait(next, policy.strength)));
             }
             let remains = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
@@ -416,8 +418,8 @@ impl Txn {
             };
             let locked = gateway.router.send(route, request, deadline).await?;
             deadline.reset();
-            let none = locked.is_empty();
-            if let Some(timer) = timer.take_if(|_| !none) {
+            let is_blocked = locked.is_empty();
+            if let Some(timer) = timer.take_if(|_| !is_blocked) {
                 self.note_granted(&timer);
             }
             for (key, locked) in left.drain(..locked.len().min(left.len())).zip(locked) {
@@ -425,7 +427,7 @@ impl Txn {
                     held.push((key, written));
                 }
             }
-            let Some(next) = left.first().filter(|_| none) else {
+            let Some(next) = left.first().filter(|_| is_blocked) else {
                 continue;
             };
             if remains.is_some_and(|remains| remains <= step) {
@@ -437,7 +439,7 @@ impl Txn {
                 self.note_waiting(timer).await;
             }
         }
-        place.key = None;
+        queue_entry.key = None;
         Ok(count)
     }
 

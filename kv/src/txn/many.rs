@@ -24,11 +24,11 @@ impl Txn {
     pub async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, Error> {
         let (read_at, own_writes, mut values) = self.known_values(keys)?;
         let mut pending = Vec::new();
-        for (number, (key, value)) in keys.iter().zip(&mut values).enumerate() {
+        for (index, (key, value)) in keys.iter().zip(&mut values).enumerate() {
             if value.is_none() {
                 match self.try_get_local(key, read_at) {
                     Some(stored) => *value = Some(stored?),
-                    None => pending.push(number),
+                    None => pending.push(index),
                 }
             }
         }
@@ -46,8 +46,8 @@ impl Txn {
                 }
                 .boxed()
             };
-            for (number, value) in self.request_many(keys, pending, read_at, request).await? {
-                if let Some(slot) = values.get_mut(number) {
+            for (index, value) in self.request_many(keys, pending, read_at, request).await? {
+                if let Some(slot) = values.get_mut(index) {
                     *slot = Some(value);
                 }
             }
@@ -70,11 +70,11 @@ impl Txn {
             return written;
         }
         let (mut found, mut pending) = (Vec::with_capacity(keys.len()), Vec::new());
-        for (number, key) in keys.iter().enumerate() {
+        for (index, key) in keys.iter().enumerate() {
             let replica = self.gateway().router.ranges.at(key);
             let written = replica.and_then(|replica| replica.try_last_written(key));
             if written.is_none() {
-                pending.push(number);
+                pending.push(index);
             }
             found.push(written.transpose()?.flatten());
         }
@@ -91,11 +91,11 @@ impl Txn {
             }
             .boxed()
         };
-        for (number, written) in self
+        for (index, written) in self
             .request_many(keys, pending, Timestamp::MAX, request)
             .await?
         {
-            if let Some(slot) = found.get_mut(number) {
+            if let Some(slot) = found.get_mut(index) {
                 *slot = written;
             }
         }
@@ -115,27 +115,27 @@ impl Txn {
         + Sync
         + 'a,
     ) -> Result<Vec<(usize, T)>, Error> {
-        pending.sort_by_key(|number| keys.get(*number));
+        pending.sort_by_key(|index| keys.get(*index));
         let mut batches: Vec<(Option<Route>, Vec<usize>)> = Vec::new();
-        for number in pending {
-            let Some(key) = keys.get(number) else {
+        for index in pending {
+            let Some(key) = keys.get(index) else {
                 continue;
             };
             let fits = |(route, batch): &(Option<Route>, Vec<usize>)| {
-                let held = route
+                let is_in_range = route
                     .as_ref()
                     .is_some_and(|route| route.span().contains(key));
-                held && batch.len() < KEYS_MAX
+                is_in_range && batch.len() < KEYS_MAX
             };
             match batches.last_mut().filter(|last| fits(last)) {
-                Some((_, batch)) => batch.push(number),
-                None => batches.push((self.gateway().router.route(key).ok(), vec![number])),
+                Some((_, batch)) => batch.push(index),
+                None => batches.push((self.gateway().router.route(key).ok(), vec![index])),
             }
         }
-        let asked = batches
+        let requests = batches
             .into_iter()
             .map(|(_, batch)| self.request_batch(keys, batch, upto, request).boxed());
-        let answers: Vec<Vec<(usize, T)>> = stream::iter(asked)
+        let answers: Vec<Vec<(usize, T)>> = stream::iter(requests)
             .buffer_unordered(REQUESTS_MAX)
             .try_collect()
             .await?;
@@ -162,11 +162,11 @@ impl Txn {
         {
             let wanted: Vec<&Key> = pending
                 .iter()
-                .filter_map(|number| keys.get(*number))
+                .filter_map(|index| keys.get(*index))
                 .collect();
             let router = &self.gateway().router;
             let deadline = Arc::new(router.deadline());
-            let asked = || async {
+            let attempt = || async {
                 let Some(first) = wanted.first() else {
                     return Ok(Vec::new());
                 };
@@ -176,7 +176,7 @@ impl Txn {
                 let here: Vec<Key> = here.map(|key| (*key).clone()).collect();
                 request(route, here, Arc::clone(&deadline)).await
             };
-            let answers = router.retry_past_intents(upto, &deadline, asked).await?;
+            let answers = router.retry_past_intents(upto, &deadline, attempt).await?;
             if answers.is_empty() || answers.len() > pending.len() {
                 return Err(crate::range::into_error(unexpected_response()));
             }

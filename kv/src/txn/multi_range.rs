@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{self, Span, after};
-use crate::mvcc::Outcome as Ending;
+use crate::mvcc::Outcome;
 use crate::range::{
     DecidedBy, HEARTBEAT_INTERVAL, PrewriteRequest, Prewritten, Push, ReadEntry, Refusal, Status,
     Writes, commit_reading, into_error,
@@ -120,9 +120,9 @@ pub(super) struct Commit {
     /// The spans that may contain its intents, by range id; empty before the first prewrite.
     spans: Mutex<BTreeMap<u64, Span>>,
     /// Its keys in the range of the primary key.
-    primary_keys: Mutex<Arc<[Bytes]>>,
+    primary_range_keys: Mutex<Arc<[Bytes]>>,
     /// How it ended, once that is known here.
-    ending: Option<Ending>,
+    known_outcome: Option<Outcome>,
     /// It is a successful async commit whose record is not written yet.
     unrecorded: bool,
 }
@@ -144,8 +144,8 @@ pub(super) async fn commit(
         start,
         primary: written.primary()?,
         spans: Mutex::default(),
-        primary_keys: Mutex::new(Arc::from([])),
-        ending: None,
+        primary_range_keys: Mutex::new(Arc::from([])),
+        known_outcome: None,
         unrecorded: false,
     };
     commit.run(written, reads, dependencies).await
@@ -223,9 +223,9 @@ impl Commit {
             }
         };
         match outcome {
-            Ok(ending) => {
+            Ok(decided_outcome) => {
                 self.unrecorded = async_writes.is_some();
-                self.end(ending)
+                self.end(decided_outcome)
             }
             Err(error) => {
                 if async_writes.is_some() || error.is_ambiguous() {
@@ -236,11 +236,11 @@ impl Commit {
         }
     }
 
-    fn end(&mut self, ending: Ending) -> Result<Timestamp, Error> {
-        self.ending = Some(ending);
-        match ending {
-            Ending::Committed(commit) => Ok(commit),
-            Ending::RolledBack => Err(conflict()),
+    fn end(&mut self, outcome: Outcome) -> Result<Timestamp, Error> {
+        self.known_outcome = Some(outcome);
+        match outcome {
+            Outcome::Committed(commit) => Ok(commit),
+            Outcome::RolledBack => Err(conflict()),
         }
     }
 
@@ -249,13 +249,13 @@ impl Commit {
         &self,
         writes: &Writes,
         dependencies: Option<CatalogDependencies>,
-    ) -> Result<Ending, Error> {
+    ) -> Result<Outcome, Error> {
         let others = writes.keys().filter(|key| **key != self.primary);
         let by = DecidedBy::AllIntents {
             others: others.cloned().collect(),
             catalog_at: dependencies.map(|dependencies| dependencies.at),
         };
-        self.prewrite_all(writes, &by).await.map(Ending::Committed)
+        self.prewrite_all(writes, &by).await.map(Outcome::Committed)
     }
 
     async fn prewrite_and_decide(
@@ -263,7 +263,7 @@ impl Commit {
         written: &WriteSet,
         reads: &[ReadEntry],
         dependencies: Option<&CatalogDependencies>,
-    ) -> Result<Ending, Error> {
+    ) -> Result<Outcome, Error> {
         let router = &self.gateway.router;
         let early = match router.planted.has(Fault::EarlyTimestamps) {
             true => Some(router.timestamps.now().await?),
@@ -277,8 +277,8 @@ impl Commit {
             }
             WriteSet::Large(writes) => {
                 self.prewrite_pieces(writes).await?;
-                let closes = !router.planted.has(Fault::KeepsOpenMark);
-                if closes {
+                let finishes_prewrites = !router.planted.has(Fault::KeepsOpenMark);
+                if finishes_prewrites {
                     let (primary, start) = (self.primary.clone(), self.start);
                     let finished =
                         router.send_to_key(&self.primary, FinishPrewrites { primary, start });
@@ -310,10 +310,10 @@ impl Commit {
                 .sleep(std::time::Duration::from_millis(late_ms))
                 .await;
         }
-        let primary_keys = Arc::clone(&self.primary_keys.lock());
+        let primary_range_keys = Arc::clone(&self.primary_range_keys.lock());
         let at = (self.start, commit);
         router
-            .record_commit(&self.primary, at, &primary_keys, &self.spans())
+            .record_commit(&self.primary, at, &primary_range_keys, &self.spans())
             .await
     }
 
@@ -336,10 +336,10 @@ impl Commit {
     ) -> Result<Timestamp, Refusal> {
         let mut parts = group_by_range(&self.gateway, writes)?;
         self.record_spans(&parts);
-        let primary_keys = parts
+        let primary_range_keys = parts
             .iter()
             .find(|part| part.writes.contains_key(&self.primary));
-        *self.primary_keys.lock() = primary_keys
+        *self.primary_range_keys.lock() = primary_range_keys
             .ok_or(Refusal::Moved)?
             .writes
             .keys()
@@ -415,7 +415,7 @@ impl Commit {
             .push(&self.primary, self.start, Push::End)
             .await
         {
-            Ok(Status::Ended(ending)) => self.end(ending).map_err(|conflict| match error {
+            Ok(Status::Ended(outcome)) => self.end(outcome).map_err(|conflict| match error {
                 Error::Ambiguous => conflict,
                 other => other,
             }),
@@ -446,29 +446,29 @@ impl Drop for Commit {
             return;
         }
         let gateway = Arc::clone(&self.gateway);
-        let (primary, start, ending) = (self.primary.clone(), self.start, self.ending);
-        let primary_keys = Arc::clone(&self.primary_keys.lock());
+        let (primary, start, known_outcome) = (self.primary.clone(), self.start, self.known_outcome);
+        let primary_range_keys = Arc::clone(&self.primary_range_keys.lock());
         let unrecorded = self.unrecorded;
         let runtime = gateway.runtime.clone();
         runtime.spawn(async move {
             let cleared = async {
-                if let (true, Some(Ending::Committed(commit))) = (unrecorded, ending) {
+                if let (true, Some(Outcome::Committed(commit))) = (unrecorded, known_outcome) {
                     let recorded = gateway.router.record_commit(
                         &primary,
                         (start, commit),
-                        &primary_keys,
+                        &primary_range_keys,
                         &spans,
                     );
                     let recorded = recorded.await?;
                     debug_assert_eq!(
                         recorded,
-                        Ending::Committed(commit),
+                        Outcome::Committed(commit),
                         "Invariant: the record agrees with an acknowledged commit"
                     );
                 }
                 gateway
                     .router
-                    .clean_up(&primary, start, ending, &spans)
+                    .clean_up(&primary, start, known_outcome, &spans)
                     .await
             };
             if let Err(error) = cleared.await {

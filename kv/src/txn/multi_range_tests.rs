@@ -16,7 +16,7 @@ use crate::db::{Db, start_in_memory};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{self, Value};
-use crate::mvcc::Outcome as Ending;
+use crate::mvcc::Outcome;
 use crate::range::{
     Body, DecidedBy, PrewriteRequest, Prewritten, Push, Status, WriteEntry, Writes, into_error,
 };
@@ -69,7 +69,7 @@ async fn leave_intent(db: &Db, start: Timestamp, primary: &str, name: &str) -> R
     left.await.map(|_| ())
 }
 
-async fn decide(db: &Db, start: Timestamp, primary: &str) -> Ending {
+async fn decide(db: &Db, start: Timestamp, primary: &str) -> Outcome {
     let commit = db.now().await.unwrap();
     let primary = key(primary);
     let keys = Arc::from([primary.clone()]);
@@ -79,7 +79,7 @@ async fn decide(db: &Db, start: Timestamp, primary: &str) -> Ending {
 }
 
 /// Waits until all intents and records are cleaned up.
-async fn nothing_is_left(db: &Db) {
+async fn await_cleanup(db: &Db) {
     let left = || {
         let replicas = db.node().router.replicas();
         let records = replicas.iter().map(|r| r.records(99).unwrap().len());
@@ -101,9 +101,9 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
         put(&db, name, value).await;
     }
     // Blocking intents: abandoned ones in the middle of a range, and one of a younger transaction.
-    let (gone, reader) = (begin(&db).await.start_timestamp(), begin(&db).await);
+    let (abandoned, reader) = (begin(&db).await.start_timestamp(), begin(&db).await);
     for name in ["b", "y"] {
-        leave_intent(&db, gone, "b", name).await.unwrap();
+        leave_intent(&db, abandoned, "b", name).await.unwrap();
     }
     let young = begin(&db).await.start_timestamp();
     leave_intent(&db, young, "a", "a").await.unwrap();
@@ -129,21 +129,21 @@ async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
     let entries = || replica.state().applied().position.map_or(0, |at| at.index);
     for (name, changes, writes) in [("x", false, 1), ("y", true, 2)] {
-        let (start, other) = (begin(&db).await, begin(&db).await);
+        let (txn, other) = (begin(&db).await, begin(&db).await);
         // A catalog change that is announced but fails costs only the extra round.
         other.put(keys::CATALOG_VERSION.into(), "2".into()).unwrap();
         other.get(&key("a")).await.unwrap();
-        start.require_catalog();
-        start.put(key(name), "new".into()).unwrap();
+        txn.require_catalog();
+        txn.put(key(name), "new".into()).unwrap();
         if changes {
             put(&db, "a", "new").await;
             assert!(other.commit().await.is_err());
         }
         let before = entries();
-        start.commit().await.unwrap();
+        txn.commit().await.unwrap();
         assert_eq!(get(&begin(&db).await, name).await.as_deref(), Some("new"));
         assert_eq!(entries() - before, writes, "{name}");
-        nothing_is_left(&db).await;
+        await_cleanup(&db).await;
     }
     let writer = begin(&db).await;
     writer.require_catalog();
@@ -174,11 +174,11 @@ async fn all_ranges_commit_at_one_timestamp_and_nothing_is_left() {
     }
     assert_eq!(get(&before, "k").await.as_deref(), Some("old"));
     assert_eq!(get(&after, "k").await, None);
-    nothing_is_left(&db).await;
+    await_cleanup(&db).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_elsewhere_is_validated() {
+async fn a_read_in_another_range_is_validated() {
     let db = split_at(&["h"]).await;
     for written_meanwhile in [false, true] {
         let txn = begin(&db).await;
@@ -190,12 +190,12 @@ async fn a_read_elsewhere_is_validated() {
         let done = txn.commit().await;
         let conflict = matches!(done, Err(Error::Conflict { .. }));
         assert_eq!(conflict, written_meanwhile, "{done:?}");
-        nothing_is_left_but_rollbacks(&db).await;
+        await_no_intents(&db).await;
     }
 }
 
 /// Waits until no intent is left.
-async fn nothing_is_left_but_rollbacks(db: &Db) {
+async fn await_no_intents(db: &Db) {
     for _ in 0..1_000 {
         if db.stats().intents == 0 {
             return;
@@ -206,7 +206,7 @@ async fn nothing_is_left_but_rollbacks(db: &Db) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_that_read_what_the_other_writes_one_commits() {
+async fn write_skew_across_ranges_commits_one_transaction() {
     let db = split_at(&["h"]).await;
     let (one, two) = (begin(&db).await, begin(&db).await);
     get(&one, "a").await;
@@ -232,7 +232,7 @@ async fn an_abandoned_transaction_is_rolled_back_permanently() {
         began.elapsed() >= crate::range::HEARTBEAT_INTERVAL,
         "it might have lived"
     );
-    assert_eq!(decide(&db, start, "a").await, Ending::RolledBack);
+    assert_eq!(decide(&db, start, "a").await, Outcome::RolledBack);
     let late = leave_intent(&db, start, "a", "a").await;
     assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
     assert_eq!(get(&begin(&db).await, "a").await, None);
@@ -253,8 +253,8 @@ async fn below_the_safe_point_a_rollback_needs_no_record() {
     assert_eq!(primary.records(9).unwrap().len(), 0);
     let late = leave_intent(&db, start, "a", "a").await;
     assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
-    assert_eq!(decide(&db, start, "a").await, Ending::RolledBack);
-    nothing_is_left(&db).await;
+    assert_eq!(decide(&db, start, "a").await, Outcome::RolledBack);
+    await_cleanup(&db).await;
 }
 
 /// The tombstone of a row deleted since the read may have been collected; a write must not resurrect the row.
@@ -276,11 +276,11 @@ async fn a_transaction_that_is_decided_is_seen_at_once_and_whole() {
     let before = begin(&db).await;
     leave_intent(&db, start, "a", "a").await.unwrap();
     leave_intent(&db, start, "a", "x").await.unwrap();
-    let Ending::Committed(commit) = decide(&db, start, "a").await else {
+    let Outcome::Committed(commit) = decide(&db, start, "a").await else {
         panic!("it commits");
     };
     // Retry, as after a lost response.
-    assert_eq!(decide(&db, start, "a").await, Ending::Committed(commit));
+    assert_eq!(decide(&db, start, "a").await, Outcome::Committed(commit));
     let began = tokio::time::Instant::now();
     let after = begin(&db).await;
     for name in ["x", "a"] {
@@ -301,7 +301,7 @@ async fn an_older_writer_rolls_a_younger_one_back_and_a_younger_one_waits() {
     older.put(key("a"), "older".into()).unwrap();
     older.commit().await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO, "it does not wait");
-    assert_eq!(decide(&db, start, "x").await, Ending::RolledBack);
+    assert_eq!(decide(&db, start, "x").await, Outcome::RolledBack);
 
     let start = db.now().await.unwrap();
     leave_intent(&db, start, "b", "b").await.unwrap();
@@ -309,13 +309,13 @@ async fn an_older_writer_rolls_a_younger_one_back_and_a_younger_one_waits() {
     younger.put(key("b"), "younger".into()).unwrap();
     let waits = tokio::time::timeout(Duration::from_millis(500), younger.commit());
     assert!(waits.await.is_err(), "it waits");
-    let Ending::Committed(_) = decide(&db, start, "b").await else {
+    let Outcome::Committed(_) = decide(&db, start, "b").await else {
         panic!("nobody has rolled it back");
     };
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_commit_that_is_given_up_half_way_happens_whole_or_not_at_all() {
+async fn a_cancelled_commit_is_atomic() {
     // The future is dropped after `polls` polls.
     for polls in 0..40 {
         let db = split_at(&["h"]).await;
@@ -338,7 +338,7 @@ async fn a_commit_that_is_given_up_half_way_happens_whole_or_not_at_all() {
             found.1.is_some(),
             "{polls} polls: {found:?}"
         );
-        nothing_is_left_but_rollbacks(&db).await;
+        await_no_intents(&db).await;
         let again = begin(&db).await;
         assert_eq!(found.0, get(&again, "a").await, "{polls} polls");
     }
@@ -353,7 +353,7 @@ fn async_writes() -> DecidedBy {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_async_commit_whose_gateway_dies_has_happened_when_all_of_it_is_there() {
+async fn an_abandoned_async_commit_with_all_intents_is_committed() {
     let db = split_at(&["h"]).await;
     let start = db.now().await.unwrap();
     let mut last = Timestamp::ZERO;
@@ -368,7 +368,7 @@ async fn an_async_commit_whose_gateway_dies_has_happened_when_all_of_it_is_there
     let written = db.node().router.ranges.at(&key("a")).unwrap();
     let written = written.last_written(&key("a"), Timestamp::MAX).await;
     assert_eq!(written.unwrap(), Some(last), "at the largest timestamp");
-    nothing_is_left(&db).await;
+    await_cleanup(&db).await;
 }
 
 /// The gateway retries after a lost response.
@@ -386,7 +386,7 @@ async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gatewa
             let pushed = db.node().router.push(&key("a"), start, Push::End).await;
             assert_eq!(
                 pushed.unwrap(),
-                Status::Ended(Ending::Committed(last)),
+                Status::Ended(Outcome::Committed(last)),
                 "nobody can roll it back"
             );
         }
@@ -394,18 +394,18 @@ async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gatewa
         let written = WriteSet::Small(Arc::new(Writes::from(writes)));
         let again = multi_range::commit(&db.node().gateway, start, &written, &[], None).await;
         assert_eq!(again.unwrap(), last);
-        nothing_is_left(&db).await;
+        await_cleanup(&db).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_async_commit_of_which_something_is_missing_never_happens() {
+async fn an_async_commit_with_a_missing_intent_is_rolled_back() {
     let db = split_at(&["h"]).await;
-    for (there, missing) in [("a", "x"), ("x", "a")] {
+    for (present, missing) in [("a", "x"), ("x", "a")] {
         let start = db.now().await.unwrap();
-        let left = leave_intent_of(&db, start, "a", there, async_writes());
+        let left = leave_intent_of(&db, start, "a", present, async_writes());
         left.await.unwrap();
-        assert_eq!(get(&begin(&db).await, there).await, None);
+        assert_eq!(get(&begin(&db).await, present).await, None);
         let late = leave_intent_of(&db, start, "a", missing, async_writes()).await;
         assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
         assert_eq!(get(&begin(&db).await, missing).await, None);
@@ -447,14 +447,14 @@ async fn a_large_transaction_blocks_only_users_of_its_keys() {
     let waits = tokio::time::timeout(Duration::from_millis(500), get(&later, "x"));
     assert!(waits.await.is_err(), "it may have committed by then");
     assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
-    let Ending::Committed(_) = decide(&db, start, "a").await else {
+    let Outcome::Committed(_) = decide(&db, start, "a").await else {
         panic!("nobody has rolled it back");
     };
     assert_eq!(get(&begin(&db).await, "x").await.as_deref(), Some("intent"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_commit_goes_in_pieces_only_beside_small_ones() {
+async fn a_large_commit_is_batched_only_with_concurrent_small_commits() {
     const ROWS: u64 = 20;
     let db = split_at(&[]).await;
     let replica = db.node().router.ranges.at(&key("a")).unwrap();

@@ -140,7 +140,7 @@ impl Gateway {
             }
             response => response,
         };
-        matches!(response, Ok(Answer::HeartbeatAge(silence)) if silence >= as_millis(OBSERVER_LEASE))
+        matches!(response, Ok(Answer::HeartbeatAge(age_ms)) if age_ms >= as_millis(OBSERVER_LEASE))
     }
 }
 
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_knows_that_it_was_cut_off_though_it_is_heard_again() {
+    fn renewing_an_expired_lease_changes_its_epoch() {
         let at = Duration::from_millis;
         let mut lease = NodeLease::default();
         assert!(lease.is_lease_expired(at(0)), "it was not heard yet");

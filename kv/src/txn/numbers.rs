@@ -13,14 +13,14 @@ use crate::timestamp::Timestamp;
 use crate::txn::transaction::Txn;
 
 /// Maximum number of ids reserved in advance.
-const AHEAD_MAX: u32 = 4_096;
+const RESERVED_MAX: u32 = 4_096;
 
 /// The unused row ids of a transaction.
 #[derive(Debug)]
 pub(super) struct Numbers {
     /// Its start timestamp, available during the first statement only.
     start: Option<Timestamp>,
-    ahead: Range<u64>,
+    reserved: Range<u64>,
     /// Size of the last reserved block.
     block_size: u32,
 }
@@ -29,7 +29,7 @@ impl Numbers {
     pub(super) fn of(start_ts: Timestamp) -> Self {
         Self {
             start: Some(start_ts),
-            ahead: 0..0,
+            reserved: 0..0,
             block_size: 1,
         }
     }
@@ -46,9 +46,9 @@ impl Numbers {
         if let Some(Timestamp(start_ts)) = self.start.take() {
             return start_ts..start_ts + 1;
         }
-        let start = self.ahead.start;
-        let end = self.ahead.end.min(start.saturating_add(u64::from(count)));
-        self.ahead.start = end;
+        let start = self.reserved.start;
+        let end = self.reserved.end.min(start.saturating_add(u64::from(count)));
+        self.reserved.start = end;
         start..end
     }
 }
@@ -65,14 +65,14 @@ impl Txn {
         let mut found = Vec::with_capacity(2);
         let mut missing = count;
         while missing > 0 {
-            let (kept, asked) = {
+            let (taken, block_len) = {
                 let mut state = self.inner.state.lock();
-                let kept = state.numbers.take(missing);
-                (kept, state.numbers.block_size)
+                let taken = state.numbers.take(missing);
+                (taken, state.numbers.block_size)
             };
-            if !kept.is_empty() {
-                missing -= u32::try_from(kept.end - kept.start).unwrap_or(missing);
-                found.push(kept);
+            if !taken.is_empty() {
+                missing -= u32::try_from(taken.end - taken.start).unwrap_or(missing);
+                found.push(taken);
                 continue;
             }
             let timestamps = &self.gateway().router.timestamps;
@@ -81,10 +81,10 @@ impl Txn {
                 found.push(block(first, missing));
                 break;
             }
-            let asked = asked.saturating_mul(4).min(AHEAD_MAX).max(missing);
-            let ahead = block(timestamps.block(asked).await?, asked);
+            let block_len = block_len.saturating_mul(4).min(RESERVED_MAX).max(missing);
+            let reserved = block(timestamps.block(block_len).await?, block_len);
             let mut state = self.inner.state.lock();
-            (state.numbers.ahead, state.numbers.block_size) = (ahead, asked);
+            (state.numbers.reserved, state.numbers.block_size) = (reserved, block_len);
         }
         Ok(found.into_iter().flatten())
     }

@@ -108,7 +108,7 @@ impl Txn {
         next: Vec<PrefetchRow>,
     ) -> PrefetchRequest {
         // Later statements then read at a newer timestamp, so only their locks are useful.
-        let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted;
+        let is_read_committed = self.inner.options.isolation == IsolationLevel::ReadCommitted;
         let state = self.inner.state.lock();
         let mut seen = BTreeSet::from([first.key.clone()]);
         let mut rows = vec![first];
@@ -117,7 +117,7 @@ impl Txn {
             let is_known = state.known(key).is_some()
                 || state.prefetched.locked.contains_key(key)
                 || !matches!(self.own_write(&state, key), Ok(None));
-            let is_useful = span.contains(key) && (row.locks() || !moves) && !is_known;
+            let is_useful = span.contains(key) && (row.locks() || !is_read_committed) && !is_known;
             if is_useful && seen.insert(key.clone()) {
                 rows.push(row);
             }

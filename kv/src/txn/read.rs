@@ -135,8 +135,8 @@ impl Txn {
         }
     }
 
-    /// Takes the read set, for [`Self::note_reads`] of the parent transaction. A large set is coalesced into
-    /// spans.
+    /// Takes the read set, for [`Self::note_reads`] of the transaction that this one reads for.
+    /// A large set is coalesced into spans.
     pub fn take_reads(&self) -> Vec<ReadEntry> {
         self.inner.state.lock().reads.take()
     }
@@ -250,8 +250,8 @@ impl Txn {
     /// scan would see this transaction's writes, or no single local leader holds the span.
     pub fn watch(&self, span: &Span) -> Option<Watch> {
         let mut state = self.inner.state.lock();
-        let is_private = private_index(&span.start).is_some();
-        if state.finished || is_private || self.own_writes(&mut state, span).touches(span) {
+        let is_temporary_table = private_index(&span.start).is_some();
+        if state.finished || is_temporary_table || self.own_writes(&mut state, span).touches(span) {
             return None;
         }
         let replica = self.inner.gateway.router.local_replica_of(span)?;

@@ -14,7 +14,7 @@ const ENTRIES_MAX: usize = 8_192;
 #[derive(Debug, Default)]
 pub(crate) struct ReadSet {
     /// Reads of finished statements, whose results the client may have seen.
-    before: Vec<ReadEntry>,
+    earlier: Vec<ReadEntry>,
     /// Reads of the current statement; discarded if it is rerun.
     statement: Vec<ReadEntry>,
     /// Whether all entries in `statement` belong to the current statement.
@@ -85,9 +85,10 @@ impl ReadSet {
     /// Takes out everything.
     pub(crate) fn take(&mut self) -> Vec<ReadEntry> {
         self.end_statement();
-        std::mem::take(&mut self.before)
+        std::mem::take(&mut self.earlier)
     }
 
+    /// Coalesces the current statement's reads if they are too many.
     fn bound(&mut self) {
         if self.statement.len() >= ENTRIES_MAX {
             join_neighbours(&mut self.statement);
@@ -102,19 +103,20 @@ impl ReadSet {
 
     /// Makes the reads of the current statement permanent.
     pub(crate) fn end_statement(&mut self) {
-        self.before.append(&mut self.statement);
+        self.earlier.append(&mut self.statement);
         self.bound_before();
     }
 
     /// Notes reads that stay when the current statement is run again.
     pub(crate) fn keep(&mut self, mut entries: Vec<ReadEntry>) {
-        self.before.append(&mut entries);
+        self.earlier.append(&mut entries);
         self.bound_before();
     }
 
+    /// Coalesces the reads of earlier statements if they are too many.
     fn bound_before(&mut self) {
-        if self.before.len() >= ENTRIES_MAX {
-            join_neighbours(&mut self.before);
+        if self.earlier.len() >= ENTRIES_MAX {
+            join_neighbours(&mut self.earlier);
         }
     }
 
@@ -125,7 +127,7 @@ impl ReadSet {
             self.end_statement();
         }
         self.statement.clear();
-        std::mem::take(&mut self.before)
+        std::mem::take(&mut self.earlier)
     }
 
     /// Restores entries that have been validated up to `at`.
@@ -133,7 +135,7 @@ impl ReadSet {
         for entry in &mut entries {
             entry.at = entry.at.max(at);
         }
-        self.before.append(&mut entries);
+        self.earlier.append(&mut entries);
     }
 
     /// Takes all reads except keys that the write conflict check covers. `base` returns the timestamp from
@@ -143,7 +145,7 @@ impl ReadSet {
         base: impl Fn(&Bytes) -> Option<Timestamp>,
     ) -> Vec<ReadEntry> {
         self.end_statement();
-        let mut entries = std::mem::take(&mut self.before);
+        let mut entries = std::mem::take(&mut self.earlier);
         entries.retain(|entry| match &entry.span {
             ReadSpan::Point(key) => base(key).is_none_or(|base| base > entry.at),
             ReadSpan::Range(_) => true,

@@ -1,4 +1,5 @@
-//! Enforcement of foreign keys between concurrent transactions, at every isolation level.
+//! Enforcement of foreign keys between concurrent transactions, at every isolation level. A *child* is a
+//! referencing row, and its *parent* the referenced one.
 //!
 //! A transaction that adds a child and one that removes its parent write different keys, so neither has a
 //! write conflict. Each therefore validates at commit what the other writes:
@@ -40,7 +41,7 @@ const REFERENCED_MAX: usize = 32_768;
 /// The key prefixes of one foreign key relationship.
 #[derive(Clone, Debug)]
 pub struct Relationship {
-    /// The parent keys are index entries: the key of a row is this prefix and the entry's value.
+    /// Set if the parent keys are index entries: the key of a row is this prefix and the entry's value.
     pub row_prefix: Option<Key>,
     /// Prefix of the markers of removed parents.
     pub removals: Key,
@@ -110,21 +111,21 @@ impl Txn {
         parents: &[Key],
         wait: LockWait,
     ) -> Result<ParentLookup, Error> {
-        let (mut locked, mut asked, mut positions) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut locked, mut to_look_up, mut positions) = (Vec::new(), Vec::new(), Vec::new());
         {
             let state = self.inner.state.lock();
             for (position, key) in parents.iter().enumerate() {
                 if state.referenced.contains(key) && self.own_write(&state, key)?.is_none() {
                     locked.push(key.clone());
                 } else {
-                    asked.push(key.clone());
+                    to_look_up.push(key.clone());
                     positions.push(position);
                 }
             }
         }
-        let values = self.unvalidated().multi_get(&asked).await?;
+        let values = self.unvalidated().multi_get(&to_look_up).await?;
         let (mut missing, mut found, mut rows) = (Vec::new(), Vec::new(), Vec::new());
-        for ((key, position), value) in asked.into_iter().zip(positions).zip(values) {
+        for ((key, position), value) in to_look_up.into_iter().zip(positions).zip(values) {
             let row = match (value, &relationship.row_prefix) {
                 (None, _) => {
                     missing.push(position);
@@ -171,8 +172,8 @@ impl Txn {
         }
         let removals = removals.take();
         let mut written = held.iter().map(|(_, written)| written.flatten());
-        let are_old = written.all(|at| at.is_some_and(|at| at <= read));
-        if !are_old && !self.are_current(&removals).await? {
+        let are_unchanged = written.all(|at| at.is_some_and(|at| at <= read));
+        if !are_unchanged && !self.are_current(&removals).await? {
             return Ok(false);
         }
         if self.gateway().router.planted.has(Fault::IgnoresRemovals) {

@@ -3,6 +3,8 @@
 //! ```text
 //! block = checksum (4) ‖ { flags (1) ‖ base (8) ‖ length (4) ‖ key ‖ length (4) ‖ value }
 //! ```
+//! `base` is the transaction's read timestamp at the time of the write.
+//!
 //! The first key of each block and a Bloom filter of all keys stay in memory. Only about 1% of lookups of
 //! absent keys read the file.
 
@@ -23,7 +25,7 @@ use crate::txn::newest::MergeNewest;
 /// Bytes after which a block ends.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 32 << 10 };
 /// Bytes that are written at once.
-const WRITTEN_BYTES: usize = 1 << 20;
+const WRITE_BUFFER_BYTES: usize = 1 << 20;
 /// Bits that the filter has for a key, and how many of them it sets.
 const FILTER_BITS: usize = 10;
 const FILTER_HASHES: u64 = 6;
@@ -69,6 +71,7 @@ impl Filter {
     }
 }
 
+/// The first key of a block, and its offset and length in the file.
 #[derive(Debug)]
 struct Block {
     first: Bytes,
@@ -149,7 +152,7 @@ impl Writer {
         self.end += length as u64;
         self.pending_blocks.put_u32(crc32c::crc32c(&self.block));
         self.pending_blocks.append(&mut self.block);
-        if self.pending_blocks.len() >= WRITTEN_BYTES {
+        if self.pending_blocks.len() >= WRITE_BUFFER_BYTES {
             self.flush_blocks()?;
         }
         Ok(())
@@ -219,8 +222,8 @@ impl Run {
 
     /// The block in which `key` would be.
     fn block_of(&self, key: &[u8]) -> usize {
-        let behind = self.blocks.partition_point(|block| block.first <= key);
-        behind.saturating_sub(1)
+        let next_block = self.blocks.partition_point(|block| block.first <= key);
+        next_block.saturating_sub(1)
     }
 
     /// The write of a key.
@@ -241,12 +244,12 @@ impl Run {
         to: Bound<&Bytes>,
         reverse: bool,
     ) -> Result<Option<Entry>, Error> {
-        let begins = |key: &Bytes| match from {
+        let is_past_start = |key: &Bytes| match from {
             Bound::Included(from) => key >= from,
             Bound::Excluded(from) => key > from,
             Bound::Unbounded => true,
         };
-        let ends = |key: &Bytes| match to {
+        let is_past_end = |key: &Bytes| match to {
             Bound::Included(to) => key > to,
             Bound::Excluded(to) => key >= to,
             Bound::Unbounded => false,
@@ -260,13 +263,13 @@ impl Run {
             let entries = self.block(number)?;
             let found = if reverse {
                 entries
-                    .partition_point(|(key, _)| !ends(key))
+                    .partition_point(|(key, _)| !is_past_end(key))
                     .checked_sub(1)
             } else {
-                Some(entries.partition_point(|(key, _)| !begins(key)))
+                Some(entries.partition_point(|(key, _)| !is_past_start(key)))
             };
             if let Some(entry) = found.and_then(|at| entries.get(at)) {
-                let within = begins(&entry.0) && !ends(&entry.0);
+                let within = is_past_start(&entry.0) && !is_past_end(&entry.0);
                 return Ok(within.then(|| entry.clone()));
             }
             // It may be in the next block, or, in reverse, in the one before.

@@ -1,4 +1,4 @@
-//! [`SessionLock`]: a named session lock, held until it is released or its node is lost. Row locks may be
+//! [`SessionLock`]: a named advisory lock, held until it is released or its node is lost. Row locks may be
 //! lost because every commit is validated, but nothing validates what a client does under a session lock.
 //!
 //! It has two parts:
@@ -73,7 +73,7 @@ pub struct SessionLock {
     key: Key,
     held: Mutex<Option<HeldMode>>,
     /// An entry may have been made.
-    tried: AtomicBool,
+    may_have_entry: AtomicBool,
 }
 
 impl SessionLock {
@@ -89,7 +89,7 @@ impl SessionLock {
             txn: Txn::begin(gateway, options).await?,
             key: keys::session_lock_key(name).into(),
             held: Mutex::default(),
-            tried: AtomicBool::default(),
+            may_have_entry: AtomicBool::default(),
         })
     }
 
@@ -125,7 +125,7 @@ impl SessionLock {
         let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
         loop {
             let lease_epoch = gateway.wait_for_lease().await?;
-            self.tried.store(true, Ordering::Relaxed);
+            self.may_have_entry.store(true, Ordering::Relaxed);
             let others = add_holder(gateway, &self.key, me).boxed().await?;
             if others.is_empty() {
                 *self.held.lock() = Some(HeldMode {
@@ -179,9 +179,9 @@ impl SessionLock {
 
 impl Drop for SessionLock {
     fn drop(&mut self) {
-        if *self.tried.get_mut() {
-            let left = (self.key.clone(), self.txn.start_timestamp());
-            self.txn.gateway().queue_entry_removal(left);
+        if *self.may_have_entry.get_mut() {
+            let entry = (self.key.clone(), self.txn.start_timestamp());
+            self.txn.gateway().queue_entry_removal(entry);
         }
     }
 }
@@ -209,7 +209,7 @@ async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec
         let mut all = holders(&txn, key).await?;
         all.retain(|holder| holder.owner.txn != me.owner.txn);
         let is_compatible = |holder: &Holder| !(me.exclusive || holder.exclusive);
-        let (mut stay, conflicting): (Vec<_>, Vec<_>) = all.into_iter().partition(is_compatible);
+        let (mut compatible, conflicting): (Vec<_>, Vec<_>) = all.into_iter().partition(is_compatible);
         let mut others: Vec<Owner> = conflicting.iter().map(|holder| holder.owner).collect();
         if !others.is_empty() {
             let open = gateway.filter_open(others.iter().copied()).await;
@@ -218,8 +218,8 @@ async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec
                 return Ok(others);
             }
         }
-        stay.push(me);
-        store(&txn, key.clone(), &stay)?;
+        compatible.push(me);
+        store(&txn, key.clone(), &compatible)?;
         match txn.commit().await {
             Ok(_) => return Ok(others),
             // The next attempt sees whether the entry was written.
@@ -239,14 +239,14 @@ pub(crate) type HolderEntry = (Bytes, Timestamp);
 impl Gateway {
     /// Queues the entry of a released lock for removal in the background; it is already invalid.
     fn queue_entry_removal(&self, entry: HolderEntry) {
-        let mut left = self.stale_lock_entries.lock();
-        if left.len() >= QUEUED_REMOVALS_MAX {
+        let mut stale = self.stale_lock_entries.lock();
+        if stale.len() >= QUEUED_REMOVALS_MAX {
             return;
         }
-        let begins = left.is_empty();
-        left.insert(entry);
-        drop(left);
-        if begins {
+        let is_first = stale.is_empty();
+        stale.insert(entry);
+        drop(stale);
+        if is_first {
             let (gateway, runtime) = (Weak::clone(&self.weak_self), self.runtime.clone());
             self.runtime.spawn(async move {
                 runtime.sleep(REMOVED_AFTER).await;
@@ -258,9 +258,9 @@ impl Gateway {
     }
 
     async fn remove_entries(self: &Arc<Self>) {
-        let left = std::mem::take(&mut *self.stale_lock_entries.lock());
+        let stale = std::mem::take(&mut *self.stale_lock_entries.lock());
         for attempt in 1..=ATTEMPTS_MAX {
-            match remove(self, &left).await {
+            match remove(self, &stale).await {
                 Ok(()) => return,
                 Err(error) if error.is_retryable() && attempt < ATTEMPTS_MAX => {}
                 Err(error) => {

@@ -29,17 +29,21 @@ pub(super) type KnownValue = Option<Option<Value>>;
 pub(super) struct SavepointState {
     pub(super) id: u64,
     pub(super) writes: WriteView,
+    /// The rows of the session's temporary tables.
     pub(super) private: PrivateRows,
+    /// The length of [`State::locks`] at the savepoint.
     pub(super) locks: usize,
 }
 
 pub(super) struct State {
+    /// The read timestamp.
     pub(super) read: Timestamp,
     /// The last catalog change as of the read timestamp.
     pub(super) catalog_changed_at: Timestamp,
     /// Its catalog dependencies.
     pub(super) dependencies: Option<CatalogDependencies>,
     pub(super) writes: WriteBuffer,
+    /// The rows of the session's temporary tables.
     pub(super) private: PrivateBuffers,
     /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::spill_if_full`](super::Txn::spill_if_full).
     pub(super) pieces: usize,
@@ -48,20 +52,21 @@ pub(super) struct State {
     pub(super) reads: ReadSet,
     /// Keys locked at local leaders, in order of acquisition.
     pub(super) locks: Vec<Bytes>,
-    /// It holds compressed locks at local leaders.
+    /// It holds compressed locks (bulk row locks, not listed in `locks`) at local leaders.
     pub(super) has_compressed_locks: bool,
     /// Ranges with remote leaders in which it may hold locks.
     pub(super) remote: Vec<Route>,
     pub(super) absent_keys: AbsentKeys,
     pub(super) prefetched: Prefetched,
-    /// Parent keys whose rows are locked and whose removal the commit validates.
+    /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
+    /// Unused row ids for tables without a primary key.
     pub(super) numbers: Numbers,
     pub(super) finished: bool,
 }
 
 /// Maximum number of recently locked keys cached as absent. The cache only saves lookups.
-const UNWRITTEN_MAX: usize = 32_768;
+const ABSENT_KEYS_MAX: usize = 32_768;
 
 /// Keys that had no version when they were locked, which is after the read timestamp. Reads of them find
 /// nothing, and writes replace nothing.
@@ -74,7 +79,7 @@ pub(super) struct AbsentKeys {
 
 impl AbsentKeys {
     pub(super) fn add(&mut self, read: Timestamp, key: Key) {
-        if self.read != read || self.keys.len() >= UNWRITTEN_MAX {
+        if self.read != read || self.keys.len() >= ABSENT_KEYS_MAX {
             self.keys.clear();
             self.read = read;
         }
@@ -130,6 +135,7 @@ impl State {
     }
 }
 
+/// What all handles of one transaction share.
 pub(super) struct Inner {
     pub(super) gateway: Arc<Gateway>,
     pub(super) options: TxnOptions,

@@ -273,7 +273,7 @@ async fn a_catalog_read_is_cached_until_a_change() {
 }
 
 #[tokio::test]
-async fn phantoms_are_found_and_limits_do_not_overreach() {
+async fn phantoms_conflict_only_within_the_scanned_span() {
     let db = Db::in_memory();
     for name in ["a", "b", "m", "n"] {
         put(&db, name, "1").await;
@@ -455,14 +455,14 @@ async fn locking_a_newer_row_moves_the_snapshot_if_nothing_else_changed() {
         assert_eq!(is_conflict(locked), changed);
     }
     // With concurrent statements, all reads are validated.
-    let beside = begin(&db).await;
-    beside.begin_statement(true).await.unwrap();
-    assert!(get(&beside, "a").await.is_some());
+    let concurrent = begin(&db).await;
+    concurrent.begin_statement(true).await.unwrap();
+    assert!(get(&concurrent, "a").await.is_some());
     put(&db, "a", "5").await;
     assert!(is_conflict(
-        beside.lock(&[key("a")], LockStrength::Update, wait).await
+        concurrent.lock(&[key("a")], LockStrength::Update, wait).await
     ));
-    drop(beside);
+    drop(concurrent);
     // READ COMMITTED just moves on.
     let committed = begin_at(&db, IsolationLevel::ReadCommitted).await;
     committed.begin_statement(false).await.unwrap();
@@ -476,7 +476,7 @@ async fn locking_a_newer_row_moves_the_snapshot_if_nothing_else_changed() {
 }
 
 #[tokio::test]
-async fn a_refreshed_transaction_does_not_overwrite_what_its_old_write_missed() {
+async fn a_refresh_does_not_hide_the_conflict_of_an_earlier_write() {
     let db = Db::in_memory();
     put(&db, "n", "1").await;
     let txn = begin(&db).await;
@@ -536,7 +536,7 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
 }
 
 #[tokio::test]
-async fn a_read_only_transaction_commits_without_work_and_without_a_switch() {
+async fn a_read_only_transaction_never_yields() {
     let db = Db::in_memory();
     put(&db, "a", "1").await;
     // A commit is acknowledged before apply; this read waits for the apply.

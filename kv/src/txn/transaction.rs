@@ -1,5 +1,7 @@
 //! [`Txn`]: begin, statements, writes and savepoints. Reads, locks and the commit are in [`super::read`],
 //! [`super::lock`] and [`super::commit`].
+//!
+//! *Private* keys and rows are those of the session's temporary tables. They never reach a range.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,18 +57,18 @@ impl Txn {
             }
             if options.as_of.is_some() {
                 gateway.active.enter(|| Some(at));
-                let long_ago = at.millis() + FOLLOWER_READ_AGE_MIN_MS <= now.millis();
+                let allows_follower_reads = at.millis() + FOLLOWER_READ_AGE_MIN_MS <= now.millis();
                 return Ok(Self::begun(
                     gateway,
                     options,
                     OracleReading::with_unknown_catalog(at),
-                    long_ago,
+                    allows_follower_reads,
                 ));
             }
         }
         let mut taken = None;
-        let open = gateway.registry_for(&options);
-        open.enter(|| {
+        let registry = gateway.registry_for(&options);
+        registry.enter(|| {
             taken = gateway.router.timestamps.try_reading();
             taken.map(|reading| reading.at)
         });
@@ -74,7 +76,7 @@ impl Txn {
             Some(reading) => reading,
             None => {
                 let reading = gateway.router.timestamps.reading().await?;
-                open.enter(|| Some(reading.at));
+                registry.enter(|| Some(reading.at));
                 reading
             }
         };
@@ -189,10 +191,10 @@ impl Txn {
     /// while it writes.
     pub fn with_current_writes(&self) -> Self {
         let mut state = self.inner.state.lock();
-        let seen = (state.writes.view(), state.private.view());
+        let visible = (state.writes.view(), state.private.view());
         Self {
             inner: Arc::clone(&self.inner),
-            visible_writes: Some(Arc::new(seen)),
+            visible_writes: Some(Arc::new(visible)),
             is_validated: self.is_validated,
         }
     }
@@ -200,9 +202,9 @@ impl Txn {
     /// The buffered write of a key, as this handle sees it. A private key always has one.
     pub(super) fn own_write(&self, state: &State, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
         let private = match (private_index(key), self.visible_writes.as_deref()) {
-            (None, Some((seen, _))) => return seen.get(key),
+            (None, Some((visible, _))) => return visible.get(key),
             (None, None) => return state.writes.get(key),
-            (Some(index), Some((_, seen))) => seen.0.get(&index).map(|rows| rows.get(key)),
+            (Some(index), Some((_, visible))) => visible.0.get(&index).map(|rows| rows.get(key)),
             (Some(index), None) => state.private.0.get(&index).map(|rows| rows.get(key)),
         };
         Ok(private.transpose()?.flatten().or(Some(private_write(None))))
@@ -211,9 +213,9 @@ impl Txn {
     /// The buffered writes that may lie in a span, as this handle sees them.
     pub(super) fn own_writes(&self, state: &mut State, span: &Span) -> WriteView {
         let private = match (private_index(&span.start), self.visible_writes.as_deref()) {
-            (None, Some((seen, _))) => return seen.clone(),
+            (None, Some((visible, _))) => return visible.clone(),
             (None, None) => return state.writes.view(),
-            (Some(index), Some((_, seen))) => seen.0.get(&index).cloned(),
+            (Some(index), Some((_, visible))) => visible.0.get(&index).cloned(),
             (Some(index), None) => state.private.0.get_mut(&index).map(WriteBuffer::view),
         };
         private.unwrap_or_default()
@@ -238,7 +240,7 @@ impl Txn {
     pub fn has_writes(&self) -> bool {
         let state = self.inner.state.lock();
         match self.visible_writes.as_deref() {
-            Some((seen, private)) => !seen.is_empty() || !private.is_empty(),
+            Some((visible, private)) => !visible.is_empty() || !private.is_empty(),
             None => !state.writes.is_empty() || !state.private.0.is_empty(),
         }
     }
@@ -248,9 +250,9 @@ impl Txn {
     /// [`Self::lock`] forces a rerun. With `beside_others`, earlier statements are still reading; the reads
     /// cannot be separated, so all are kept.
     pub async fn begin_statement(&self, beside_others: bool) -> Result<(), Error> {
-        let moves = self.inner.options.isolation == IsolationLevel::ReadCommitted
+        let takes_new_snapshot = self.inner.options.isolation == IsolationLevel::ReadCommitted
             && self.inner.options.as_of.is_none();
-        let now = if moves {
+        let now = if takes_new_snapshot {
             Some(self.inner.gateway.router.timestamps.next().await?)
         } else {
             None
@@ -420,7 +422,7 @@ impl Txn {
     /// # Errors
     /// [`Error::DiskFull`].
     pub async fn spill_if_full(&self) -> Result<(), Error> {
-        let most = self.inner.gateway.router.config.txn_bytes_max;
+        let bytes_max = self.inner.gateway.router.config.txn_bytes_max;
         let (bytes, has_grown, private) = {
             let mut state = self.inner.state.lock();
             let bytes = state.writes.bytes();
@@ -440,7 +442,7 @@ impl Txn {
                 .boxed()
                 .await;
         }
-        if bytes > most {
+        if bytes > bytes_max {
             return self.spill().boxed().await;
         }
         Ok(())
