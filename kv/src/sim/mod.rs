@@ -51,7 +51,8 @@ use crate::fault::Fault;
 use cluster::{Bug, Shape, Stress};
 use run::{Report, run_seed};
 
-fn env_number(name: &str) -> Option<u64> {
+/// The numeric value of an environment variable.
+fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -62,10 +63,10 @@ const SHARDS: u64 = 8;
 
 /// The seeds of one shard. A replayed seed runs in every shard.
 fn seeds(shard: u64) -> impl Iterator<Item = u64> {
-    let replayed = env_number("PONTOON_SIM_SEED");
+    let replayed = number("PONTOON_SIM_SEED");
     let seeds = match replayed {
         Some(seed) => seed..seed + 1,
-        None => 0..env_number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_USUAL),
+        None => 0..number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_USUAL),
     };
     seeds.filter(move |seed| replayed.is_some() || seed % SHARDS == shard)
 }

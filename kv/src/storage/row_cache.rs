@@ -281,7 +281,7 @@ mod tests {
 
     impl PausableEngine {
         /// Makes the next call signal its arrival and wait.
-        fn pause(&self) -> (Receiver<()>, Sender<()>) {
+        fn hold(&self) -> (Receiver<()>, Sender<()>) {
             let (arrive, arrived) = channel();
             let (resume, resumed) = channel();
             *self.pause.lock() = Some((arrive, resumed));
@@ -347,7 +347,7 @@ mod tests {
             let cache = RowCache::over(Arc::clone(&pausable) as Arc<dyn Engine>);
             put(&*pausable, "old");
             std::thread::scope(|scope| {
-                let (arrived, resume) = pausable.pause();
+                let (arrived, resume) = pausable.hold();
                 let reader = scope.spawn(|| get(&cache));
                 arrived.recv().unwrap();
                 put_with(&cache, "new", others);
@@ -368,7 +368,7 @@ mod tests {
             put(&cache, "old");
             assert_eq!(get(&cache), "old");
             std::thread::scope(|scope| {
-                let (arrived, resume) = pausable.pause();
+                let (arrived, resume) = pausable.hold();
                 let writer = scope.spawn(|| put_with(&cache, &new, others));
                 arrived.recv().unwrap();
                 assert_eq!(get(&cache), "old", "it is not written yet");
@@ -386,7 +386,7 @@ mod tests {
         put(&cache, "read");
         assert_eq!(get(&cache), "read");
         put(&cache, "written");
-        let (arrived, _resume) = pausable.pause();
+        let (arrived, _resume) = pausable.hold();
         assert_eq!(get(&cache), "written");
         assert!(arrived.try_recv().is_err(), "the engine was asked");
     }
