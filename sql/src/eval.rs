@@ -324,9 +324,9 @@ impl Interpreter<'_> {
                 );
                 if by_key
                     && !value.is_null()
-                    && let Some(known) = self.elements(left.ty().oid, array, elements)?
+                    && let Some(element_set) = self.elements(left.ty().oid, array, elements)?
                 {
-                    let found = known.has(&value);
+                    let found = element_set.has(&value);
                     return Ok(found.map_or(Datum::Null, |found| Datum::Bool(found != *all)));
                 }
                 self.array_compare(&value, function, *comparison, array, *all)
@@ -390,6 +390,7 @@ impl Interpreter<'_> {
         })
     }
 
+    /// GREATEST or LEAST.
     fn extreme(&self, args: &[Expr], less: &Function, greatest: bool) -> Result<Datum, SqlError> {
         let mut best = Datum::Null;
         for arg in args {
@@ -413,7 +414,8 @@ impl Interpreter<'_> {
         Ok(best)
     }
 
-    /// The elements of an array that does not depend on the row, if they are many and of the type.
+    /// A hash set of the elements of an array that does not depend on the row; `None` if they are few or do
+    /// not hash like `ty`.
     fn elements(
         &self,
         ty: Oid,
@@ -639,7 +641,7 @@ impl Quantified {
         }
     }
 
-    /// Takes one truth value; true when the result is decided.
+    /// Folds in one truth value; true when the result is decided.
     fn take(&mut self, value: &Datum) -> bool {
         match value {
             Datum::Bool(b) if *b != self.all => self.decided = true,

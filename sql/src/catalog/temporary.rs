@@ -19,7 +19,8 @@ use crate::types::Oid;
 /// OID of the temporary schema, the same in every session.
 pub const TEMPORARY: Oid = Oid(15_998);
 
-/// The storage id for a new object in this schema.
+/// The storage id (the table id in keys) for a new object in this schema, made from a newly allocated OID.
+/// Ids from `PRIVATE_TABLES` on are session-local.
 pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
     match schema {
         TEMPORARY => PRIVATE_TABLES | number.0,

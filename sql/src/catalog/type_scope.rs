@@ -73,8 +73,10 @@ impl CatalogSnapshot {
     }
 }
 
-/// A type or a constant in stored SQL, as [`reference`] spells it.
+/// A user-defined type, or a constant of one, that stored SQL names by OID: `pg_type."1073774592"`
+/// ([`reference`]).
 struct Reference {
+    /// Its position in the SQL text.
     bytes: Range<usize>,
     ty: Oid,
     value: Option<String>,

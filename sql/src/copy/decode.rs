@@ -20,7 +20,7 @@ pub(crate) struct Record {
     pub(crate) quoted: Vec<bool>,
 }
 
-fn bad(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
+fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Decoder {
     line: u64,
     /// Additional lines spanned by the current record.
     more_lines: u64,
-    ended: bool,
+    end_marker_seen: bool,
 }
 
 impl Decoder {
@@ -57,7 +57,7 @@ impl Decoder {
             escaped: false,
             line: 1,
             more_lines: 0,
-            ended: false,
+            end_marker_seen: false,
         }
     }
 
@@ -67,13 +67,13 @@ impl Decoder {
     }
 
     /// Consumes a chunk and appends the completed records to `out`.
-    pub(crate) fn push(&mut self, piece: &[u8], out: &mut Vec<Record>) -> Result<(), SqlError> {
-        if self.ended {
+    pub(crate) fn push(&mut self, chunk: &[u8], out: &mut Vec<Record>) -> Result<(), SqlError> {
+        if self.end_marker_seen {
             return Ok(());
         }
-        self.buffer.extend_from_slice(piece);
+        self.buffer.extend_from_slice(chunk);
         let mut start = 0;
-        while !self.ended {
+        while !self.end_marker_seen {
             let Some(end) = self.find_end() else { break };
             let record = self.buffer.get(start..end).unwrap_or_default().to_vec();
             start = end + 1;
@@ -93,9 +93,9 @@ impl Decoder {
     /// Ends the input; the last record may lack a newline.
     pub(crate) fn finish(&mut self, out: &mut Vec<Record>) -> Result<(), SqlError> {
         if self.in_quote {
-            return Err(bad("unterminated CSV quoted field"));
+            return Err(format_error("unterminated CSV quoted field"));
         }
-        if !self.buffer.is_empty() && !self.ended {
+        if !self.buffer.is_empty() && !self.end_marker_seen {
             let record = std::mem::take(&mut self.buffer);
             self.parse_record(record, out)?;
         }
@@ -147,7 +147,7 @@ impl Decoder {
         self.line += 1 + std::mem::take(&mut self.more_lines);
         self.escaped = false;
         if bytes == b"\\." {
-            self.ended = true;
+            self.end_marker_seen = true;
             return Ok(());
         }
         let raw = String::from_utf8(bytes).map_err(|e| {
@@ -185,7 +185,7 @@ impl Decoder {
                     i += unescape(bytes.get(i..).unwrap_or_default(), &mut field);
                 }
                 Some(b'\r') => {
-                    return Err(bad("literal carriage return found in data")
+                    return Err(format_error("literal carriage return found in data")
                         .with_hint("Use \"\\r\" to represent carriage return."));
                 }
                 Some(&b) if b != self.delimiter => {
@@ -238,7 +238,7 @@ impl Decoder {
                     was_quoted = true;
                 }
                 Some(b'\r') => {
-                    return Err(bad("unquoted carriage return found in data")
+                    return Err(format_error("unquoted carriage return found in data")
                         .with_hint("Use quoted CSV field to represent carriage return."));
                 }
                 Some(b) if b != self.delimiter => field.push(b),
@@ -255,7 +255,7 @@ impl Decoder {
             i += 1;
         }
         if inside {
-            return Err(bad("unterminated CSV quoted field"));
+            return Err(format_error("unterminated CSV quoted field"));
         }
         Ok((fields, quoted))
     }
@@ -325,8 +325,8 @@ fn unescape(rest: &[u8], field: &mut Vec<u8>) -> usize {
 #[derive(Default)]
 pub(crate) struct BinaryDecoder {
     buffer: Vec<u8>,
-    started: bool,
-    ended: bool,
+    header_seen: bool,
+    end_marker_seen: bool,
 }
 
 /// The fields of a tuple.
@@ -356,24 +356,24 @@ impl<'a> Cursor<'a> {
 
 impl BinaryDecoder {
     /// Consumes a chunk and appends the completed tuples to `out`.
-    pub(crate) fn push(&mut self, piece: &[u8], out: &mut Vec<Tuple>) -> Result<(), SqlError> {
-        self.buffer.extend_from_slice(piece);
+    pub(crate) fn push(&mut self, chunk: &[u8], out: &mut Vec<Tuple>) -> Result<(), SqlError> {
+        self.buffer.extend_from_slice(chunk);
         let mut done = 0;
         let mut cursor = Cursor {
             bytes: &self.buffer,
             at: 0,
         };
-        if !self.started {
+        if !self.header_seen {
             match read_header(&mut cursor)? {
-                Some(()) => self.started = true,
+                Some(()) => self.header_seen = true,
                 None => return Ok(()),
             }
             done = cursor.at;
         }
-        while !self.ended {
+        while !self.end_marker_seen {
             match read_tuple(&mut cursor)? {
                 None => break,
-                Some(None) => self.ended = true,
+                Some(None) => self.end_marker_seen = true,
                 Some(Some(tuple)) => out.push(tuple),
             }
             done = cursor.at;
@@ -384,11 +384,11 @@ impl BinaryDecoder {
 
     /// Ends the input.
     pub(crate) fn finish(&self) -> Result<(), SqlError> {
-        if !self.started {
-            return Err(bad("COPY file signature not recognized"));
+        if !self.header_seen {
+            return Err(format_error("COPY file signature not recognized"));
         }
-        if !self.buffer.is_empty() && !self.ended {
-            return Err(bad("unexpected EOF in COPY data"));
+        if !self.buffer.is_empty() && !self.end_marker_seen {
+            return Err(format_error("unexpected EOF in COPY data"));
         }
         Ok(())
     }
@@ -399,19 +399,19 @@ fn read_header(cursor: &mut Cursor<'_>) -> Result<Option<()>, SqlError> {
         return Ok(None);
     };
     if signature != SIGNATURE {
-        return Err(bad("COPY file signature not recognized"));
+        return Err(format_error("COPY file signature not recognized"));
     }
     let (Some(flags), Some(extension)) = (cursor.i32(), cursor.i32()) else {
         return Ok(None);
     };
     if flags & (1 << 16) != 0 {
-        return Err(bad("invalid COPY file header (WITH OIDS)"));
+        return Err(format_error("invalid COPY file header (WITH OIDS)"));
     }
     if flags.cast_unsigned() >> 17 != 0 {
-        return Err(bad("unrecognized critical flags in COPY file header"));
+        return Err(format_error("unrecognized critical flags in COPY file header"));
     }
     let Ok(extension) = usize::try_from(extension) else {
-        return Err(bad("invalid COPY file header (missing length)"));
+        return Err(format_error("invalid COPY file header (missing length)"));
     };
     Ok(cursor.take(extension).map(|_| ()))
 }
@@ -435,7 +435,7 @@ fn read_tuple(cursor: &mut Cursor<'_>) -> Result<Option<Option<Tuple>>, SqlError
             continue;
         }
         let Ok(length) = usize::try_from(length) else {
-            return Err(bad("invalid field size"));
+            return Err(format_error("invalid field size"));
         };
         let Some(bytes) = cursor.take(length) else {
             return Ok(None);
@@ -450,15 +450,15 @@ mod tests {
     use super::*;
     use crate::parse::statement::CopyOption;
 
-    fn decode(format: &str, data: &str, cut: usize) -> Result<Vec<Record>, SqlError> {
+    fn decode(format: &str, data: &str, chunk_bytes: usize) -> Result<Vec<Record>, SqlError> {
         let options = CopyOptions::read(
             &[("format".to_owned(), CopyOption::Text(format.to_owned()))],
             true,
         )?;
         let mut decoder = Decoder::new(&options);
         let mut out = Vec::new();
-        for piece in data.as_bytes().chunks(cut) {
-            decoder.push(piece, &mut out)?;
+        for chunk in data.as_bytes().chunks(chunk_bytes) {
+            decoder.push(chunk, &mut out)?;
         }
         decoder.finish(&mut out)?;
         Ok(out)
@@ -472,10 +472,10 @@ mod tests {
     }
 
     #[test]
-    fn text_escapes_and_nulls_wherever_it_is_cut() {
+    fn text_escapes_and_nulls_decode_at_any_chunk_size() {
         let data = "1\ta\\tb\\\\\n2\t\\N\n3\tx\\\ny\\x41\\101\n\\.\nrest";
-        for cut in 1..data.len() {
-            let records = decode("text", data, cut).unwrap();
+        for chunk_bytes in 1..data.len() {
+            let records = decode("text", data, chunk_bytes).unwrap();
             assert_eq!(
                 fields(&records),
                 vec![
@@ -489,10 +489,10 @@ mod tests {
     }
 
     #[test]
-    fn csv_quotes_wherever_it_is_cut() {
+    fn csv_quotes_decode_at_any_chunk_size() {
         let data = "1,\"a,\"\"b\"\"\nc\",\r\n2,\"\",x\"y\"z\n";
-        for cut in 1..data.len() {
-            let records = decode("csv", data, cut).unwrap();
+        for chunk_bytes in 1..data.len() {
+            let records = decode("csv", data, chunk_bytes).unwrap();
             assert_eq!(
                 fields(&records),
                 vec![
@@ -509,15 +509,15 @@ mod tests {
     }
 
     #[test]
-    fn binary_wherever_it_is_cut() {
+    fn binary_tuples_decode_at_any_chunk_size() {
         let mut data = SIGNATURE.to_vec();
         data.extend_from_slice(&[0; 8]);
         data.extend_from_slice(&[0, 2, 0, 0, 0, 1, 7, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]);
-        for cut in 1..data.len() {
+        for chunk_bytes in 1..data.len() {
             let mut decoder = BinaryDecoder::default();
             let mut out = Vec::new();
-            for piece in data.chunks(cut) {
-                decoder.push(piece, &mut out).unwrap();
+            for chunk in data.chunks(chunk_bytes) {
+                decoder.push(chunk, &mut out).unwrap();
             }
             decoder.finish().unwrap();
             assert_eq!(out, vec![vec![Some(vec![7]), None]]);

@@ -52,10 +52,13 @@ struct CopyIn {
     rows: Vec<Vec<Datum>>,
     /// Bytes of `rows`.
     rows_bytes: usize,
+    /// Binary tuples read so far; the line number in messages.
     tuples: u64,
+    /// Rows inserted so far.
     count: u64,
 }
 
+/// Truncates input text for a message.
 fn shown(text: &str) -> String {
     let mut end = SHOWN_BYTES_MAX.min(text.len());
     while !text.is_char_boundary(end) {
@@ -69,7 +72,7 @@ fn shown(text: &str) -> String {
     }
 }
 
-fn bad(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
+fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
@@ -93,7 +96,7 @@ impl CopyIn {
             ))
         };
         if record.fields.len() != self.columns.len() {
-            return Err(context(bad(format!(
+            return Err(context(format_error(format!(
                 "wrong number of fields in header line: got {}, expected {}",
                 record.fields.len(),
                 self.columns.len()
@@ -106,7 +109,7 @@ impl CopyIn {
                     Some(text) => format!("\"{text}\""),
                     None => format!("null value (\"{}\")", self.options.null),
                 };
-                return Err(context(bad(format!(
+                return Err(context(format_error(format!(
                     "column name mismatch in header line field {}: got {got}, expected \
                      \"{expected}\"",
                     i + 1
@@ -129,11 +132,11 @@ impl CopyIn {
             ))
         };
         if record.fields.len() > self.columns.len() {
-            return Err(at_line(bad("extra data after last expected column")));
+            return Err(at_line(format_error("extra data after last expected column")));
         }
         if let Some(position) = self.columns.get(record.fields.len()) {
             let message = format!("missing data for column \"{}\"", self.name(*position));
-            return Err(at_line(bad(message)));
+            return Err(at_line(format_error(message)));
         }
         let mut row = vec![Datum::Null; self.table.columns.len()];
         for (i, (field, position)) in record.fields.iter().zip(&self.columns).enumerate() {
@@ -177,7 +180,7 @@ impl CopyIn {
         self.tuples += 1;
         let line = self.tuples;
         if tuple.len() != self.columns.len() {
-            return Err(bad(format!(
+            return Err(format_error(format!(
                 "row field count is {}, expected {}",
                 tuple.len(),
                 self.columns.len()
@@ -266,7 +269,7 @@ impl CopyIn {
                 Ok(())
             }
             Err(error) if error.context.is_some() => Err(error),
-            Err(error) if !is_of_a_row(&error) => {
+            Err(error) if !is_caused_by_row(&error) => {
                 // Some rows may already be written, so a row-by-row retry would report the wrong one.
                 let last = lines.last().map_or(0, |(line, _)| *line);
                 Err(error.with_context(format!("COPY {}, line {last}", self.table.name)))
@@ -288,12 +291,13 @@ impl CopyIn {
         }
     }
 
-    async fn consume_chunk(&mut self, piece: Option<&[u8]>) -> Result<(), SqlError> {
+    /// Decodes a chunk and inserts the full batches. `None` ends the input and inserts the rest.
+    async fn consume_chunk(&mut self, chunk: Option<&[u8]>) -> Result<(), SqlError> {
         self.interrupts.check()?;
         if self.options.format == CopyFormat::Binary {
             let mut tuples = Vec::new();
-            match piece {
-                Some(piece) => self.binary.push(piece, &mut tuples)?,
+            match chunk {
+                Some(chunk) => self.binary.push(chunk, &mut tuples)?,
                 None => self.binary.finish()?,
             }
             for tuple in tuples {
@@ -304,8 +308,8 @@ impl CopyIn {
             }
         } else {
             let mut records = Vec::new();
-            let decoded = match piece {
-                Some(piece) => self.decoder.push(piece, &mut records),
+            let decoded = match chunk {
+                Some(chunk) => self.decoder.push(chunk, &mut records),
                 None => self.decoder.finish(&mut records),
             };
             for record in records {
@@ -318,7 +322,7 @@ impl CopyIn {
             decoded
                 .map_err(|e| e.with_context(format!("COPY {}, line {line}", self.table.name)))?;
         }
-        if piece.is_none() {
+        if chunk.is_none() {
             self.flush().await?;
         }
         Ok(())
@@ -326,7 +330,7 @@ impl CopyIn {
 }
 
 /// Whether a row's values caused the error (classes 22 and 23).
-fn is_of_a_row(error: &SqlError) -> bool {
+fn is_caused_by_row(error: &SqlError) -> bool {
     error.state.0.starts_with(b"22") || error.state.0.starts_with(b"23")
 }
 
@@ -338,9 +342,9 @@ impl CopySink for CopyIn {
         )
     }
 
-    fn data<'a>(&'a mut self, piece: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>> {
+    fn data<'a>(&'a mut self, chunk: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>> {
         let interrupts = self.interrupts.clone();
-        Box::pin(async move { interrupts.scope(self.consume_chunk(Some(piece))).await })
+        Box::pin(async move { interrupts.scope(self.consume_chunk(Some(chunk))).await })
     }
 
     fn done(mut self: Box<Self>) -> BoxFuture<'static, Result<String, SqlError>> {
@@ -394,6 +398,8 @@ pub(crate) fn copy_columns(
     Ok(positions)
 }
 
+/// Resolves the table of a COPY. `direction` is relative to the table: "to" for COPY FROM, "from" for COPY
+/// TO.
 pub(crate) fn copied_table(
     catalog: &CatalogSnapshot,
     runner: &Runner,

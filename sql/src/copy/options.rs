@@ -124,7 +124,7 @@ struct GivenOptions {
 }
 
 impl GivenOptions {
-    fn read(given: &[(String, CopyOption)], from: bool) -> Result<Self, SqlError> {
+    fn read(given: &[(String, CopyOption)], is_copy_from: bool) -> Result<Self, SqlError> {
         let (mut options, mut seen) = (Self::default(), Vec::<&str>::new());
         for (name, value) in given {
             if seen.contains(&name.as_str()) {
@@ -146,7 +146,7 @@ impl GivenOptions {
                 "header" => {
                     options.header = Some(match value {
                         CopyOption::Text(word) if word.eq_ignore_ascii_case("match") => {
-                            if !from {
+                            if !is_copy_from {
                                 return Err(refused("cannot use \"match\" with HEADER in COPY TO"));
                             }
                             Header::Match
@@ -179,7 +179,7 @@ impl GivenOptions {
     }
 
     /// Refuses options that the format or the direction does not have.
-    fn check_combination(&self, from: bool) -> Result<(), SqlError> {
+    fn check_combination(&self, is_copy_from: bool) -> Result<(), SqlError> {
         let csv = self.format == Some(CopyFormat::Csv);
         if self.format == Some(CopyFormat::Binary) {
             for (name, is_given) in [
@@ -206,15 +206,15 @@ impl GivenOptions {
                 return Err(refused(format!("COPY {name} available only in CSV mode")));
             }
         }
-        if from && self.force_quote != Columns::None {
+        if is_copy_from && self.force_quote != Columns::None {
             return Err(refused("COPY force quote only available using COPY TO"));
         }
-        if !from && self.force_not_null != Columns::None {
+        if !is_copy_from && self.force_not_null != Columns::None {
             return Err(refused(
                 "COPY force not null only available using COPY FROM",
             ));
         }
-        if !from && self.force_null != Columns::None {
+        if !is_copy_from && self.force_null != Columns::None {
             return Err(refused("COPY force null only available using COPY FROM"));
         }
         Ok(())
@@ -223,9 +223,9 @@ impl GivenOptions {
 
 impl CopyOptions {
     /// Parses the options of a statement.
-    pub(crate) fn read(given: &[(String, CopyOption)], from: bool) -> Result<Self, SqlError> {
-        let given = GivenOptions::read(given, from)?;
-        given.check_combination(from)?;
+    pub(crate) fn read(given: &[(String, CopyOption)], is_copy_from: bool) -> Result<Self, SqlError> {
+        let given = GivenOptions::read(given, is_copy_from)?;
+        given.check_combination(is_copy_from)?;
         let format = given.format.unwrap_or(CopyFormat::Text);
         let csv = format == CopyFormat::Csv;
         let default_delimiter = if csv { "," } else { "\t" };

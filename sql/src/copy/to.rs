@@ -66,8 +66,8 @@ impl CopyOut {
                         line.push(self.options.delimiter);
                     }
                     if format == CopyFormat::Csv {
-                        let alone = self.columns.len() == 1;
-                        csv_field(&column.name, &self.options, false, alone, &mut line);
+                        let is_only_column = self.columns.len() == 1;
+                        csv_field(&column.name, &self.options, false, is_only_column, &mut line);
                     } else {
                         text_field(&column.name, &self.options, &mut line);
                     }

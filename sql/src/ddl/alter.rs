@@ -214,16 +214,16 @@ impl Ddl {
         }
         // The hidden row id stays the last one.
         let place = table.row_id().unwrap_or(table.columns.len());
-        let mut wanted = Vec::new();
+        let mut new_sequences = Vec::new();
         let mut column = self
-            .new_column(&table.name, &table.columns, def, &mut wanted)
+            .new_column(&table.name, &table.columns, def, &mut new_sequences)
             .await?;
-        for want in &mut wanted {
-            want.column = place;
+        for sequence in &mut new_sequences {
+            sequence.column = place;
         }
         let needs_rewrite = match &def.default {
             Some(expr) => !self.set_missing(&mut column, expr)?,
-            None => !wanted.is_empty() || def.generated.is_some(),
+            None => !new_sequences.is_empty() || def.generated.is_some(),
         };
         let filled = column.missing.is_some() || needs_rewrite;
         let mut new = TableDesc::clone(table);
@@ -240,7 +240,7 @@ impl Ddl {
                 column.generated = Some(text);
             }
         }
-        self.add_sequences(&mut new, wanted).await?;
+        self.add_sequences(&mut new, new_sequences).await?;
         if not_null && !filled {
             self.check_no_rows(table, def).await?;
         }
@@ -260,7 +260,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Evaluates a new column's default once, for the existing rows. Returns false if it is volatile.
+    /// Evaluates a new column's default once, as the value of the existing rows (PostgreSQL's
+    /// `attmissingval`). Returns false if it is volatile.
     fn set_missing(
         &mut self,
         column: &mut ColumnDesc,
@@ -350,7 +351,7 @@ impl Ddl {
         let touches = |i: &crate::catalog::desc::IndexDesc| {
             i.columns.iter().any(|c| c.column == position) || i.include.contains(&position)
         };
-        let gone: Vec<_> = table
+        let dropped_indexes: Vec<_> = table
             .indexes
             .iter()
             .filter(|i| touches(i))
@@ -371,7 +372,7 @@ impl Ddl {
             return self.rewrite(table, new, &[]).await;
         }
         self.change.put_table(new)?;
-        for index in gone {
+        for index in dropped_indexes {
             self.change.drop_index_storage(table.storage, index.id)?;
         }
         Ok(())

@@ -3,6 +3,9 @@
 //!
 //! Invariant: every change also writes the version row, so two transactions that change the catalog conflict,
 //! and so do a change and a transaction that read the catalog before it.
+//!
+//! The version row holds the catalog's version number. A `storage` is the id under which the keys of a table
+//! or sequence are stored; unlike the OID, it changes when the data is replaced, as by TRUNCATE.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,8 +35,9 @@ static NEXT_UNCOMMITTED_VERSION: AtomicU64 = AtomicU64::new(UNCOMMITTED_VERSIONS
 pub(crate) struct CatalogChange {
     txn: Txn,
     snapshot: CatalogSnapshot,
-    /// The version row must still be written.
+    /// The catalog version to write at the first change; `None` once the transaction has written it.
     next_version: Option<u64>,
+    /// A permanent object has changed.
     dirty: bool,
 }
 
@@ -147,18 +151,18 @@ impl CatalogChange {
 
     /// Removes a database with all of its objects; their storage is deleted after the commit.
     pub(crate) fn remove_database(&mut self, objects: &CatalogSnapshot) -> Result<(), SqlError> {
-        let mut inside = self.of_database(objects.clone())?;
+        let mut nested = self.of_database(objects.clone())?;
         for table in objects.tables.values() {
-            inside.erase_table(table)?;
+            nested.erase_table(table)?;
         }
         for sequence in objects.sequences.values() {
-            inside.remove_sequence(sequence)?;
+            nested.remove_sequence(sequence)?;
         }
         for ty in objects.types.values() {
-            inside.remove(&**ty)?;
+            nested.remove(&**ty)?;
         }
         for schema in objects.schemas.keys().chain([&PUBLIC]) {
-            self.txn.delete(inside.key(RowKind::Schema, *schema))?;
+            self.txn.delete(nested.key(RowKind::Schema, *schema))?;
         }
         let oid = objects.database;
         Arc::make_mut(&mut self.snapshot.databases).0.remove(&oid);
@@ -231,7 +235,7 @@ impl CatalogChange {
         Ok(table)
     }
 
-    /// The tables with a foreign key to this one, which may be newer than the snapshot's.
+    /// The tables with a foreign key to `table`, whose descriptor may be newer than the snapshot's.
     fn children_of(&self, table: &TableDesc) -> Vec<Oid> {
         let others = self.snapshot.tables.values().filter(|t| t.oid != table.oid);
         let all = others.map(Arc::as_ref).chain([table]);
@@ -239,7 +243,7 @@ impl CatalogChange {
         children.map(|child| child.oid).collect()
     }
 
-    /// Writes those parents of a table whose list of children is outdated.
+    /// Updates the list of referencing tables in each table that a foreign key of `child` references.
     fn update_parents(&mut self, child: &TableDesc) -> Result<(), SqlError> {
         for key in &child.foreign_keys {
             if let Some(parent) = self.snapshot.tables.get(&key.parent)
@@ -295,13 +299,13 @@ impl CatalogChange {
         self.update_parents(table)?;
         if table.view.is_none() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
-            let gone = DroppedName {
+            let dropped_name = DroppedName {
                 database: Some(database),
                 schema_name: table.schema_name.clone(),
                 name: table.name.clone(),
             };
             self.txn
-                .put(rows::undrop_key(database, table.oid), rows::encode(&gone)?)?;
+                .put(rows::undrop_key(database, table.oid), rows::encode(&dropped_name)?)?;
         }
         Ok(())
     }
@@ -483,16 +487,16 @@ pub(crate) fn creation_target(
     Ok((oid, schema_name, relation))
 }
 
-/// A free name for a relation in `schema`; `also` are names that the same statement takes.
+/// A free name for a relation in `schema`; `reserved` are names that the same statement takes.
 pub(crate) fn choose_relation(
     change: &CatalogChange,
     schema: Oid,
     table: &str,
     column: Option<&str>,
     label: &str,
-    also: &[String],
+    reserved: &[String],
 ) -> String {
     names::choose(table, column, label, |name| {
-        change.catalog().relation_in(schema, name).is_some() || also.iter().any(|a| a == name)
+        change.catalog().relation_in(schema, name).is_some() || reserved.iter().any(|a| a == name)
     })
 }

@@ -16,7 +16,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{Constraint, ConstraintKind};
 
-/// Id of the primary storage among the indexes of a table.
+/// Id of the primary index, which holds the rows.
 pub(crate) const PRIMARY_STORAGE: u32 = 1;
 
 /// `42710`.
@@ -190,7 +190,8 @@ impl Ddl {
         })
     }
 
-    /// The index of a PRIMARY KEY or UNIQUE constraint.
+    /// The index of a PRIMARY KEY or UNIQUE constraint. `used` has the relation names that the statement has
+    /// taken and the catalog lacks so far.
     pub(crate) async fn constraint_index(
         &mut self,
         table: &TableDesc,

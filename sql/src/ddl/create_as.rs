@@ -114,6 +114,7 @@ impl Ddl {
         Ok("REFRESH MATERIALIZED VIEW")
     }
 
+    /// Where the query reads: at its AS OF SYSTEM TIME if it has one, otherwise in this transaction.
     async fn query_source(&mut self) -> Result<QuerySource, SqlError> {
         let past = self.runner.source_runner().await?;
         Ok(past.unwrap_or_else(|| (self.runner.clone(), self.change.snapshot_so_far())))
@@ -129,13 +130,13 @@ impl Ddl {
         // No constraint depends on these reads: the isolation level applies, as for INSERT ... SELECT.
         self.runner.txn.validate_reads(false);
         let query = Statement::Query(query);
-        let (mut rows, shown) = reader.stream_statement(catalog, &query).await?;
+        let (mut rows, output_columns) = reader.stream_statement(catalog, &query).await?;
         let context = self
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
-            count += exec::insert_in_batches(table, rows_of(batch, &shown), &context).await?;
+            count += exec::insert_in_batches(table, rows_of(batch, &output_columns), &context).await?;
         }
         Ok(count)
     }

@@ -94,7 +94,7 @@ fn check_column_count(count: usize) -> Result<(), SqlError> {
 /// Refuses clauses of a column definition that exclude each other.
 fn check_clause_conflicts(def: &ColumnDef, table: &str) -> Result<(), SqlError> {
     let (name, is_identity) = (&def.name.value, def.identity.is_some());
-    let twice = |a: &str, b: &str| {
+    let conflict = |a: &str, b: &str| {
         SqlError::new(
             SqlState::SYNTAX_ERROR,
             format!("both {a} and {b} specified for column \"{name}\" of table \"{table}\""),
@@ -105,9 +105,9 @@ fn check_clause_conflicts(def: &ColumnDef, table: &str) -> Result<(), SqlError> 
         is_identity,
         def.generated.is_some(),
     ) {
-        (true, true, _) => return Err(twice("default", "identity")),
-        (true, _, true) => return Err(twice("default", "generation expression")),
-        (_, true, true) => return Err(twice("identity", "generation expression")),
+        (true, true, _) => return Err(conflict("default", "identity")),
+        (true, _, true) => return Err(conflict("default", "generation expression")),
+        (_, true, true) => return Err(conflict("identity", "generation expression")),
         _ => {}
     }
     if def.not_null == Some(false) && (def.serial || is_identity) {
@@ -148,14 +148,14 @@ pub(crate) fn query_columns(
         check_column_count(output.len())?;
     }
     let mut columns: Vec<ColumnDesc> = Vec::with_capacity(output.len() + 1);
-    for (i, shown) in output.iter().enumerate() {
+    for (i, output_column) in output.iter().enumerate() {
         let name = names
             .get(i)
-            .map_or_else(|| shown.name.to_string(), |ident| ident.value.clone());
-        let ty = if shown.ty.oid == Oid::UNKNOWN {
+            .map_or_else(|| output_column.name.to_string(), |ident| ident.value.clone());
+        let ty = if output_column.ty.oid == Oid::UNKNOWN {
             PgType::new(Oid::TEXT)
         } else {
-            shown.ty.declared()
+            output_column.ty.declared()
         };
         if kind == RelationKind::Table {
             check_column_type(&name, ty)?;

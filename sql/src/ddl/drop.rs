@@ -154,10 +154,10 @@ impl Ddl {
             .collect()
     }
 
-    /// Lists the dependents of the dropped relations ("view v", "table t", "default value for column c of
-    /// table t") in discovery order, excluding objects that are dropped anyway.
+    /// The dependents of the dropped `roots` in discovery order, excluding objects that are dropped anyway.
+    /// Returns each with what it depends on, as ("view v", "table t"), and the OIDs of the views among them.
     fn dependents(&self, roots: &[Relation]) -> (Vec<(String, String)>, Vec<Oid>) {
-        let mut gone: BTreeSet<Oid> = roots.iter().map(Relation::oid).collect();
+        let mut dropped_oids: BTreeSet<Oid> = roots.iter().map(Relation::oid).collect();
         let mut queue: Vec<Relation> = roots.to_vec();
         let mut lines = Vec::new();
         let mut views = Vec::new();
@@ -168,7 +168,7 @@ impl Ddl {
             if let Relation::Sequence(sequence) = &relation {
                 for table in self.catalog().tables.values() {
                     for (_, column) in table.live_columns() {
-                        if !gone.contains(&table.oid)
+                        if !dropped_oids.contains(&table.oid)
                             && uses_sequence(column, sequence, self.catalog())
                         {
                             let shown = self.display_name(&Relation::Table(Arc::clone(table)));
@@ -190,13 +190,13 @@ impl Ddl {
                         .map(Relation::Sequence),
                 );
                 for (child, key) in self.catalog().references_to(table) {
-                    if !gone.contains(&child.oid) {
+                    if !dropped_oids.contains(&child.oid) {
                         lines.push((self.constraint_text(child, &key.name), on.clone()));
                     }
                 }
             }
             for view in self.dependent_views(relation.oid()) {
-                if gone.insert(view.oid) {
+                if dropped_oids.insert(view.oid) {
                     let view = Relation::View(view);
                     lines.push((
                         format!("{} {}", view.kind_name(), self.display_name(&view)),
@@ -454,15 +454,15 @@ impl Ddl {
             .sequences
             .values()
             .filter(|s| s.schema == schema && s.owned_by.is_none());
-        let inside = tables.chain(sequences.map(|s| s.oid));
-        let inside: Vec<Relation> = inside.filter_map(|oid| catalog.relation(oid)).collect();
+        let contained = tables.chain(sequences.map(|s| s.oid));
+        let contained: Vec<Relation> = contained.filter_map(|oid| catalog.relation(oid)).collect();
         let types = catalog.types.values().filter(|ty| ty.schema == schema);
         let types: BTreeSet<Oid> = types.map(|ty| ty.oid).collect();
-        let (mut lines, views) = self.dependents(&inside);
+        let (mut lines, views) = self.dependents(&contained);
         lines.extend(self.type_dependents(&types, Some(schema)));
         let mut own: Vec<String> = types.iter().map(|ty| self.type_text(*ty)).collect();
         own.extend(
-            inside
+            contained
                 .iter()
                 .map(|r| format!("{} {}", r.kind_name(), self.display_name(r))),
         );
@@ -476,7 +476,7 @@ impl Ddl {
                 .chain(lines.into_iter().map(|(w, _)| w))
                 .collect(),
         );
-        for oid in views.into_iter().chain(inside.iter().map(Relation::oid)) {
+        for oid in views.into_iter().chain(contained.iter().map(Relation::oid)) {
             self.remove_relation(oid)?;
         }
         self.remove_types(&types).await?;

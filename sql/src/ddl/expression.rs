@@ -38,6 +38,7 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
     calls(expr, &|v| v == Volatility::Volatile)
 }
 
+/// Whether the expression calls a function whose volatility satisfies `wanted`.
 fn calls(expr: &Expr, wanted: &dyn Fn(Volatility) -> bool) -> bool {
     let own = match expr {
         Expr::Call { function, .. } => wanted(function.volatility),

@@ -1,4 +1,6 @@
 //! FOREIGN KEY constraints: their definition, and what other schema changes do to them.
+//!
+//! The *child* is the referencing table, the *parent* the referenced one.
 
 use std::sync::Arc;
 
@@ -221,19 +223,19 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let mut child = Arc::unwrap_or_clone(self.table_now(table)?);
         check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
-        let known = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
+        let existing = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
         if !key.not_valid {
             let mut cx = self
                 .runner
                 .context(&self.change.snapshot_so_far(), Arc::from([]));
-            if known.as_ref().is_some_and(|known| known.not_valid) {
+            if existing.as_ref().is_some_and(|existing| existing.not_valid) {
                 // VALIDATE CONSTRAINT: concurrent writers check their own rows already.
                 cx.txn = cx.txn.unvalidated();
             }
             Box::pin(validate_rows(table, &key, &cx)).await?;
         }
-        match known {
-            Some(known) => *known = key,
+        match existing {
+            Some(existing) => *existing = key,
             None => child.foreign_keys.push(key),
         }
         self.change.put_table(child).map(drop)
@@ -309,7 +311,7 @@ impl Ddl {
     /// Removes a foreign key from its table.
     pub(crate) fn remove_foreign_key(&mut self, table: Oid, key: Oid) -> Result<(), SqlError> {
         let mut child = Arc::unwrap_or_clone(self.table_now(table)?);
-        child.foreign_keys.retain(|known| known.oid != key);
+        child.foreign_keys.retain(|existing| existing.oid != key);
         self.change.put_table(child).map(drop)
     }
 

@@ -36,7 +36,7 @@ const INT_MAX: i64 = i32::MAX as i64;
 const TOAST: &str = "toast.";
 
 /// The parameters of tables.
-const OF_TABLES: &[(&str, Kind)] = &[
+const TABLE_PARAMETERS: &[(&str, Kind)] = &[
     (REPLICAS, Kind::Replicas),
     (PLACEMENT, Kind::Locality),
     (LEADERS, Kind::Locality),
@@ -87,7 +87,7 @@ const OF_TABLES: &[(&str, Kind)] = &[
 ];
 
 /// The parameters of indexes.
-const OF_INDEXES: &[(&str, Kind)] = &[
+const INDEX_PARAMETERS: &[(&str, Kind)] = &[
     ("fillfactor", Kind::Integer(10, 100)),
     ("deduplicate_items", Kind::Boolean),
 ];
@@ -203,16 +203,16 @@ pub(crate) fn of_new_table(options: &[StorageOption]) -> Result<Vec<String>, Sql
         }
         kept.push(option.clone());
     }
-    check(&kept, OF_TABLES)?;
+    check(&kept, TABLE_PARAMETERS)?;
     Ok(changed(&[], &kept))
 }
 
 /// Validates the options of an index.
 pub(crate) fn check_index(options: &[StorageOption]) -> Result<(), SqlError> {
-    check(options, OF_INDEXES)
+    check(options, INDEX_PARAMETERS)
 }
 
-/// `kept` with the options in `set` added or replaced.
+/// The stored options `kept` (`name=value`) with those in `set` added or replaced.
 fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
     let mut kept = without(kept, set);
     let set = set.iter().filter(|option| !option.name.starts_with(TOAST));
@@ -257,7 +257,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         match relation {
             Relation::Table(table) => {
-                check(options, OF_TABLES)?;
+                check(options, TABLE_PARAMETERS)?;
                 let mut new = TableDesc::clone(table);
                 new.options = changed(&table.options, options);
                 let rule_changed = rule_of(&new) != rule_of(table);

@@ -1,4 +1,4 @@
-//! Table rewrite: copies all rows to a new storage within the transaction.
+//! Table rewrite: copies all rows to a new storage id (key prefix) within the transaction.
 
 use std::sync::Arc;
 
@@ -44,13 +44,13 @@ impl Ddl {
         let after = self.change.snapshot_so_far();
         let context = self.runner.context(&after, Arc::from([]));
         let live = new.live_columns().enumerate();
-        let limited: Vec<(usize, PgType)> = live
+        let changed_types: Vec<(usize, PgType)> = live
             .filter(|(_, (position, _))| changed.iter().any(|(p, _)| p == position))
             .map(|(at, (_, column))| (at, column.ty))
             .collect();
         while let Some(batch) = source.next().await? {
             let mut rows = rows_of(batch, &columns);
-            for (at, ty) in &limited {
+            for (at, ty) in &changed_types {
                 for value in rows.iter_mut().filter_map(|row| row.get_mut(*at)) {
                     *value = typmod::apply(std::mem::take(value), *ty, false)?;
                 }

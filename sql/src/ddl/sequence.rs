@@ -28,21 +28,21 @@ fn limits(ty: Oid) -> Result<(i64, i64), SqlError> {
     }
 }
 
-/// Applies options to a sequence; `fresh` ones get defaults for what is not given.
+/// Applies options to a sequence; one that `is_new` gets defaults for what is not given.
 fn apply(
     sequence: &mut SequenceDesc,
     options: &SequenceOptions,
-    fresh: bool,
+    is_new: bool,
     scope: &dyn UserTypes,
 ) -> Result<(), SqlError> {
-    apply_bounds(sequence, options, fresh, scope)?;
-    let up = sequence.increment > 0;
+    apply_bounds(sequence, options, is_new, scope)?;
+    let ascends = sequence.increment > 0;
     match options.start {
         Some(start) => sequence.start = start,
-        None if fresh => sequence.start = if up { sequence.min } else { sequence.max },
+        None if is_new => sequence.start = if ascends { sequence.min } else { sequence.max },
         None => {}
     }
-    let inside = |value: i64, word: &str| {
+    let check_in_bounds = |value: i64, word: &str| {
         if value < sequence.min {
             return Err(invalid(format!(
                 "{word} value ({value}) cannot be less than MINVALUE ({})",
@@ -57,9 +57,9 @@ fn apply(
         }
         Ok(())
     };
-    inside(sequence.start, "START")?;
+    check_in_bounds(sequence.start, "START")?;
     if let Some(Some(restart)) = options.restart {
-        inside(restart, "RESTART")?;
+        check_in_bounds(restart, "RESTART")?;
     }
     if let Some(cache) = options.cache {
         if cache <= 0 {
@@ -79,7 +79,7 @@ fn apply(
 fn apply_bounds(
     sequence: &mut SequenceDesc,
     options: &SequenceOptions,
-    fresh: bool,
+    is_new: bool,
     scope: &dyn UserTypes,
 ) -> Result<(), SqlError> {
     let old_limits = limits(sequence.ty)?;
@@ -96,20 +96,20 @@ fn apply_bounds(
         }
         sequence.increment = increment;
     }
-    let up = sequence.increment > 0;
-    let default_max = if up { type_max } else { -1 };
-    let default_min = if up { 1 } else { type_min };
+    let ascends = sequence.increment > 0;
+    let default_max = if ascends { type_max } else { -1 };
+    let default_min = if ascends { 1 } else { type_min };
     match options.max {
         Some(Some(max)) => sequence.max = max,
         Some(None) => sequence.max = default_max,
-        None if fresh => sequence.max = default_max,
+        None if is_new => sequence.max = default_max,
         None if new_type && sequence.max == old_limits.1 => sequence.max = type_max,
         None => {}
     }
     match options.min {
         Some(Some(min)) => sequence.min = min,
         Some(None) => sequence.min = default_min,
-        None if fresh => sequence.min = default_min,
+        None if is_new => sequence.min = default_min,
         None if new_type && sequence.min == old_limits.0 => sequence.min = type_min,
         None => {}
     }

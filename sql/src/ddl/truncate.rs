@@ -1,4 +1,4 @@
-//! TRUNCATE: the table gets an empty storage.
+//! TRUNCATE: the table gets a new storage id (key prefix), and the old keys are deleted after the commit.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl Ddl {
                 }
             }
         }
-        self.add_children(&mut tables, truncate.cascade)?;
+        self.add_referencing_tables(&mut tables, truncate.cascade)?;
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
@@ -57,7 +57,7 @@ impl Ddl {
     }
 
     /// Adds the tables that refer to these, or fails without `cascade`.
-    fn add_children(
+    fn add_referencing_tables(
         &mut self,
         tables: &mut Vec<Arc<TableDesc>>,
         cascade: bool,

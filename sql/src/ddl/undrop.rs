@@ -57,18 +57,18 @@ impl Ddl {
     /// The last timestamp at which a table of that name existed.
     async fn dropped_at(&self, name: &Name) -> Result<Timestamp, SqlError> {
         let (schema, table) = names::split(self.catalog(), name)?;
-        let within = |gone: &DroppedName| match &schema {
-            Some(schema) => *schema == gone.schema_name,
-            None => self.search_path().contains(&gone.schema_name),
+        let matches_schema = |dropped: &DroppedName| match &schema {
+            Some(schema) => *schema == dropped.schema_name,
+            None => self.search_path().contains(&dropped.schema_name),
         };
         let txn = &self.runner.txn;
         let mut scan = txn.scan(rows::undrop_span(), ScanOptions::default());
         let mut last = None;
         while let Some(batch) = scan.next_batch().await? {
             for (key, value) in batch.iter() {
-                let gone: DroppedName = rows::decode(value)?;
-                let database = gone.database.unwrap_or(POSTGRES_DATABASE);
-                if database == self.catalog().database && gone.name == table && within(&gone) {
+                let dropped: DroppedName = rows::decode(value)?;
+                let database = dropped.database.unwrap_or(POSTGRES_DATABASE);
+                if database == self.catalog().database && dropped.name == table && matches_schema(&dropped) {
                     last = last.max(txn.written_at(&Key::copy_from_slice(key)).await?);
                 }
             }

@@ -190,8 +190,8 @@ impl AdvisoryLocks {
             }
             state.held.get(&lock).map(|held| Arc::clone(&held.lock))
         };
-        let taken = match known {
-            Some(taken) => taken,
+        let session_lock = match known {
+            Some(session_lock) => session_lock,
             None => {
                 let name = name(lock, session.catalog.database);
                 Arc::new(
@@ -199,9 +199,9 @@ impl AdvisoryLocks {
                 )
             }
         };
-        taken.observe_waits(LockLog::of(session));
-        match taken.take(!shared, wait).await {
-            Ok(acquired) => Ok(acquired.then_some(taken)),
+        session_lock.observe_waits(LockLog::of(session));
+        match session_lock.take(!shared, wait).await {
+            Ok(acquired) => Ok(acquired.then_some(session_lock)),
             Err(pontoon_kv::Error::LockNotAvailable) => Err(SqlError::new(
                 SqlState::LOCK_NOT_AVAILABLE,
                 "canceling statement due to lock timeout",
@@ -258,9 +258,9 @@ impl AdvisoryLocks {
     pub(crate) fn begin_retry(&self, from: usize) {
         if let Some(mut state) = self.state() {
             let from = from.min(state.calls.len());
-            let asked = state.calls.split_off(from);
+            let repeated_calls = state.calls.split_off(from);
             let rest = std::mem::take(&mut state.previous_calls);
-            state.previous_calls = asked.into_iter().chain(rest).collect();
+            state.previous_calls = repeated_calls.into_iter().chain(rest).collect();
         }
     }
 

@@ -72,7 +72,7 @@ mod tests {
     use crate::error::SqlState;
 
     #[tokio::test]
-    async fn a_cancel_ends_what_runs_but_not_what_follows() {
+    async fn a_cancel_interrupts_until_cleared_and_a_deadline_times_out() {
         let cancel = CancelHandle::default();
         let interrupts = Interrupts {
             cancel: cancel.clone(),

@@ -54,8 +54,10 @@ pub(crate) struct SharedSession {
     pub(crate) settings: Mutex<Settings>,
     pub(crate) cancel: CancelHandle,
     pub(crate) advisory: AdvisoryLocks,
+    /// Constraint checks deferred to the end of the transaction.
     pub(crate) deferred: Arc<Deferred>,
     pub(crate) temporary: TemporaryObjects,
+    /// Notices queued for the client.
     messages: Mutex<Vec<SideMessage>>,
     sequences: Mutex<SessionSequenceValues>,
     random: Mutex<SmallRng>,
@@ -64,11 +66,13 @@ pub(crate) struct SharedSession {
 /// Sequence values obtained by the session.
 #[derive(Default)]
 struct SessionSequenceValues {
+    /// The `currval` of each sequence.
     by_sequence: BTreeMap<Oid, i64>,
+    /// The sequence that `lastval` reports.
     last: Option<Oid>,
     /// In this transaction, in order.
     in_transaction: Vec<(Oid, i64)>,
-    /// Values for a transaction replay to reuse.
+    /// Values to reuse in a replay: the session's rerun of the transaction's statements after a conflict.
     replay_values: BTreeMap<Oid, VecDeque<i64>>,
 }
 
@@ -191,17 +195,17 @@ impl SharedSession {
     }
 
     fn clear_sequence_replay(&self) {
-        let mut taken = self.sequences.lock();
-        taken.in_transaction.clear();
-        taken.replay_values.clear();
+        let mut sequence_values = self.sequences.lock();
+        sequence_values.in_transaction.clear();
+        sequence_values.replay_values.clear();
     }
 
     /// Prepares a transaction replay. Returns the number of queued client messages.
     pub(crate) fn begin_retry(&self) -> usize {
-        let mut taken = self.sequences.lock();
-        taken.replay_values.clear();
-        for (sequence, value) in std::mem::take(&mut taken.in_transaction) {
-            taken
+        let mut sequence_values = self.sequences.lock();
+        sequence_values.replay_values.clear();
+        for (sequence, value) in std::mem::take(&mut sequence_values.in_transaction) {
+            sequence_values
                 .replay_values
                 .entry(sequence)
                 .or_default()
@@ -240,7 +244,7 @@ pub(crate) struct StatementContext {
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
-    /// Its snapshot.
+    /// The read timestamp.
     pub(crate) read_at: Timestamp,
 }
 
@@ -318,8 +322,8 @@ impl EvalContext for StatementContext {
         self.check_writable("nextval")?;
         let desc = self.sequence(sequence)?;
         let engine = &self.shared.engine;
-        let before = self.shared.sequences.lock().next_replay_value(sequence);
-        let value = match before {
+        let replayed = self.shared.sequences.lock().next_replay_value(sequence);
+        let value = match replayed {
             Some(value) => value,
             None => self.shared.sequences_of(&desc).next(&engine.db, &desc)?,
         };
@@ -335,17 +339,17 @@ impl EvalContext for StatementContext {
             )
         };
         let Some(oid) = sequence else {
-            let taken = self.shared.sequences.lock();
-            let last = taken
+            let sequence_values = self.shared.sequences.lock();
+            let last = sequence_values
                 .last
                 .filter(|oid| self.catalog.sequences.contains_key(oid));
             return last
-                .and_then(|oid| taken.by_sequence.get(&oid).copied())
+                .and_then(|oid| sequence_values.by_sequence.get(&oid).copied())
                 .ok_or_else(|| not_yet("lastval".to_owned()));
         };
         let desc = self.sequence(oid)?;
-        let taken = self.shared.sequences.lock();
-        taken
+        let sequence_values = self.shared.sequences.lock();
+        sequence_values
             .by_sequence
             .get(&oid)
             .copied()
@@ -558,6 +562,7 @@ pub(crate) fn snapshot_name(at: Timestamp) -> String {
     format!("{:08X}-{:08X}-1", at.0 >> 32, at.0 & 0xffff_ffff)
 }
 
+/// Parses a [`snapshot_name`].
 pub(crate) fn snapshot_named(name: &str) -> Option<Timestamp> {
     let (high, low) = name.strip_suffix("-1")?.split_once('-')?;
     let number = |part| u32::from_str_radix(part, 16).ok().map(u64::from);

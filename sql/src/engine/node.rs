@@ -64,8 +64,10 @@ pub struct Engine {
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) runtime: Arc<exec::Runtime>,
+    /// The plan fragments that this node runs for peers.
     pub(crate) cursors: exec::remote::Cursors,
     threads: Arc<LongThreads>,
+    /// Wakes the job that removes the data of dropped objects.
     removal: Arc<Notify>,
 }
 

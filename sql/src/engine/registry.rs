@@ -25,7 +25,7 @@ use crate::types::backend::{Backend, Signal};
 use crate::types::statistics::StatementStatistics;
 
 /// Timeout for a peer's response.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polling interval while waiting for a terminated session to exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -114,17 +114,17 @@ impl Engine {
 
     /// [`LocalSessions::count`] of all nodes that answer.
     pub(crate) async fn count_everywhere(&self, request: SessionsRequest) -> usize {
-        let here = self.count(request);
+        let local_count = self.count(request);
         let Some(sql_peers) = self.runtime.sql_peers() else {
-            return here;
+            return local_count;
         };
         let others = self
             .other_nodes()
             .into_iter()
             .filter(|(_, is_alive)| *is_alive);
-        let asks = others.map(|(node, _)| timeout(ANSWER_TIME_MAX, request.ask(&sql_peers, node)));
-        let counts = join_all(asks).await.into_iter().flatten().flatten();
-        here + counts.sum::<usize>()
+        let requests = others.map(|(node, _)| timeout(RESPONSE_TIMEOUT, request.ask(&sql_peers, node)));
+        let counts = join_all(requests).await.into_iter().flatten().flatten();
+        local_count + counts.sum::<usize>()
     }
 }
 
@@ -143,22 +143,22 @@ impl SharedSession {
         ));
     }
 
-    /// Collects the responses of all peers. Warns about each unresponsive one, with `meaning` as the effect.
-    async fn ask_others<T, F>(&self, meaning: &str, ask: impl Fn(NodeId) -> F) -> Vec<T>
+    /// Collects the responses of all peers. Warns about each unresponsive one, naming the `effect`.
+    async fn ask_others<T, F>(&self, effect: &str, ask: impl Fn(NodeId) -> F) -> Vec<T>
     where
         F: Future<Output = Option<Vec<T>>>,
     {
         let others = self.engine.other_nodes();
-        let asks = others.iter().map(|(node, is_alive)| {
-            let request = is_alive.then(|| timeout(ANSWER_TIME_MAX, ask(*node)));
+        let requests = others.iter().map(|(node, is_alive)| {
+            let request = is_alive.then(|| timeout(RESPONSE_TIMEOUT, ask(*node)));
             async { request?.await.ok()? }
         });
-        let asks: Vec<_> = asks.collect();
+        let requests: Vec<_> = requests.collect();
         let mut found = Vec::new();
-        for ((node, _), answer) in others.iter().zip(join_all(asks).await) {
+        for ((node, _), answer) in others.iter().zip(join_all(requests).await) {
             match answer {
                 Some(answer) => found.extend(answer),
-                None => self.warn(format!("node {node} does not answer: {meaning}")),
+                None => self.warn(format!("node {node} does not answer: {effect}")),
             }
         }
         found

@@ -2,6 +2,9 @@
 //!
 //! Rows are deleted through MVCC, so old versions remain for UNDROP and historical reads. A node that is low
 //! on disk space discards them instead, with all versions ([`pontoon_kv::Db::discard`]).
+//!
+//! A drop leaves a *mark* in the catalog. The job replaces that of a table or index with a *history mark*,
+//! which records whether the old versions are kept or discarded.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -24,7 +27,7 @@ const REMOVAL_ROWS: u64 = 2_000;
 const REMOVAL_BYTES: usize = 4 << 20;
 /// Minimum interval between scans for expired records of dropped tables. A scan reads one row per record, and
 /// a test suite drops thousands of tables.
-const FORGET_EVERY: Duration = Duration::from_secs(3_600);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Interval at which the job checks free disk space and retries failed work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Smaller storage does not justify the two extra ranges that discarding needs.
@@ -32,7 +35,7 @@ const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
 /// Runs after each `wake`. Ends with the engine: it holds no strong reference while it waits.
 pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
-    let mut forget_at = Instant::now();
+    let mut next_expiry = Instant::now();
     let mut has_work = true;
     while let Some(engine) = engine.upgrade() {
         let mut done = Ok(());
@@ -44,8 +47,8 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
             has_work = !matches!(removed, Ok(true));
             done = done.and(removed.map(drop));
         }
-        if done.is_ok() && Instant::now() >= forget_at {
-            forget_at = Instant::now() + FORGET_EVERY;
+        if done.is_ok() && Instant::now() >= next_expiry {
+            next_expiry = Instant::now() + EXPIRY_INTERVAL;
             done = engine
                 .expire_undrop_records()
                 .await
@@ -68,7 +71,9 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
 struct RemovalMarker {
     key: Key,
     value: Value,
+    /// The id in the keys of the table or sequence.
     storage: u32,
+    /// The index id, if only that index is dropped.
     index: Option<u32>,
 }
 
@@ -157,7 +162,7 @@ impl Engine {
     }
 
     /// Replaces `mark` with a history mark, unless another node has changed it.
-    async fn replace_mark(&self, mark: &RemovalMarker, by: &'static [u8]) -> Result<(), SqlError> {
+    async fn replace_mark(&self, mark: &RemovalMarker, history_state: &'static [u8]) -> Result<(), SqlError> {
         // Removes the SPLIT AT points. The boundary keys of a discarded index are shorter, and remain.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
         self.db.unpin_splits_if(&mark.span(), is_at_a_row).await?;
@@ -166,7 +171,7 @@ impl Engine {
             txn.delete(mark.key.clone())?;
             txn.put(
                 rows::history_key(mark.storage, mark.index),
-                Value::from_static(by),
+                Value::from_static(history_state),
             )?;
             txn.commit().await?;
         }
@@ -207,14 +212,14 @@ impl Engine {
         let mut histories = RemovalMarker::all(&txn, rows::history_span()).await?;
         drop(txn);
         histories.retain(|mark| mark.value == rows::HISTORY_KEPT);
-        let mut is_any = false;
+        let mut discards_any = false;
         for mark in marks.iter().chain(&histories) {
             if self.is_worth_discarding(mark).await? {
                 self.replace_mark(mark, rows::HISTORY_DISCARDED).await?;
-                is_any = true;
+                discards_any = true;
             }
         }
-        if is_any {
+        if discards_any {
             tracing::warn!(
                 "the disk is short of room: dropped tables and indexes are removed for good, and UNDROP does \
                  not bring them back"
@@ -246,21 +251,21 @@ impl Engine {
         let is_expired = |at: Timestamp| {
             Duration::from_millis(now.saturating_sub(at.millis())) > self.db.default_retention()
         };
-        let (mut expired, mut bounds, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut expired, mut expired_bounds, mut needed_bounds) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for (mark, at) in self.histories().await? {
             let span = mark.span();
             if mark.value == rows::HISTORY_DISCARDED {
                 if !self.db.discard(&span, at).await? || !is_expired(at) {
-                    needed.extend([span.start, span.end]);
+                    needed_bounds.extend([span.start, span.end]);
                     continue;
                 }
-                bounds.extend([span.start, span.end]);
+                expired_bounds.extend([span.start, span.end]);
             }
             if is_expired(at) {
                 expired.push(mark);
             }
         }
-        for bound in bounds.difference(&needed) {
+        for bound in expired_bounds.difference(&needed_bounds) {
             self.db.unpin_splits(&Span::point(bound)).await?;
         }
         let txn = self.db.begin(TxnOptions::default()).await?;

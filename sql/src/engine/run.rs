@@ -27,6 +27,7 @@ use crate::types::{Datum, Oid, arrow};
 pub(crate) struct Runner {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) txn: Txn,
+    /// The session's settings.
     pub(crate) values: Arc<SettingValues>,
     pub(crate) interrupts: Interrupts,
     pub(crate) transaction_time: i64,

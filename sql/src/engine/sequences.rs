@@ -20,10 +20,10 @@ use crate::error::{SqlError, SqlState};
 
 /// Block size under low demand.
 const BLOCK_MIN: i64 = 32;
-/// Maximum block size, reached while blocks are used up within [`BUSY`].
+/// Maximum block size, reached while blocks are used up within [`BUSY_INTERVAL`].
 const BLOCK_MAX: i64 = 8192;
 /// A block used up faster than this is followed by a larger one.
-const BUSY: Duration = Duration::from_millis(500);
+const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum retries when block allocation conflicts with other nodes.
 const ATTEMPTS_MAX: u32 = 50;
 
@@ -58,7 +58,7 @@ impl Position {
         sequence: &SequenceDesc,
         wanted: i64,
     ) -> Result<(i64, i64, Self), SqlError> {
-        let up = sequence.increment > 0;
+        let ascends = sequence.increment > 0;
         let first = match this {
             None => sequence.start,
             Some(Self {
@@ -71,10 +71,10 @@ impl Position {
                     .filter(|v| (sequence.min..=sequence.max).contains(v));
                 match next {
                     Some(next) => next,
-                    None if sequence.cycle && up => sequence.min,
+                    None if sequence.cycle && ascends => sequence.min,
                     None if sequence.cycle => sequence.max,
                     None => {
-                        let (word, limit) = if up {
+                        let (word, limit) = if ascends {
                             ("maximum", sequence.max)
                         } else {
                             ("minimum", sequence.min)
@@ -90,7 +90,7 @@ impl Position {
                 }
             }
         };
-        let bound = if up { sequence.max } else { sequence.min };
+        let bound = if ascends { sequence.max } else { sequence.min };
         let room = i128::from(bound).abs_diff(i128::from(first))
             / u128::from(sequence.increment.unsigned_abs().max(1));
         let more = i64::try_from(room)
@@ -101,16 +101,19 @@ impl Position {
     }
 }
 
+/// The values of the current block that are not issued yet.
 #[derive(Default)]
 struct ReservedValues {
     next: i64,
-    left: i64,
+    remaining: i64,
+    /// The requested size of the block.
     size: i64,
-    filled: Option<Instant>,
+    reserved_at: Option<Instant>,
     /// The stored position after this block was taken.
     end: Option<Position>,
 }
 
+/// This node's allocation state for one sequence.
 #[derive(Default)]
 struct Block {
     ready: Mutex<ReservedValues>,
@@ -120,7 +123,7 @@ struct Block {
     temporary: Mutex<Option<Position>>,
 }
 
-/// The blocks of this node.
+/// The blocks of this node, by storage id: the id of a sequence's counter, which ALTER SEQUENCE replaces.
 #[derive(Default)]
 pub(crate) struct Sequences {
     blocks: Mutex<HashMap<u32, Arc<Block>>>,
@@ -166,7 +169,7 @@ impl Sequences {
                 size,
                 ..ReservedValues::default()
             };
-            alter(db, &block, sequence, |_| Ok((position, ()))).await
+            update_position(db, &block, sequence, |_| Ok((position, ()))).await
         })
     }
 
@@ -188,7 +191,7 @@ impl Sequences {
             called: false,
         });
         let ready = block.ready.lock();
-        Ok(match ready.end == Some(stored) && ready.left > 0 {
+        Ok(match ready.end == Some(stored) && ready.remaining > 0 {
             true => Position {
                 last: ready.next - sequence.increment,
                 called: true,
@@ -206,7 +209,7 @@ impl Sequences {
         position: Position,
     ) -> Result<(), SqlError> {
         let block = self.block(sequence.storage);
-        alter(db, &block, sequence, |_| Ok((position, ()))).await
+        update_position(db, &block, sequence, |_| Ok((position, ()))).await
     }
 
     /// Evicts the sequences whose storage is not in use.
@@ -214,18 +217,18 @@ impl Sequences {
         self.blocks.lock().retain(|storage, _| is_used(*storage));
     }
 
-    /// Evicts the cached block of a sequence whose descriptor changed.
+    /// Evicts the cached block of a counter that was dropped or replaced.
     pub(crate) fn forget(&self, storage: u32) {
         self.blocks.lock().remove(&storage);
     }
 }
 
 fn take_value(ready: &mut ReservedValues, sequence: &SequenceDesc) -> Option<i64> {
-    if ready.left == 0 {
+    if ready.remaining == 0 {
         return None;
     }
     let value = ready.next;
-    ready.left -= 1;
+    ready.remaining -= 1;
     ready.next = value.saturating_add(sequence.increment);
     Some(value)
 }
@@ -237,7 +240,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         if let Some(value) = take_value(&mut ready, sequence) {
             return Ok(value);
         }
-        let busy = ready.filled.is_some_and(|at| at.elapsed() < BUSY);
+        let busy = ready.reserved_at.is_some_and(|at| at.elapsed() < BUSY_INTERVAL);
         let size = if busy {
             ready.size.saturating_mul(2)
         } else {
@@ -245,7 +248,7 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         };
         size.clamp(BLOCK_MIN, BLOCK_MAX).max(sequence.cache)
     };
-    let (first, count, end) = alter(db, block, sequence, |position| {
+    let (first, count, end) = update_position(db, block, sequence, |position| {
         let (first, count, after) = Position::take(position, sequence, wanted)?;
         Ok((after, (first, count, after)))
     })
@@ -253,9 +256,9 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
     let mut ready = block.ready.lock();
     *ready = ReservedValues {
         next: first,
-        left: count,
+        remaining: count,
         size: wanted,
-        filled: Some(Instant::now()),
+        reserved_at: Some(Instant::now()),
         end: Some(end),
     };
     take_value(&mut ready, sequence).ok_or_else(|| SqlError::internal("empty block of a sequence"))
@@ -267,7 +270,7 @@ async fn stored(txn: &Txn, sequence: &SequenceDesc) -> Result<Option<Position>, 
 }
 
 /// Changes the stored position in a transaction of its own.
-async fn alter<T>(
+async fn update_position<T>(
     db: &Db,
     block: &Block,
     sequence: &SequenceDesc,

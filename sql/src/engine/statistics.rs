@@ -68,6 +68,7 @@ impl Statistics {
             .or_insert(Entry { statistics, usage });
     }
 
+    /// Adds the time and rows of a resumed portal to its statement, without counting another call.
     pub(crate) fn add_to_call(&self, key: Key, duration: Duration, rows: u64) {
         let Some(shard) = self.shard(key) else { return };
         if let Some(Entry { statistics, .. }) = shard.lock().get_mut(&key) {

@@ -56,9 +56,9 @@ impl TemporaryObjects {
             return Ok(catalog);
         }
         let wanted = (catalog.version, temporary::version(txn).boxed().await?);
-        let known = self.merged.lock().clone();
-        if let Some(known) = known.filter(|known| known.versions() == wanted) {
-            return Ok(known);
+        let cached = self.merged.lock().clone();
+        if let Some(cached) = cached.filter(|cached| cached.versions() == wanted) {
+            return Ok(cached);
         }
         let merged = Arc::new(temporary::merged(&catalog, txn).boxed().await?);
         *self.merged.lock() = Some(Arc::clone(&merged));

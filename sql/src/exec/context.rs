@@ -39,7 +39,7 @@ pub struct ExecContext {
     pub params: Arc<[Datum]>,
     /// The node's shared runtime.
     pub runtime: Arc<Runtime>,
-    /// Whether compiled key access may be used.
+    /// Whether a statement that accesses rows by key may bypass the planner ([`super::point`]).
     pub fast_path: bool,
     /// Whether plan fragments may run on other nodes.
     pub distribute: bool,
@@ -49,7 +49,8 @@ pub struct ExecContext {
     pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
-    /// Events to check at the end of the statement; `None` if there are no such checks.
+    /// Row changes that foreign keys and deferrable unique keys check at the end of the statement; `None` if
+    /// there are no such checks.
     pub events: Option<Arc<Events>>,
 }
 
@@ -124,10 +125,10 @@ const CACHED_COLUMNS_MAX: usize = 1 << 17;
 pub struct Runtime {
     environment: Arc<RuntimeEnv>,
     config: SessionConfig,
-    /// Keyed by storage id, because databases copied from one template share table OIDs.
+    /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
     tables: Mutex<HashMap<u32, TableCache>>,
     /// Row count estimates by storage id: the last full scan plus later inserts.
-    sizes: RwLock<HashMap<u32, AtomicU64>>,
+    row_estimates: RwLock<HashMap<u32, AtomicU64>>,
     memory_max: usize,
     columns: ColumnCache,
     sql_peers: OnceLock<SqlPeers>,
@@ -160,7 +161,7 @@ impl Runtime {
             environment,
             config,
             tables: Mutex::default(),
-            sizes: RwLock::default(),
+            row_estimates: RwLock::default(),
             memory_max,
             columns,
             sql_peers: OnceLock::new(),
@@ -231,7 +232,7 @@ impl Runtime {
 
     /// A table's estimated row count, available after a full scan.
     pub fn row_estimate(&self, storage: u32) -> Option<f64> {
-        self.sizes
+        self.row_estimates
             .read()
             .get(&storage)
             .map(|n| n.load(Ordering::Relaxed) as f64)
@@ -240,20 +241,20 @@ impl Runtime {
     /// Records the row count from a full scan.
     pub fn set_row_estimate(&self, storage: u32, rows: usize) {
         let rows = rows as u64;
-        if let Some(known) = self.sizes.read().get(&storage) {
+        if let Some(known) = self.row_estimates.read().get(&storage) {
             known.store(rows, Ordering::Relaxed);
             return;
         }
-        let mut sizes = self.sizes.write();
-        if sizes.len() >= CACHED_MAX {
-            sizes.clear();
+        let mut row_estimates = self.row_estimates.write();
+        if row_estimates.len() >= CACHED_MAX {
+            row_estimates.clear();
         }
-        sizes.insert(storage, AtomicU64::new(rows));
+        row_estimates.insert(storage, AtomicU64::new(rows));
     }
 
     /// Adds inserted rows to the estimate.
     pub fn add_to_row_estimate(&self, storage: u32, rows: usize) {
-        if let Some(known) = self.sizes.read().get(&storage) {
+        if let Some(known) = self.row_estimates.read().get(&storage) {
             known.fetch_add(rows as u64, Ordering::Relaxed);
         }
     }

@@ -34,6 +34,7 @@ struct DistOperator {
     title: String,
     me: NodeId,
     local_ranges: Vec<u64>,
+    /// Table rows read on this node.
     read_here: u64,
     fragments: Vec<DistFragment>,
 }
@@ -104,7 +105,7 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
     for operator in &report.operators {
         lines.push(format!("  {}", operator.title));
         let shown = operator.fragments.iter().take(LINES_MAX);
-        lines.extend(shown.map(|fragment| format!("    {}", part_line(fragment, report.analyzed))));
+        lines.extend(shown.map(|fragment| format!("    {}", fragment_line(fragment, report.analyzed))));
         lines.extend(omitted_line(operator.fragments.len(), "parts"));
         if !operator.local_ranges.is_empty() || (report.analyzed && operator.read_here > 0) {
             let mut line = format!(
@@ -128,7 +129,7 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
     lines
 }
 
-fn part_line(fragment: &DistFragment, analyzed: bool) -> String {
+fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
     let Measured {
         pages,
         rows: received,
@@ -279,7 +280,7 @@ mod tests {
             shuffled: None,
             fallback: None,
         };
-        let left = Measured {
+        let abandoned = Measured {
             pages: 1,
             rows: 1,
             bytes: 80,
@@ -299,7 +300,7 @@ mod tests {
             read_here: 12,
             fragments: vec![
                 fragment(2, &[4, 5], measured),
-                fragment(3, &many, left),
+                fragment(3, &many, abandoned),
                 fragment(2, &[6], refused),
                 fragment(3, &[9], Measured::default()),
             ],

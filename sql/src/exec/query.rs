@@ -44,7 +44,7 @@ impl RowSource for Materialised {
 }
 
 /// A table of up to this many rows is read whole by the row engine.
-const SMALL_TABLE: f64 = 500.0;
+const SMALL_TABLE_ROWS_MAX: f64 = 500.0;
 
 /// Whether DataFusion is worth its set-up: the plan reads whole tables that are not known to be
 /// small.
@@ -53,8 +53,8 @@ pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
         Op::Scan(scan) => match &scan.access {
             Access::Full => runtime
                 .row_estimate(scan.table.storage)
-                .is_none_or(|n| n > SMALL_TABLE),
-            Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE,
+                .is_none_or(|n| n > SMALL_TABLE_ROWS_MAX),
+            Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE_ROWS_MAX,
             Access::Part(_) => true,
         },
         Op::ExchangeInput(_) => true,
@@ -93,7 +93,7 @@ pub fn is_scan(plan: &Plan) -> bool {
     }
 }
 
-/// Rows that the operators of a plan may touch together for the plan to count as short.
+/// Total rows of a plan's operators above which the statement moves to the thread pool for long statements.
 const SHORT_PLAN_ROWS_MAX: f64 = 1_000.0;
 
 /// Estimates the total rows that a plan's operators process.

@@ -1,4 +1,4 @@
-//! Reads the rows of an access in order, block by block: by key, by span, or through an index.
+//! Reads a table's rows in order, block by block: by key, by span, or through an index.
 
 use std::collections::VecDeque;
 
@@ -50,6 +50,7 @@ impl Block {
 /// A read in progress. Each span's scan sees the transaction's state as of the creation of that scan.
 pub struct RowReader {
     txn: Txn,
+    /// The table id in keys.
     storage: u32,
     /// The keys are index entries, whose values point to rows.
     through_index: bool,
@@ -58,7 +59,7 @@ pub struct RowReader {
     /// Keys of rows that are still to be read; they come before `entries` and `spans`.
     rows: VecDeque<Key>,
     /// How many of `rows` the next read takes.
-    get_rows: usize,
+    rows_per_get: usize,
     spans: VecDeque<Span>,
     running: Option<Scan>,
     saw_newer_version: bool,
@@ -92,7 +93,7 @@ impl RowReader {
             through_index,
             entries,
             rows,
-            get_rows: FIRST_GET_ROWS,
+            rows_per_get: FIRST_GET_ROWS,
             spans,
             running: None,
             saw_newer_version: false,
@@ -168,12 +169,12 @@ impl RowReader {
     }
 
     async fn next_by_keys(&mut self) -> Result<Block, SqlError> {
-        let count = self.rows.len().min(self.get_rows);
+        let count = self.rows.len().min(self.rows_per_get);
         let keys: Vec<Key> = self.rows.drain(..count).collect();
         let values = self.get(&keys).await?;
         let bytes: usize = values.iter().map(|value| value.len()).sum();
         memory_limit::track_allocation(bytes)?;
-        self.get_rows = (GET_BYTES * count / bytes.max(1)).clamp(1, GET_BATCH);
+        self.rows_per_get = (GET_BYTES * count / bytes.max(1)).clamp(1, GET_BATCH);
         Ok(Block::Values(values))
     }
 }

@@ -1,4 +1,4 @@
-//! [`ChildChange`]: applies CASCADE, SET NULL or SET DEFAULT to one child row.
+//! [`ChildChange`]: applies CASCADE, SET NULL or SET DEFAULT to one child (referencing) row.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) struct ChildChange {
     checks: Arc<[BoundCheck]>,
     /// The action changes unique columns. All children are then written in one batch, because one may take a
     /// key that another frees.
-    pub(super) moves_keys: bool,
+    pub(super) changes_unique_keys: bool,
 }
 
 impl ChildChange {
@@ -56,7 +56,7 @@ impl ChildChange {
         let unique = table.indexes.iter().filter(|index| index.is_unique());
         let mut unique = unique.flat_map(|index| &index.columns);
         Ok(Self {
-            moves_keys: unique.any(|c| set.iter().any(|(position, _)| *position == c.column)),
+            changes_unique_keys: unique.any(|c| set.iter().any(|(position, _)| *position == c.column)),
             checks: cx.runtime.checks(table, cx)?,
             set,
         })

@@ -1,5 +1,7 @@
 //! The parent side of a foreign key: finds the children of removed keys, and reports a violation or applies
 //! the referential action.
+//!
+//! A *parent* is a referenced row; its *children* are the rows that reference it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use crate::table::key;
 use crate::types::Datum;
 
 /// Children changed per batch; fewer if the rows are wide.
-const PIECE_ROWS: usize = 16_384;
+const BATCH_ROWS: usize = 16_384;
 
 /// The events of removed parents, by their keys.
 type Removed<'a> = BTreeMap<Key, &'a Event>;
@@ -43,6 +45,7 @@ struct ChildSearch<'a> {
     link: &'a Link<'a>,
     removed: &'a Removed<'a>,
     reader: RowReader,
+    /// Once kept, makes the commit validate the searched spans against concurrent writes.
     guard: SpanGuard,
 }
 
@@ -160,19 +163,19 @@ async fn act_once(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let mut search = ChildSearch::start(link, removed).await?;
-    let (mut piece, mut piece_bytes) = (Vec::new(), 0);
+    let (mut batch, mut batch_bytes) = (Vec::new(), 0);
     while let Some(children) = search.next().await? {
         for (row, parent) in children {
             let bytes: usize = row.iter().map(Datum::memory).sum();
-            piece_bytes += bytes;
-            memory_limit::push(&mut piece, change.of(link, row, parent)?, bytes)?;
+            batch_bytes += bytes;
+            memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
         }
-        if (piece.len() >= PIECE_ROWS || piece_bytes >= BATCH_BYTES) && !change.moves_keys {
-            apply(link.child, &std::mem::take(&mut piece), cx).await?;
-            piece_bytes = 0;
+        if (batch.len() >= BATCH_ROWS || batch_bytes >= BATCH_BYTES) && !change.changes_unique_keys {
+            apply(link.child, &std::mem::take(&mut batch), cx).await?;
+            batch_bytes = 0;
         }
     }
-    apply(link.child, &piece, cx).await?;
+    apply(link.child, &batch, cx).await?;
     search.guard.keep();
     Ok(())
 }

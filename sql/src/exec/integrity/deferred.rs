@@ -22,6 +22,7 @@ impl Modes {
     }
 }
 
+/// A list of row changes whose check against one constraint is deferred.
 struct Postponed {
     subject: Subject,
     deferral: Deferral,
@@ -33,6 +34,7 @@ struct Postponed {
 #[derive(Default)]
 struct Backlog {
     lists: Vec<Postponed>,
+    /// Number of rounds of checks so far, one per [`Deferred::take_due`].
     rounds: u64,
     modes: Modes,
 }

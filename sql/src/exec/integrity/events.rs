@@ -1,4 +1,7 @@
 //! [`Events`]: the changes of one statement or action that constraints have yet to check.
+//!
+//! For a foreign key, a *parent* is a referenced row, a *child* a referencing one, and an *action* is
+//! CASCADE, SET NULL or SET DEFAULT.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +32,7 @@ pub(super) enum Cause {
     UniqueKeyWritten,
 }
 
-/// The key shared by all events of a list.
+/// What events are grouped by: the constraint to check and the kind of change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Subject {
     pub(super) cause: Cause,
@@ -123,10 +126,10 @@ impl Events {
             }
             if let Some(events) = self.take_lookup_batch(subject) {
                 let link = Link::new(table.oid, foreign_key, cx)?;
-                let left = parents::pending_children(&link, events).boxed().await?;
+                let unresolved = parents::pending_children(&link, events).boxed().await?;
                 let mut lists = self.0.lock();
                 let list = lists.entry(subject).or_default();
-                list.events.extend(left);
+                list.events.extend(unresolved);
                 list.looked_up = list.events.len();
             }
         }

@@ -1,4 +1,6 @@
 //! [`Link`]: a foreign key with both of its tables. It turns the values of one side into keys of the other.
+//!
+//! The *child* is the referencing table or row, the *parent* the referenced one.
 
 use std::sync::Arc;
 
@@ -121,6 +123,7 @@ pub(super) struct Link<'a> {
     pub(super) desc: &'a ForeignKeyDesc,
     pub(super) child: &'a Arc<TableDesc>,
     pub(super) parent: &'a TableDesc,
+    /// The key prefixes by which the KV layer detects a parent's removal concurrent with a child's insertion.
     pub(super) relationship: Relationship,
     casts: Vec<Option<Casts>>,
     parent_path: IndexPath<'a>,

@@ -1,4 +1,4 @@
-//! The child's side of a foreign key: each new child has a parent.
+//! Checks a foreign key: each new child (referencing row) has a parent (referenced row).
 
 use std::collections::HashSet;
 
@@ -40,11 +40,11 @@ async fn look_up<'e>(
     parents.sort_unstable();
     parents.dedup();
     let wait = lock_wait(link.cx.eval.as_ref());
-    let referred = link
+    let lookup = link
         .cx
         .txn
         .reference_parents(&link.relationship, &parents, wait);
-    let ParentLookup::Missing(missing) = referred.await? else {
+    let ParentLookup::Missing(missing) = lookup.await? else {
         return Ok(None);
     };
     let missing: HashSet<&Key> = missing.iter().filter_map(|n| parents.get(*n)).collect();

@@ -1,4 +1,4 @@
-//! Recognises point statements and compiles them to key access.
+//! Recognises point statements (access by unique key, INSERT of VALUES) and compiles them to key access.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,13 +97,13 @@ impl Shape<'_> {
         let Access::Key(access) = access else {
             return None;
         };
-        let small = access.unique
+        let is_point_access = access.unique
             && access.equal.iter().all(|t| match t {
                 KeyTerm::Equal(_) | KeyTerm::AnyElement(_) => true,
                 KeyTerm::AnyOf(items) => items.len() <= TERMS_MAX,
                 KeyTerm::IsNull => false,
             });
-        if !small {
+        if !is_point_access {
             return None;
         }
         let mut needed: std::collections::BTreeSet<ColId> =
@@ -208,10 +208,10 @@ fn rows_of(rel: &Rel, insert: &BoundInsert) -> Option<Vec<Vec<Expr>>> {
                         for (e, _) in exprs {
                             count(e, &mut uses);
                         }
-                        let twice = known.iter().any(|(id, e)| {
+                        let changes_call_count = known.iter().any(|(id, e)| {
                             free::is_volatile(e) && uses.get(id).copied() != Some(1)
                         });
-                        if twice {
+                        if changes_call_count {
                             return None;
                         }
                         exprs
@@ -256,11 +256,11 @@ fn update_by_key(update: &BoundUpdate) -> Option<PointPlan> {
         .iter()
         .map(|(p, c)| Some((*p, shape.defined.get(&c.id)?.clone())))
         .collect::<Option<_>>()?;
-    let complete = update.old.iter().all(|(p, c)| {
+    let old_row_is_scanned = update.old.iter().all(|(p, c)| {
         matches!(shape.defined.get(&c.id), Some(Expr::Column(id, _))
             if shape.columns.iter().any(|(q, s)| p == q && s.id == *id))
     });
-    if !complete {
+    if !old_row_is_scanned {
         return None;
     }
     let mut returning = update.returning.clone();

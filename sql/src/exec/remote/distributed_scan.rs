@@ -142,9 +142,9 @@ impl DistributedScan {
         }
         let read = Arc::default();
         let fragment_stats = cx.fragment_stats.as_ref().map(|fragment_stats| {
-            let own = led.runs.iter().filter(|run| run.leader.is_none());
-            let here = own.flat_map(|run| run.ranges.clone()).collect();
-            fragment_stats.open(operators.title(), sql_peers.me, here, &read)
+            let local_runs = led.runs.iter().filter(|run| run.leader.is_none());
+            let local_ranges = local_runs.flat_map(|run| run.ranges.clone()).collect();
+            fragment_stats.open(operators.title(), sql_peers.me, local_ranges, &read)
         });
         Ok(Self {
             operators: Arc::new(operators),
@@ -160,8 +160,8 @@ impl DistributedScan {
 
     /// The local fragment, when row order does not matter.
     pub fn local_fragment(&self) -> PlanFragment {
-        let own = self.runs.iter().filter(|run| run.leader.is_none());
-        self.fragment(own.flat_map(|run| run.spans.clone()).collect())
+        let local_runs = self.runs.iter().filter(|run| run.leader.is_none());
+        self.fragment(local_runs.flat_map(|run| run.spans.clone()).collect())
     }
 
     fn fragment(&self, spans: Vec<Span>) -> PlanFragment {

@@ -1,4 +1,6 @@
 //! [`Distribution`]: a distributed plan with its nodes assigned and broadcast inputs computed, ready to run.
+//!
+//! It is built from a [`Draft`]: the portion of a plan that can run as plan fragments, without nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,15 +57,15 @@ enum SpansByLeader {
 impl SpansByLeader {
     /// Resolves a draft's spans; `None` unless another node leads some of them.
     fn of(executor: &Executor, draft: &Draft<'_>, me: NodeId) -> Result<Option<Self>, SqlError> {
-        let led = |draft: &Draft<'_>| match draft.base {
+        let leader_spans = |draft: &Draft<'_>| match draft.base {
             Base::Scan(scan) => LeaderSpans::group_by_leader(executor, scan, me),
             Base::Shuffled(_) => Ok(None),
         };
         let spans = match &draft.base {
-            Base::Scan(_) => led(draft)?.map(Self::Scan),
+            Base::Scan(_) => leader_spans(draft)?.map(Self::Scan),
             Base::Shuffled(sides) => {
                 let all: Vec<Option<LeaderSpans>> =
-                    sides.iter().map(led).collect::<Result<_, _>>()?;
+                    sides.iter().map(leader_spans).collect::<Result<_, _>>()?;
                 all.into_iter().collect::<Option<_>>().map(Self::Shuffled)
             }
         };
@@ -71,11 +73,11 @@ impl SpansByLeader {
     }
 
     fn others(&self) -> impl Iterator<Item = NodeId> {
-        let led = match self {
-            Self::Scan(led) => std::slice::from_ref(led),
+        let leader_spans = match self {
+            Self::Scan(leader_spans) => std::slice::from_ref(leader_spans),
             Self::Shuffled(all) => all.as_slice(),
         };
-        led.iter().flat_map(LeaderSpans::others)
+        leader_spans.iter().flat_map(LeaderSpans::others)
     }
 }
 
@@ -227,9 +229,9 @@ fn distributed(
     } = draft;
     let exchange_inputs = exchanged(&inputs);
     Ok(match (base, spans) {
-        (Base::Shuffled(sides), SpansByLeader::Shuffled(led)) => {
+        (Base::Shuffled(sides), SpansByLeader::Shuffled(leader_spans)) => {
             let partitions: Vec<NodeId> = partitions.into_iter().collect();
-            let side = |mut side: Draft<'_>, led: LeaderSpans| {
+            let side = |mut side: Draft<'_>, leader_spans: LeaderSpans| {
                 if let Some(shuffle) = &mut side.operators.shuffle {
                     shuffle.partitions = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
                 }
@@ -238,14 +240,14 @@ fn distributed(
                     executor,
                     sql_peers.clone(),
                     side.operators,
-                    led,
+                    leader_spans,
                     exchange_inputs,
                 )
             };
             let sides = sides
                 .into_iter()
-                .zip(led)
-                .map(|(draft, led)| side(draft, led));
+                .zip(leader_spans)
+                .map(|(draft, leader_spans)| side(draft, leader_spans));
             let sides = sides.collect::<Result<_, _>>()?;
             let fragment_stats = executor.cx.fragment_stats.as_ref();
             let read = Arc::default();
@@ -262,11 +264,11 @@ fn distributed(
                 fragment_stats,
             })
         }
-        (Base::Scan(_), SpansByLeader::Scan(led)) => Distribution::Scan(DistributedScan::new(
+        (Base::Scan(_), SpansByLeader::Scan(scanned)) => Distribution::Scan(DistributedScan::new(
             executor,
             sql_peers,
             operators,
-            led,
+            scanned,
             exchange_inputs,
         )?),
         _ => return Err(SqlError::internal("a draft has another ground")),

@@ -235,8 +235,8 @@ impl<'p> Draft<'p> {
                 let mut portable = !calls.iter().any(|call| call.distinct);
                 portable = portable && make_portable(&mut keys, params);
                 for call in &mut calls {
-                    let fragments = call.args.iter_mut().chain(&mut call.filter);
-                    portable = portable && make_portable(fragments, params);
+                    let call_exprs = call.args.iter_mut().chain(&mut call.filter);
+                    portable = portable && make_portable(call_exprs, params);
                 }
                 let draft = portable
                     .then(|| Self::from_branch(&at.below(0, input), params, broadcast_state));
@@ -255,18 +255,20 @@ impl<'p> Draft<'p> {
 
     /// All plans to execute and broadcast first, including those of its shuffled sides.
     pub(super) fn broadcast_inputs(&self) -> Vec<Branch<'p>> {
-        let mut needs = self.broadcasts.clone();
+        let mut inputs = self.broadcasts.clone();
         if let Base::Shuffled(sides) = &self.base {
-            needs.extend(sides.iter().flat_map(|side| side.broadcast_inputs()));
+            inputs.extend(sides.iter().flat_map(|side| side.broadcast_inputs()));
         }
-        needs
+        inputs
     }
 
+    /// Appends an operator; `None` above an aggregate.
     fn and_then(mut self, step: Step) -> Option<Self> {
         self.operators.steps.push(step);
         self.returns_rows().then_some(self)
     }
 
+    /// Whether the fragments return plain rows rather than an aggregate's groups.
     fn returns_rows(&self) -> bool {
         self.operators.stage().is_none()
     }
@@ -301,13 +303,13 @@ impl<'p> Draft<'p> {
     /// Pushes a top-N into the draft.
     fn with_top_n(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
-        let can = make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
+        let is_distributable = make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
         if let Source::Table(rows) = &mut self.operators.source {
             // Without sort keys a fragment stops early, so the scan may not cover the table.
             rows.covers_table &= !top.keys.is_empty();
         }
         self.operators.top = Some(top);
-        can.then_some(self)
+        is_distributable.then_some(self)
     }
 
     fn join(at: &Branch<'p>, params: &[Datum], broadcast_state: &Broadcasts) -> Option<Self> {
@@ -339,7 +341,7 @@ impl<'p> Draft<'p> {
             columns: plan.columns.clone(),
         };
         let (of_left, of_right) = (at.below(0, left), at.below(1, right));
-        let mut has_local_side = false;
+        let mut has_undistributable_side = false;
         for broadcasts_left in broadcast_sides(*kind, left, right) {
             let (distributed, exchanged) = if broadcasts_left {
                 (&of_right, &of_left)
@@ -355,10 +357,10 @@ impl<'p> Draft<'p> {
                 let step = joined(exchanged.plan, exchange_input, broadcasts_left);
                 return draft.and_then(Step::Join(Box::new(step)));
             }
-            has_local_side = true;
+            has_undistributable_side = true;
         }
         // A shuffle needs drafts of both sides. A second attempt would double the work at each join.
-        if has_local_side {
+        if has_undistributable_side {
             return None;
         }
         let sides = vec![
@@ -410,13 +412,13 @@ impl<'p> Draft<'p> {
     ) -> Option<Self> {
         let form = |key: &JoinKey| -> (Expr, Form) { (side(key), form_of(key)) };
         let keys: Vec<_> = keys.iter().map(form).collect();
-        let can = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);
+        let is_distributable = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);
         self.operators.shuffle = Some(Shuffle {
             keys: Keys::Exprs(keys),
             partitions: 0,
             small_bytes_max: 0,
         });
-        can.then_some(self)
+        is_distributable.then_some(self)
     }
 }
 

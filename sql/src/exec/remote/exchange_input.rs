@@ -26,11 +26,11 @@ pub fn exchange_input(
     number: usize,
     schema: SchemaRef,
 ) -> Arc<dyn ExecutionPlan> {
-    let (executor, own) = (Arc::clone(executor), Arc::clone(&schema));
+    let (executor, stream_schema) = (Arc::clone(executor), Arc::clone(&schema));
     let start = move |_: Vec<SendableRecordBatchStream>| -> DfResult<SendableRecordBatchStream> {
-        let batches = batches(&executor, number, &own).map_err(into_datafusion)?;
+        let batches = batches(&executor, number, &stream_schema).map_err(into_datafusion)?;
         Ok(Box::pin(RecordBatchStreamAdapter::new(
-            Arc::clone(&own),
+            Arc::clone(&stream_schema),
             batches,
         )))
     };
@@ -47,7 +47,7 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
         Some(ExchangeInput::Shuffled { from, partitions }) => {
             let runtime = &executor.cx.runtime;
             let sql_peers = runtime.sql_peers();
-            let reading = SharedReadState {
+            let read_state = SharedReadState {
                 sql_peers: sql_peers.ok_or_else(|| SqlError::internal("there is no other node"))?,
                 runtime: Arc::clone(runtime),
                 txn: None,
@@ -58,7 +58,7 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
             // Poll all producers concurrently to avoid deadlock: one may be blocked on another partition,
             // whose consumer waits for a producer that is blocked on this one.
             let pages = partitions.clone().flat_map(|partition| {
-                let input_from = |from| shuffled(&reading, from, partition);
+                let input_from = |from| shuffled(&read_state, from, partition);
                 from.iter().copied().map(input_from).collect::<Vec<_>>()
             });
             Ok(stream::select_all(pages).boxed())
@@ -68,17 +68,17 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
 
 /// Streams one partition of a producer's output.
 fn shuffled(
-    reading: &SharedReadState,
-    (node, number): (NodeId, FragmentId),
+    read_state: &SharedReadState,
+    (node, fragment_id): (NodeId, FragmentId),
     partition: u32,
 ) -> Batches {
     let cursor = Cursor {
         node,
-        fragment_id: number,
+        fragment_id,
         partition: Some(partition),
-        sql_peers: reading.sql_peers.clone(),
+        sql_peers: read_state.sql_peers.clone(),
         open: true,
         fragment_stats: None,
     };
-    Pages::of(cursor, reading.clone()).batches()
+    Pages::of(cursor, read_state.clone()).batches()
 }

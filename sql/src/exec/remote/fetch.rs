@@ -108,17 +108,17 @@ pub fn gather(
     remote: Vec<RemoteFragment>,
 ) -> Arc<dyn ExecutionPlan> {
     let schema = local.schema();
-    let reading = SharedReadState::new(executor, distributed, Arc::clone(&schema));
+    let read_state = SharedReadState::new(executor, distributed, Arc::clone(&schema));
     let remote = Arc::new(remote);
     let start = move |inputs: Vec<SendableRecordBatchStream>| {
         let mut all: Vec<Batches> = Vec::new();
         for fragment in remote.iter() {
-            all.push(open_later(&reading, fragment));
+            all.push(open_later(&read_state, fragment));
         }
         // Last, so that the remote requests are sent before local work starts.
         all.extend(inputs.into_iter().map(StreamExt::boxed));
         let all = stream::select_all(all).boxed();
-        Ok(reading.clone().counted(all))
+        Ok(read_state.clone().counted(all))
     };
     CustomExec::plan("gather", schema, vec![local], Arc::new(start))
 }
@@ -130,17 +130,17 @@ pub fn in_order(
     schema: SchemaRef,
     fragments: Vec<PlacedFragment>,
 ) -> Arc<dyn ExecutionPlan> {
-    let reading = SharedReadState::new(executor, distributed, Arc::clone(&schema));
+    let read_state = SharedReadState::new(executor, distributed, Arc::clone(&schema));
     let fragments = Arc::new(fragments);
     let start = move |_: Vec<SendableRecordBatchStream>| {
-        let (reading, fragments) = (reading.clone(), Arc::clone(&fragments));
-        let own = reading.clone();
+        let (read_state, fragments) = (read_state.clone(), Arc::clone(&fragments));
+        let state_for_open = read_state.clone();
         let opened = (0..fragments.len()).map(move |n| {
-            let (reading, fragments) = (own.clone(), Arc::clone(&fragments));
+            let (read_state, fragments) = (state_for_open.clone(), Arc::clone(&fragments));
             async move {
                 match fragments.get(n) {
-                    Some(PlacedFragment::Local(exec)) => execute(&reading, exec),
-                    Some(PlacedFragment::Remote(remote)) => open(&reading, remote).await,
+                    Some(PlacedFragment::Local(exec)) => execute(&read_state, exec),
+                    Some(PlacedFragment::Remote(remote)) => open(&read_state, remote).await,
                     None => Ok(stream::empty().boxed()),
                 }
             }
@@ -152,22 +152,22 @@ pub fn in_order(
                     stream::once(async { Err(into_datafusion(error)) }).boxed()
                 })
             });
-        Ok(reading.counted(rows.boxed()))
+        Ok(read_state.counted(rows.boxed()))
     };
     CustomExec::plan("fragments", schema, Vec::new(), Arc::new(start))
 }
 
-fn execute(reading: &SharedReadState, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {
-    let stream = exec.execute(0, reading.runtime.task_context());
+fn execute(read_state: &SharedReadState, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {
+    let stream = exec.execute(0, read_state.runtime.task_context());
     let stream = stream.map_err(crate::exec::error::from_datafusion)?;
     Ok(stream.boxed())
 }
 
 /// Streams a fragment's rows, opening it at the first poll.
-pub(super) fn open_later(reading: &SharedReadState, remote: &RemoteFragment) -> Batches {
-    let (reading, remote) = (reading.clone(), remote.clone());
+pub(super) fn open_later(read_state: &SharedReadState, remote: &RemoteFragment) -> Batches {
+    let (read_state, remote) = (read_state.clone(), remote.clone());
     let opened = async move {
-        match open(&reading, &remote).await {
+        match open(&read_state, &remote).await {
             Ok(batches) => batches,
             Err(error) => stream::once(async { Err(into_datafusion(error)) }).boxed(),
         }
@@ -176,12 +176,12 @@ pub(super) fn open_later(reading: &SharedReadState, remote: &RemoteFragment) -> 
 }
 
 /// Opens a fragment on its node, or locally if that node refuses or does not respond.
-async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batches, SqlError> {
+async fn open(read_state: &SharedReadState, remote: &RemoteFragment) -> Result<Batches, SqlError> {
     let mut cursor = Cursor {
         node: remote.node,
-        fragment_id: reading.runtime.next_fragment_id(),
+        fragment_id: read_state.runtime.next_fragment_id(),
         partition: None,
-        sql_peers: reading.sql_peers.clone(),
+        sql_peers: read_state.sql_peers.clone(),
         open: true,
         fragment_stats: remote.fragment_stats.clone(),
     };
@@ -196,9 +196,9 @@ async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batc
         }
         tracing::debug!(node = %remote.node, reason, "a part of a query is run here instead");
         if let Some(fallback) = &remote.fallback {
-            return execute(reading, fallback);
+            return execute(read_state, fallback);
         }
-        cursor.node = reading.sql_peers.me;
+        cursor.node = read_state.sql_peers.me;
         first = cursor.page(&peer_request).await?;
     }
     let first = match first {
@@ -208,11 +208,11 @@ async fn open(reading: &SharedReadState, remote: &RemoteFragment) -> Result<Batc
             return Err(lost(cursor.node, reason));
         }
     };
-    let mut pages = Pages::of(cursor, reading.clone());
+    let mut pages = Pages::of(cursor, read_state.clone());
     pages.take(first)?;
     if pages.cursor.open {
         let fragment = (pages.cursor.node, pages.cursor.fragment_id);
-        pages.renewal = Some(Renewal::start(reading.sql_peers.clone(), vec![fragment]));
+        pages.renewal = Some(Renewal::start(read_state.sql_peers.clone(), vec![fragment]));
     }
     Ok(pages.batches())
 }
@@ -224,6 +224,7 @@ pub(super) struct Cursor {
     /// The partition to read, if the output is shuffled.
     pub(super) partition: Option<u32>,
     pub(super) sql_peers: SqlPeers,
+    /// The fragment may have more pages.
     pub(super) open: bool,
     pub(super) fragment_stats: Option<Arc<FragmentReport>>,
 }
@@ -244,7 +245,7 @@ impl Cursor {
     }
 }
 
-/// The error for a lost fragment.
+/// The error for a lost fragment: one that its node refuses or stops serving.
 pub(super) fn lost(node: NodeId, reason: String) -> SqlError {
     SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("{node} {UNFINISHED}"))
         .with_detail(reason)
@@ -302,16 +303,17 @@ impl Drop for Cursor {
 pub(super) struct Pages {
     cursor: Cursor,
     ready: VecDeque<RecordBatch>,
-    reading: SharedReadState,
+    read_state: SharedReadState,
+    /// Renews the fragment's lease until dropped.
     renewal: Option<Renewal>,
 }
 
 impl Pages {
-    pub(super) fn of(cursor: Cursor, reading: SharedReadState) -> Self {
+    pub(super) fn of(cursor: Cursor, read_state: SharedReadState) -> Self {
         Self {
             cursor,
             ready: VecDeque::new(),
-            reading,
+            read_state,
             renewal: None,
         }
     }
@@ -325,20 +327,21 @@ impl Pages {
         batches.boxed()
     }
 
+    /// Queues the batches of a received page and records its reads.
     fn take(&mut self, (page, bytes): (Page, usize)) -> Result<(), SqlError> {
-        let batches = decode_batches(&page.batches, &self.reading.schema)?;
+        let batches = decode_batches(&page.batches, &self.read_state.schema)?;
         if let Some(fragment_stats) = &self.cursor.fragment_stats {
             let rows = batches.iter().map(|batch| batch.num_rows() as u64);
             fragment_stats.page(rows.sum(), bytes as u64, page.read);
         }
-        if let Some(txn) = &self.reading.txn {
+        if let Some(txn) = &self.read_state.txn {
             txn.note_reads(page.reads)?;
         }
         self.ready.extend(batches);
         if let Some(read) = page.read {
             self.cursor.open = false;
             let read = usize::try_from(read).unwrap_or(usize::MAX);
-            self.reading.rows_read.fetch_add(read, Ordering::Relaxed);
+            self.read_state.rows_read.fetch_add(read, Ordering::Relaxed);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Renews the leases of a statement's remote plan fragments.
+//! Renews the leases of a statement's remote plan fragments. A node stops a fragment whose lease expires.
 
 use futures::future::join_all;
 use pontoon_kv::NodeId;
@@ -14,8 +14,8 @@ pub(super) struct Renewal(JoinHandle<()>);
 impl Renewal {
     pub(super) fn start(sql_peers: SqlPeers, fragments: Vec<(NodeId, FragmentId)>) -> Self {
         Self(tokio::spawn(async move {
-            let renew = |(node, number): &(NodeId, FragmentId)| {
-                let peer_request = encode(&PeerRequest::RenewLease(*number)).ok()?;
+            let renew = |(node, fragment_id): &(NodeId, FragmentId)| {
+                let peer_request = encode(&PeerRequest::RenewLease(*fragment_id)).ok()?;
                 Some(sql_peers.transport.ask(*node, peer_request))
             };
             loop {

@@ -37,6 +37,7 @@ pub(super) enum Source {
 pub(super) struct TableRows {
     pub(super) table: Arc<TableDesc>,
     pub(super) columns: Vec<Column>,
+    /// The position of each of `columns` in the table's descriptor.
     pub(super) positions: Vec<usize>,
     pub(super) filter: Vec<Expr>,
     /// The name of the secondary index used, if any.
@@ -103,7 +104,8 @@ pub struct Top {
 pub struct Shuffle {
     /// The keys.
     pub keys: Keys,
-    /// Bytes up to which a partial aggregate counts as small.
+    /// Bytes up to which a partial aggregate counts as small. If all are small, the gateway merges them
+    /// alone.
     pub small_bytes_max: usize,
     /// Number of partitions.
     pub partitions: u32,
@@ -156,9 +158,9 @@ impl FragmentOperators {
             1 => format!("a join of {rows}"),
             n => format!("{n} joins of {rows}"),
         };
-        let second = |groups: &Groups| groups.stage == AggregateStage::Final;
+        let is_final = |groups: &Groups| groups.stage == AggregateStage::Final;
         match (&self.groups, &self.top, &self.shuffle) {
-            (Some(groups), ..) if second(groups) => "Groups merged".to_owned(),
+            (Some(groups), ..) if is_final(groups) => "Groups merged".to_owned(),
             (Some(_), _, Some(shuffle)) => {
                 let partitions = shuffle.partitions;
                 format!("Aggregate over {rows}, shuffled to {partitions} nodes")
@@ -294,10 +296,10 @@ impl Top {
             let (input, keys) = (Box::new(plan), self.keys.clone());
             plan = large_plan(Op::Sort { input, keys }, &columns);
         }
-        let most = Datum::Int8(i64::try_from(self.limit).unwrap_or(i64::MAX));
+        let row_limit = Datum::Int8(i64::try_from(self.limit).unwrap_or(i64::MAX));
         let limit = Op::Limit {
             input: Box::new(plan),
-            limit: Some(Expr::Const(most, PgType::new(Oid::INT8))),
+            limit: Some(Expr::Const(row_limit, PgType::new(Oid::INT8))),
             offset: None,
             with_ties: None,
         };

@@ -28,12 +28,14 @@ pub(super) struct Partitioner<'a> {
     keys: PartitionKey,
     converter: Option<RowConverter>,
     partitions: Vec<Partition>,
-    finished: &'a Mutex<Finished>,
+    /// The producer's statistics, which count the rows and bytes sent.
+    totals: &'a Mutex<Finished>,
 }
 
 /// The partitioning key.
 enum PartitionKey {
     By(Vec<Arc<dyn PhysicalExpr>>),
+    /// This many leading columns.
     First(usize),
 }
 
@@ -46,7 +48,7 @@ struct Partition {
 }
 
 impl<'a> Partitioner<'a> {
-    pub(super) fn new(to: Vec<mpsc::Sender<PageResult>>, finished: &'a Mutex<Finished>) -> Self {
+    pub(super) fn new(to: Vec<mpsc::Sender<PageResult>>, totals: &'a Mutex<Finished>) -> Self {
         let partition = |to| Partition {
             to: Some(to),
             batches: Vec::new(),
@@ -56,7 +58,7 @@ impl<'a> Partitioner<'a> {
             keys: PartitionKey::First(0),
             converter: None,
             partitions: to.into_iter().map(partition).collect(),
-            finished,
+            totals,
         }
     }
 
@@ -90,11 +92,11 @@ impl<'a> Partitioner<'a> {
             else {
                 continue;
             };
-            let own = take_record_batch(batch, &UInt32Array::from(rows)).map_err(from_arrow)?;
-            partition.bytes += bytes_of(&own);
-            partition.batches.push(own);
+            let partition_rows = take_record_batch(batch, &UInt32Array::from(rows)).map_err(from_arrow)?;
+            partition.bytes += bytes_of(&partition_rows);
+            partition.batches.push(partition_rows);
             if partition.bytes >= PAGE_BYTES {
-                partition.send(None, self.finished).await?;
+                partition.send(None, self.totals).await?;
             }
         }
         Ok(())
@@ -125,20 +127,20 @@ impl<'a> Partitioner<'a> {
         };
         let rows = converter.convert_columns(&keys).map_err(from_arrow)?;
         let partitions = self.partitions.len().max(1);
-        let mut sorted = vec![Vec::new(); partitions];
+        let mut by_partition = vec![Vec::new(); partitions];
         for (row, number) in rows.iter().zip(0..) {
             let partition = crc32c::crc32c(row.data()) as usize % partitions;
-            if let Some(own) = sorted.get_mut(partition) {
-                own.push(number);
+            if let Some(partition_rows) = by_partition.get_mut(partition) {
+                partition_rows.push(number);
             }
         }
-        Ok(sorted)
+        Ok(by_partition)
     }
 
     /// Flushes and closes all partitions.
     pub(super) async fn end(&mut self) -> Result<(), SqlError> {
         for partition in &mut self.partitions {
-            partition.send(Some(0), self.finished).await?;
+            partition.send(Some(0), self.totals).await?;
             partition.to = None;
         }
         Ok(())
@@ -157,10 +159,11 @@ impl<'a> Partitioner<'a> {
 }
 
 impl Partition {
+    /// Sends the buffered batches as one page. `read` is `Some` on the last page.
     async fn send(
         &mut self,
         read: Option<u64>,
-        finished: &Mutex<Finished>,
+        totals: &Mutex<Finished>,
     ) -> Result<(), SqlError> {
         let batches = std::mem::take(&mut self.batches);
         self.bytes = 0;
@@ -178,9 +181,9 @@ impl Partition {
             self.to = None;
             return Ok(());
         }
-        let mut finished = finished.lock();
-        finished.rows += rows as u64;
-        finished.bytes += bytes as u64;
+        let mut totals = totals.lock();
+        totals.rows += rows as u64;
+        totals.bytes += bytes as u64;
         Ok(())
     }
 }

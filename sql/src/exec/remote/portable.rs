@@ -18,7 +18,7 @@ pub(super) fn make_portable<'a>(
 }
 
 fn visit(expr: &mut Expr, params: &[Datum], depth: usize) -> bool {
-    let own = depth < DEPTH_MAX
+    let is_root_portable = depth < DEPTH_MAX
         && match expr {
             Expr::Param(n, ty) => match params.get(*n) {
                 Some(value) => {
@@ -46,7 +46,7 @@ fn visit(expr: &mut Expr, params: &[Datum], depth: usize) -> bool {
             | Expr::Array { .. }
             | Expr::Subscript { .. } => true,
         };
-    let mut all = own;
+    let mut all = is_root_portable;
     children_mut(expr, &mut |child| {
         all = all && visit(child, params, depth + 1)
     });

@@ -29,8 +29,9 @@ pub(super) type PageResult = Result<Page, Failure>;
 pub(super) struct Progress {
     /// Signals the producer to start.
     pub(super) begin: Notify,
+    /// The statistics that the gateway fetches at the end.
     pub(super) finished: Mutex<Finished>,
-    /// Whether the partial aggregate is small, once known.
+    /// Whether the partial aggregate fits [`Shuffle::small_bytes_max`], once known.
     pub(super) is_small: watch::Sender<Option<bool>>,
 }
 
@@ -113,7 +114,7 @@ async fn to_partitions(
 ) {
     let finished = &progress.finished;
     let mut partitioner = Partitioner::new(to, finished);
-    let all = async {
+    let shuffle_rows = async {
         let read = Arc::new(AtomicUsize::new(0));
         let mut stream = batches_of(fragment, &cx, &read).await?;
         partitioner.shuffle_by(&cx, shuffle, &fragment.columns());
@@ -130,24 +131,24 @@ async fn to_partitions(
         }
         progress.is_small.send_replace(Some(is_small));
         let mut stream = stream::iter(first).chain(stream);
-        let mut all = true;
+        let mut is_complete = true;
         while let Some(batch) = stream.next().await {
             for batch in pieces(batch.map_err(from_datafusion)?) {
                 partitioner.take(&batch).await?;
             }
             if partitioner.has_no_consumers() {
-                all = false;
+                is_complete = false;
                 break;
             }
         }
         {
             let mut finished = finished.lock();
             finished.read = read.load(Ordering::Relaxed) as u64;
-            finished.all = all;
+            finished.all = is_complete;
         }
         partitioner.end().await
     };
-    if let Err(error) = all.await {
+    if let Err(error) = shuffle_rows.await {
         // Unblock the size request; the error is reported to page requests.
         progress.is_small.send_replace(Some(true));
         partitioner.fail(error).await;

@@ -60,7 +60,7 @@ pub(super) enum PeerRequest {
     Statistics(StatisticsRequest),
 }
 
-/// Cluster-wide id of a running fragment.
+/// Cluster-wide id of a running fragment: a random id of the gateway's process, and a counter.
 pub type FragmentId = (u64, u64);
 
 /// The fragments that this node runs for peers.
@@ -109,13 +109,13 @@ struct Cursor {
 /// Removes a fragment when dropped, unless it has more pages for a reader.
 struct Removal<'a> {
     registry: &'a Mutex<Registry>,
-    number: Option<FragmentId>,
+    id: Option<FragmentId>,
 }
 
 impl Drop for Removal<'_> {
     fn drop(&mut self) {
-        if let Some(number) = self.number {
-            self.registry.lock().running.remove(&number);
+        if let Some(id) = self.id {
+            self.registry.lock().running.remove(&id);
         }
     }
 }
@@ -137,25 +137,25 @@ impl Cursors {
         sessions: &impl LocalSessions,
     ) -> Result<Bytes, SqlError> {
         let reply = match decode(peer_request)? {
-            PeerRequest::Open(number, fragment) => match context(&fragment) {
-                Ok((cx, interrupts)) => match self.open(number, fragment, cx, interrupts) {
+            PeerRequest::Open(id, fragment) => match context(&fragment) {
+                Ok((cx, interrupts)) => match self.open(id, fragment, cx, interrupts) {
                     Ok(cursor) if cursor.shuffles => Reply::Page(Page::default()),
-                    Ok(_) => self.next(number, 0).await,
+                    Ok(_) => self.next(id, 0).await,
                     Err(refusal) => refusal,
                 },
                 Err(error) => Reply::Failed(error.into()),
             },
-            PeerRequest::Sessions(asked) => Reply::Sessions(sessions.count(asked)),
-            PeerRequest::Backends(asked) => Reply::Backends(sessions.backends(asked)),
-            PeerRequest::Statistics(asked) => Reply::Statistics(sessions.statistics(asked)),
-            PeerRequest::Next(number) => self.next(number, 0).await,
-            PeerRequest::NextOfPartition(number, partition) => self.next(number, partition).await,
-            PeerRequest::Close(number) => {
-                self.registry.lock().close(number);
+            PeerRequest::Sessions(request) => Reply::Sessions(sessions.count(request)),
+            PeerRequest::Backends(request) => Reply::Backends(sessions.backends(request)),
+            PeerRequest::Statistics(request) => Reply::Statistics(sessions.statistics(request)),
+            PeerRequest::Next(id) => self.next(id, 0).await,
+            PeerRequest::NextOfPartition(id, partition) => self.next(id, partition).await,
+            PeerRequest::Close(id) => {
+                self.registry.lock().close(id);
                 Reply::Page(Page::default())
             }
-            PeerRequest::ClosePartition(number, partition) => {
-                let cursor = self.find(number);
+            PeerRequest::ClosePartition(id, partition) => {
+                let cursor = self.find(id);
                 if let Some(output_queue) = cursor
                     .as_ref()
                     .and_then(|cursor| cursor.output_queue(partition))
@@ -166,20 +166,20 @@ impl Cursors {
                 }
                 Reply::Page(Page::default())
             }
-            PeerRequest::RenewLease(number) => {
-                if let Some(cursor) = self.find(number) {
+            PeerRequest::RenewLease(id) => {
+                if let Some(cursor) = self.find(id) {
                     cursor.renew();
                 }
                 Reply::Page(Page::default())
             }
-            PeerRequest::IsAggregateSmall(number) => match self.find(number) {
+            PeerRequest::IsAggregateSmall(id) => match self.find(id) {
                 Some(cursor) => cursor
                     .is_partial_small()
                     .await
                     .map_or_else(abandoned, Reply::IsAggregateSmall),
                 None => abandoned(),
             },
-            PeerRequest::Finish(number) => match self.registry.lock().running.remove(&number) {
+            PeerRequest::Finish(id) => match self.registry.lock().running.remove(&id) {
                 Some(running) => Reply::Finished(*running.cursor.progress.finished.lock()),
                 None => abandoned(),
             },
@@ -187,14 +187,14 @@ impl Cursors {
         encode(&reply)
     }
 
-    fn find(&self, number: FragmentId) -> Option<Arc<Cursor>> {
+    fn find(&self, id: FragmentId) -> Option<Arc<Cursor>> {
         let registry = self.registry.lock();
-        Some(Arc::clone(&registry.running.get(&number)?.cursor))
+        Some(Arc::clone(&registry.running.get(&id)?.cursor))
     }
 
     fn open(
         &self,
-        number: FragmentId,
+        id: FragmentId,
         fragment: PlanFragment,
         cx: ExecContext,
         interrupts: Interrupts,
@@ -203,7 +203,7 @@ impl Cursors {
         if registry.running.len() >= CURSORS_MAX {
             return Err(Reply::Refused("it runs too many parts of queries".into()));
         }
-        if registry.closed_early.contains(&number) {
+        if registry.closed_early.contains(&id) {
             return Err(abandoned());
         }
         let partitions = fragment
@@ -231,28 +231,28 @@ impl Cursors {
         let (all, leased) = (Arc::clone(&self.registry), Arc::clone(&cursor));
         let expiry = tokio::spawn(async move {
             leased.expired().await;
-            all.lock().running.remove(&number);
+            all.lock().running.remove(&id);
         });
         let running = Running {
             cursor: Arc::clone(&cursor),
             producer,
             expiry,
         };
-        registry.running.insert(number, running);
+        registry.running.insert(id, running);
         Ok(cursor)
     }
 
-    async fn next(&self, number: FragmentId, partition: u32) -> Reply {
-        let Some(cursor) = self.find(number) else {
+    async fn next(&self, id: FragmentId, partition: u32) -> Reply {
+        let Some(cursor) = self.find(id) else {
             return abandoned();
         };
         let mut removal = Removal {
             registry: &self.registry,
-            number: (!cursor.shuffles).then_some(number),
+            id: (!cursor.shuffles).then_some(id),
         };
         match cursor.next(partition).await {
             Some(Ok(page)) => {
-                removal.number.take_if(|_| page.read.is_none());
+                removal.id.take_if(|_| page.read.is_none());
                 Reply::Page(page)
             }
             Some(Err(failure)) => Reply::Failed(failure),
@@ -266,9 +266,9 @@ fn abandoned() -> Reply {
 }
 
 impl Registry {
-    fn close(&mut self, number: FragmentId) {
-        if self.running.remove(&number).is_none() {
-            self.closed_early.push_front(number);
+    fn close(&mut self, id: FragmentId) {
+        if self.running.remove(&id).is_none() {
+            self.closed_early.push_front(id);
             self.closed_early.truncate(CURSORS_MAX);
         }
     }
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_requests_end_with_their_part() {
+    async fn waiting_requests_end_with_their_fragment() {
         let (producer, cursor) = cursor(true);
         let end = async {
             tokio::time::sleep(LEASE).await;

@@ -39,10 +39,10 @@ pub fn shuffle(
     shuffled: Shuffled,
     schema: SchemaRef,
 ) -> Arc<dyn ExecutionPlan> {
-    let (runtime, own) = (Arc::clone(&executor.cx.runtime), Arc::clone(&schema));
+    let (runtime, stream_schema) = (Arc::clone(&executor.cx.runtime), Arc::clone(&schema));
     let shuffled = Arc::new(shuffled);
     let start = move |_: Vec<SendableRecordBatchStream>| {
-        let (runtime, schema) = (Arc::clone(&runtime), Arc::clone(&own));
+        let (runtime, schema) = (Arc::clone(&runtime), Arc::clone(&stream_schema));
         let shuffled = Arc::clone(&shuffled);
         let opened = async move {
             match open(&shuffled, &runtime, &schema).await {
@@ -51,7 +51,7 @@ pub fn shuffle(
             }
         };
         let batches = stream::once(opened).flatten();
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&own), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&stream_schema), batches)) as _)
     };
     CustomExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
 }
@@ -59,9 +59,9 @@ pub fn shuffle(
 /// An open producer.
 struct OpenProducer {
     node: NodeId,
-    number: FragmentId,
+    id: FragmentId,
     fragment_stats: Option<Arc<FragmentReport>>,
-    /// Which side it reads.
+    /// Index of the scan in [`Shuffled::sides`] that it runs.
     side: usize,
 }
 
@@ -78,7 +78,7 @@ impl Drop for Producers {
             return;
         };
         for opened in &self.opened {
-            if let Ok(peer_request) = encode(&PeerRequest::Close(opened.number)) {
+            if let Ok(peer_request) = encode(&PeerRequest::Close(opened.id)) {
                 // If the request is lost, the fragment's lease expires.
                 runtime.spawn(self.sql_peers.transport.ask(opened.node, peer_request));
             }
@@ -99,14 +99,14 @@ async fn open(
         renewal: None,
     };
     let mut from = Vec::new();
-    for (number, side) in shuffled.sides.iter().enumerate() {
+    for (side_index, side) in shuffled.sides.iter().enumerate() {
         let fragments = fragments_of(side).into_iter();
-        let opened = fragments.map(|placed| open_producer(sql_peers, runtime, placed, number));
+        let opened = fragments.map(|placed| open_producer(sql_peers, runtime, placed, side_index));
         let opened = try_join_all(opened).await?;
         from.push(
             opened
                 .iter()
-                .map(|b| (b.node, b.number))
+                .map(|b| (b.node, b.id))
                 .collect::<Vec<_>>(),
         );
         producers.opened.extend(opened);
@@ -114,7 +114,7 @@ async fn open(
     let leased: Vec<_> = from.iter().flatten().copied().collect();
     producers.renewal = Some(Renewal::start(sql_peers.clone(), leased));
 
-    let reading = SharedReadState {
+    let read_state = SharedReadState {
         sql_peers: sql_peers.clone(),
         runtime: Arc::clone(runtime),
         txn: None,
@@ -133,7 +133,7 @@ async fn open(
     }
     let fragments = partitions.into_iter().map(|(node, partitions)| {
         open_later(
-            &reading,
+            &read_state,
             &remote_fragment(shuffled, &from, node, partitions),
         )
     });
@@ -162,11 +162,11 @@ async fn are_partials_small(
     sql_peers: &SqlPeers,
     fragments: &[OpenProducer],
 ) -> Result<bool, SqlError> {
-    let asked = fragments.iter().map(|fragment| async move {
+    let requests = fragments.iter().map(|fragment| async move {
         match ask(
             sql_peers,
             fragment.node,
-            &PeerRequest::IsAggregateSmall(fragment.number),
+            &PeerRequest::IsAggregateSmall(fragment.id),
         )
         .await?
         {
@@ -177,7 +177,7 @@ async fn are_partials_small(
             )),
         }
     });
-    Ok(try_join_all(asked)
+    Ok(try_join_all(requests)
         .await?
         .into_iter()
         .all(|is_small| is_small))
@@ -217,7 +217,7 @@ type PlacedFragment = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 /// The producers of a side, including the local one.
 fn fragments_of(side: &DistributedScan) -> Vec<PlacedFragment> {
     let local = side.local_fragment();
-    let own = (!local.spans.is_empty()).then_some((side.sql_peers.me, local, None));
+    let local = (!local.spans.is_empty()).then_some((side.sql_peers.me, local, None));
     let remote = side.remote_fragments().into_iter();
     let remote = remote.map(
         |(
@@ -229,7 +229,7 @@ fn fragments_of(side: &DistributedScan) -> Vec<PlacedFragment> {
             },
         )| (node, fragment, fragment_stats),
     );
-    remote.chain(own).collect()
+    remote.chain(local).collect()
 }
 
 /// Opens a producer on its node, or locally if that node refuses or does not respond.
@@ -239,14 +239,14 @@ async fn open_producer(
     (node, fragment, fragment_stats): PlacedFragment,
     side: usize,
 ) -> Result<OpenProducer, SqlError> {
-    let number = runtime.next_fragment_id();
+    let id = runtime.next_fragment_id();
     if let Some(fragment_stats) = &fragment_stats {
         fragment_stats.begin();
     }
-    let peer_request = PeerRequest::Open(number, fragment);
+    let peer_request = PeerRequest::Open(id, fragment);
     let mut opened = OpenProducer {
         node,
-        number,
+        id,
         fragment_stats,
         side,
     };
@@ -287,7 +287,7 @@ async fn finish(producers: &mut Producers, mut tables: Vec<SideScanStats>) -> Ve
         let Some(table) = tables.get_mut(opened.side) else {
             continue;
         };
-        match ask(&sql_peers, opened.node, &PeerRequest::Finish(opened.number)).await {
+        match ask(&sql_peers, opened.node, &PeerRequest::Finish(opened.id)).await {
             Ok(Ok((Reply::Finished(finished), _))) => {
                 let read = usize::try_from(finished.read).unwrap_or(usize::MAX);
                 table.read.fetch_add(read, Ordering::Relaxed);

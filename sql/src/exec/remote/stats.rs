@@ -62,10 +62,10 @@ pub struct Measured {
 }
 
 impl FragmentStats {
-    /// Creates empty statistics. With `planned`, fragments are only assigned, not run.
-    pub fn new(planned: bool) -> Arc<Self> {
+    /// Creates empty statistics. With `is_dry_run`, fragments are only assigned, not run.
+    pub fn new(is_dry_run: bool) -> Arc<Self> {
         Arc::new(Self {
-            is_dry_run: planned,
+            is_dry_run,
             ..Self::default()
         })
     }
@@ -73,15 +73,15 @@ impl FragmentStats {
     /// Registers a distributed scan or aggregate whose fragments count their rows in `read`.
     pub fn open(
         &self,
-        what: String,
+        title: String,
         me: NodeId,
-        here: Vec<u64>,
+        local_ranges: Vec<u64>,
         read: &Arc<AtomicUsize>,
     ) -> Arc<DistributionReport> {
         let distributed = Arc::new(DistributionReport {
-            title: what,
+            title,
             me,
-            local_ranges: here,
+            local_ranges,
             read: Arc::clone(read),
             remote_fragments: Mutex::default(),
         });
@@ -115,13 +115,13 @@ impl DistributionReport {
 
     /// Rows read on this node, including by fragments that fell back to it.
     pub fn read_here(&self) -> u64 {
-        let remote_parts = self.remote_fragments.lock();
-        let remote_parts: u64 = remote_parts
+        let fragments = self.remote_fragments.lock();
+        let read_remotely: u64 = fragments
             .iter()
             .filter_map(|fragment| fragment.measured().read)
             .sum();
         let all = self.read.load(Ordering::Relaxed) as u64;
-        all.saturating_sub(remote_parts)
+        all.saturating_sub(read_remotely)
     }
 }
 

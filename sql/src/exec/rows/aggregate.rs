@@ -30,9 +30,10 @@ pub(super) fn aggregate_impl(
 /// One aggregate of one group.
 struct Running {
     state: Box<dyn AggregateState>,
+    /// For DISTINCT, the encoded arguments so far.
     seen: Option<HashSet<Vec<u8>>>,
     /// Arguments buffered for sorting.
-    waiting: Vec<(Vec<u8>, Values)>,
+    unsorted: Vec<(Vec<u8>, Values)>,
 }
 
 struct Group {
@@ -49,7 +50,7 @@ pub struct Grouper {
     slots: Slots,
 }
 
-/// The input, keys, grouping sets and calls of an aggregation.
+/// The input, keys, arguments of each `GROUPING()` and aggregate calls of an aggregation.
 type Parts<'a> = (&'a Plan, &'a [Expr], &'a [Vec<usize>], &'a [AggCall]);
 
 fn parts(plan: &Plan) -> Result<Parts<'_>, SqlError> {
@@ -94,7 +95,7 @@ impl Grouper {
         let (_, keys, _, calls) = parts(plan)?;
         let needed = Subqueries::of(keys.iter().chain(calls.iter().flat_map(|c| &c.filter)));
         // FILTER decides whether the arguments are computed.
-        let of_calls: Vec<Subqueries<'_>> = calls
+        let call_subqueries: Vec<Subqueries<'_>> = calls
             .iter()
             .map(|c| Subqueries::of(c.args.iter().chain(c.order.iter().map(|k| &k.expr))))
             .collect();
@@ -114,7 +115,7 @@ impl Grouper {
                 .map(|k| executor.eval(k, &env))
                 .collect::<Result<Values, _>>()?;
             let mut inputs = Vec::with_capacity(calls.len());
-            for (call, own) in calls.iter().zip(&of_calls) {
+            for (call, own) in calls.iter().zip(&call_subqueries) {
                 inputs.push(executor.input(call, own, &env).await?);
             }
             for ((set, index), groups) in
@@ -166,8 +167,8 @@ impl Grouper {
                     .enumerate()
                     .map(|(i, v)| if set.contains(&i) { v } else { Datum::Null })
                     .collect();
-                for asked in grouping {
-                    let bits = asked
+                for grouping_args in grouping {
+                    let bits = grouping_args
                         .iter()
                         .fold(0, |bits, key| bits << 1 | i32::from(!set.contains(key)));
                     row.push(Datum::Int4(bits));
@@ -245,7 +246,7 @@ fn start(calls: &[AggCall]) -> Result<Vec<Running>, SqlError> {
             Ok(Running {
                 state: (aggregate_impl(call.function)?.start)(&argument_types(&call.args)),
                 seen: call.distinct.then(HashSet::new),
-                waiting: Vec::new(),
+                unsorted: Vec::new(),
             })
         })
         .collect()
@@ -289,12 +290,12 @@ impl Running {
     /// Buffers an input for sorting.
     fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
         memory_limit::track_retained(order.len() + size_of_val(args))?;
-        memory_limit::push(&mut self.waiting, (order, args.to_vec()), size_of_val(args))
+        memory_limit::push(&mut self.unsorted, (order, args.to_vec()), size_of_val(args))
     }
 
     fn finish(mut self, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
-        super::order::sort_rows(&mut self.waiting)?;
-        for (_, args) in &self.waiting {
+        super::order::sort_rows(&mut self.unsorted)?;
+        for (_, args) in &self.unsorted {
             self.state.update(args)?;
         }
         self.state.finish(cx)

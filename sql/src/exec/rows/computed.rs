@@ -1,4 +1,6 @@
 //! Produces the rows of virtual tables: the catalog, and the coordinator's view of the cluster.
+//!
+//! The coordinator is the leader of range 1, to which all nodes report.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,17 +43,17 @@ impl Executor {
                 rows(&store.node().gateway.locks().await, catalog, eval)?
             }
         };
-        let only = |row: Vec<_>| -> Values {
+        let project = |row: Vec<_>| -> Values {
             let wanted = positions.iter();
             wanted
                 .map(|p| row.get(*p).cloned().unwrap_or_default())
                 .collect()
         };
-        Ok(rows.into_iter().map(only).collect())
+        Ok(rows.into_iter().map(project).collect())
     }
 
     async fn overview(&self) -> Result<&Arc<Overview>, SqlError> {
-        let asked = self.cluster.0.get_or_try_init(|| async {
+        let fetched = self.cluster.0.get_or_try_init(|| async {
             let until = Instant::now() + TIMEOUT;
             loop {
                 if let Some(overview) = fetch_overview(&self.cx.runtime).await? {
@@ -64,7 +66,7 @@ impl Executor {
                 tokio::time::sleep(PAUSE).await;
             }
         });
-        asked.await
+        fetched.await
     }
 }
 

@@ -128,7 +128,7 @@ impl Executor {
     pub(super) async fn diff(&self, store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
         let eval = self.cx.eval.as_ref();
         let now = store.now().await?;
-        let moment = |micros: i64| {
+        let timestamp_of = |micros: i64| {
             let at = u64::try_from(micros.div_euclid(1_000)).unwrap_or(0);
             if at > now.millis() + 1_000 {
                 let message = "pontoon_diff: a moment lies in the future";
@@ -137,12 +137,12 @@ impl Executor {
             Ok(Timestamp::from_millis(at).min(now))
         };
         let (table, from, to) = match args {
-            [Datum::Oid(table), Datum::Timestamptz(from)] => (*table, moment(*from)?, now),
+            [Datum::Oid(table), Datum::Timestamptz(from)] => (*table, timestamp_of(*from)?, now),
             [
                 Datum::Oid(table),
                 Datum::Timestamptz(from),
                 Datum::Timestamptz(to),
-            ] => (*table, moment(*from)?, moment(*to)?),
+            ] => (*table, timestamp_of(*from)?, timestamp_of(*to)?),
             _ => return Err(SqlError::internal("arguments of another function")),
         };
         let mut old =
@@ -167,23 +167,23 @@ impl Executor {
                 (Some((before, _)), Some((after, _))) => before.cmp(after),
             };
             if order != Ordering::Equal || before.map(|row| row.1) != after.map(|row| row.1) {
-                let json = |side: &Option<HistoricalScan>, counts: bool| match side {
-                    Some(side) if counts => side.json(eval),
+                let json = |side: &Option<HistoricalScan>, has_row: bool| match side {
+                    Some(side) if has_row => side.json(eval),
                     _ => Ok(None),
                 };
-                let was = json(&old, order != Ordering::Greater)?;
-                let is = json(&new, order != Ordering::Less)?;
+                let old_json = json(&old, order != Ordering::Greater)?;
+                let new_json = json(&new, order != Ordering::Less)?;
                 let change = match order {
                     Ordering::Less => "delete",
                     Ordering::Greater => "insert",
                     Ordering::Equal => "update",
                 };
                 // The row may have been rewritten with the same values.
-                if was != is {
+                if old_json != new_json {
                     let json = |text: Option<String>| {
                         text.map_or(Datum::Null, |text| Datum::Json(text.into()))
                     };
-                    rows.push(vec![Datum::text(change), json(was), json(is)]);
+                    rows.push(vec![Datum::text(change), json(old_json), json(new_json)]);
                     self.reserve_rows(1, 12)?;
                 }
             }

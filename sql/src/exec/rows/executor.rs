@@ -47,8 +47,9 @@ pub struct Executor {
     /// Planned subqueries by id.
     pub(super) subplans: Mutex<HashMap<SubqueryId, Arc<SubPlan>>>,
     ctes: Mutex<HashMap<u32, CteRows>>,
-    generations: AtomicU64,
-    held: AtomicUsize,
+    next_generation: AtomicU64,
+    reserved_bytes: AtomicUsize,
+    /// The cluster overview for virtual tables, fetched at most once.
     pub(super) cluster: Cluster,
     /// Nesting depth in vectorized subqueries.
     pub(super) depth: usize,
@@ -76,8 +77,8 @@ impl Executor {
             exchange_inputs,
             subplans: Mutex::default(),
             ctes: Mutex::default(),
-            generations: AtomicU64::new(0),
-            held: AtomicUsize::new(0),
+            next_generation: AtomicU64::new(0),
+            reserved_bytes: AtomicUsize::new(0),
             cluster: Cluster::default(),
             depth,
         })
@@ -86,8 +87,8 @@ impl Executor {
     /// Accounts for rows held until the running operator ends; fails at the statement's memory limit.
     pub fn reserve_rows(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
-        let held = self.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if held > self.cx.runtime.memory_max() {
+        let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if reserved_bytes > self.cx.runtime.memory_max() {
             return Err(
                 SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
                     "The statement's rows exceed {} bytes.",
@@ -95,7 +96,7 @@ impl Executor {
                 )),
             );
         }
-        memory_limit::check_growth(held - bytes, held)
+        memory_limit::check_growth(reserved_bytes - bytes, reserved_bytes)
     }
 
     /// Evaluates an expression whose subqueries have been run.
@@ -122,12 +123,12 @@ impl Executor {
     ) -> Deep<'a, Result<Vec<Values>, SqlError>> {
         Deep::new(async move {
             self.pause().await?;
-            let before = self.held.load(Ordering::Relaxed);
+            let before = self.reserved_bytes.load(Ordering::Relaxed);
             let rows = self.run_op(plan, outer, wanted).await?;
             // Release the operator's memory. Its result must fit; a caller that keeps it accounts for it.
-            self.held.fetch_min(before, Ordering::Relaxed);
+            self.reserved_bytes.fetch_min(before, Ordering::Relaxed);
             self.reserve_rows(rows.len(), plan.columns.len())?;
-            self.held.fetch_min(before, Ordering::Relaxed);
+            self.reserved_bytes.fetch_min(before, Ordering::Relaxed);
             Ok(rows)
         })
     }
@@ -199,12 +200,12 @@ impl Executor {
                         rows.into_iter().map(|row| columns_at(&row, &order)),
                     );
                 }
-                let needed = Subqueries::of(exprs);
+                let subqueries = Subqueries::of(exprs);
                 let mut out = Vec::with_capacity(rows.len());
                 for (n, row) in rows.iter().enumerate() {
                     self.check_interrupt(n)?;
                     let env = Env::new(&slots, row, outer);
-                    let results = needed.run(self, &env).await?;
+                    let results = subqueries.run(self, &env).await?;
                     let env = env.with(&results);
                     let mut values = Vec::with_capacity(exprs.len());
                     for expr in exprs {
@@ -218,8 +219,8 @@ impl Executor {
             Op::Filter { input, conditions } => {
                 let mut rows = self.run(input, outer, None).await?;
                 let slots = Slots::new(&input.columns);
-                let needed = Subqueries::of(conditions);
-                if needed.is_empty() {
+                let subqueries = Subqueries::of(conditions);
+                if subqueries.is_empty() {
                     let (mut failed, mut n) = (None, 0);
                     rows.retain(|row| {
                         let env = Env::new(&slots, row, outer);
@@ -319,7 +320,7 @@ impl Executor {
 
     /// Sets the rows of a CTE, invalidating cached results of the subqueries that read it.
     pub fn set_cte(&self, cte: u32, rows: Vec<Values>) {
-        let generation = self.generations.fetch_add(1, Ordering::Relaxed);
+        let generation = self.next_generation.fetch_add(1, Ordering::Relaxed);
         let rows = Arc::new(rows);
         self.ctes.lock().insert(cte, CteRows { generation, rows });
     }
@@ -343,6 +344,7 @@ impl Executor {
         exprs.iter().map(|e| self.eval(e, &env)).collect()
     }
 
+    /// Calls a set-returning function.
     pub(super) async fn call_set(
         &self,
         function: &Function,
@@ -410,12 +412,12 @@ impl Executor {
     ) -> Result<Vec<Values>, SqlError> {
         let layout = self.cx.layout(&scan.table)?;
         let keys = self.keys_of(scan, outer)?;
-        let exact = scan.filter.is_empty();
+        let is_unfiltered = scan.filter.is_empty();
         let through_index = scan.through_index();
         let most = usize::try_from(wanted.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
         let options = ScanOptions {
             reverse: scan.reverse,
-            limit: wanted.filter(|_| exact),
+            limit: wanted.filter(|_| is_unfiltered),
             batch_rows: most
                 .saturating_mul(2)
                 .clamp(16, ScanOptions::default().batch_rows),
@@ -443,7 +445,7 @@ impl Executor {
                     .iter()
                     .map(|p| layout.datum(&view, *p))
                     .collect::<Result<Values, _>>()?;
-                if exact || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
+                if is_unfiltered || self.all_true(&scan.filter, &Env::new(&slots, &row, outer))? {
                     memory_limit::track_allocation(row.iter().map(Datum::estimated_memory).sum())?;
                     memory_limit::push_row(&mut out, row)?;
                     if out.len() >= wanted {
@@ -453,7 +455,7 @@ impl Executor {
             }
             self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
-        if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !exact) {
+        if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !is_unfiltered) {
             self.cx.runtime.set_row_estimate(scan.table.storage, read);
         }
         Ok(out)

@@ -63,21 +63,21 @@ impl Executor {
             let by_key = self.hash_rows(keys, &right_rows, &right_slots, outer)?;
             Some(by_key)
         };
-        let partners = BuildSide {
+        let build_side = BuildSide {
             rows: &right_rows,
             by_key,
         };
-        let mut used = vec![false; right_rows.len()];
+        let mut right_matched = vec![false; right_rows.len()];
         // Counts pairs as well as rows, because one row may be compared with a million others.
-        let mut looked_at = 0_usize;
+        let mut steps = 0_usize;
         for row in left_rows {
-            if looked_at.is_multiple_of(PAUSE_PAIRS) {
+            if steps.is_multiple_of(PAUSE_PAIRS) {
                 self.pause().await?;
             }
-            looked_at += 1;
+            steps += 1;
             let env = Env::new(&left_slots, &row, outer);
-            let candidates: Box<dyn Iterator<Item = usize> + Send + '_> = match &partners.by_key {
-                None => Box::new(0..partners.rows.len()),
+            let candidates: Box<dyn Iterator<Item = usize> + Send + '_> = match &build_side.by_key {
+                None => Box::new(0..build_side.rows.len()),
                 Some(by_key) => match self.join_key(keys, true, &env)? {
                     Some(key) => match by_key.get(&key) {
                         Some(found) => Box::new(found.iter().map(|i| *i as usize)),
@@ -89,13 +89,13 @@ impl Executor {
             let mut matched = false;
             let before = out.len();
             for i in candidates {
-                let Some(other) = partners.rows.get(i) else {
+                let Some(other) = build_side.rows.get(i) else {
                     continue;
                 };
-                if looked_at.is_multiple_of(PAUSE_PAIRS) {
+                if steps.is_multiple_of(PAUSE_PAIRS) {
                     self.pause().await?;
                 }
-                looked_at += 1;
+                steps += 1;
                 let env = Env::new(&right_slots, other, Some(&env));
                 let holds = if residual_subqueries.is_empty() {
                     self.all_true(residual, &env)?
@@ -105,7 +105,7 @@ impl Executor {
                 };
                 if holds {
                     matched = true;
-                    if let Some(flag) = used.get_mut(i) {
+                    if let Some(flag) = right_matched.get_mut(i) {
                         *flag = true;
                     }
                     if emit(*kind, &row, other, &mut out)? {
@@ -117,8 +117,8 @@ impl Executor {
             self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
         if matches!(kind, JoinType::Right | JoinType::Full) {
-            for (row, used) in right_rows.iter().zip(used) {
-                if !used {
+            for (row, right_matched) in right_rows.iter().zip(right_matched) {
+                if !right_matched {
                     let mut new = vec![Datum::Null; left.columns.len()];
                     new.extend_from_slice(row);
                     memory_limit::push_row(&mut out, new)?;

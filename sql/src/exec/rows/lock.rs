@@ -1,4 +1,4 @@
-//! FOR UPDATE and family: locks the rows that pass.
+//! FOR UPDATE, FOR SHARE and their variants: locks the rows that the input returns.
 //!
 //! A lock on a row that has changed moves the transaction's snapshot, and the statement runs again.
 
@@ -71,22 +71,22 @@ impl Executor {
                 .iter()
                 .map(|row| self.locked_key(lock, &Env::new(slots, row, None)));
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
-            let asked: Vec<Key> = keys.iter().flatten().cloned().collect();
+            let requested: Vec<Key> = keys.iter().flatten().cloned().collect();
             let wait = match lock.wait {
                 LockWait::Wait(None) => lock_wait(self.cx.eval.as_ref()),
                 wait => wait,
             };
             let before = txn.read_timestamp();
-            let got = txn.lock(&asked, lock.strength, wait).await?;
+            let locked = txn.lock(&requested, lock.strength, wait).await?;
             if txn.read_timestamp() != before {
                 return Err(rerun());
             }
-            if got.len() < asked.len() {
-                let (got, mut keys): (HashSet<Key>, _) = (got.into_iter().collect(), keys.iter());
+            if locked.len() < requested.len() {
+                let (locked, mut keys): (HashSet<Key>, _) = (locked.into_iter().collect(), keys.iter());
                 rows.retain(|_| {
                     keys.next()
                         .and_then(Option::as_ref)
-                        .is_none_or(|key| got.contains(key))
+                        .is_none_or(|key| locked.contains(key))
                 });
             }
         }

@@ -47,15 +47,15 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<(Vec<u8>, Values)>, SqlError> {
         let slots = Slots::new(columns);
-        let needed = Subqueries::of(keys.iter().map(|k| &k.expr));
+        let subqueries = Subqueries::of(keys.iter().map(|k| &k.expr));
         let mut keyed = Vec::with_capacity(rows.len());
         for (n, row) in rows.into_iter().enumerate() {
             self.check_interrupt(n)?;
             let env = Env::new(&slots, &row, outer);
-            let results = if needed.is_empty() {
+            let results = if subqueries.is_empty() {
                 Vec::new()
             } else {
-                needed.run(self, &env).await?
+                subqueries.run(self, &env).await?
             };
             let env = env.with(&results);
             let mut bytes = Vec::with_capacity(keys.len() * 10);

@@ -32,13 +32,13 @@ impl Executor {
         let mut seen = HashSet::with_capacity(rows.len());
         let mut out = Vec::new();
         let slots = Slots::new(&input.columns);
-        let needed = Subqueries::of(on);
+        let subqueries = Subqueries::of(on);
         for row in rows {
             let key = if on.is_empty() {
                 row_key(&row, &input.columns)?
             } else {
                 let env = Env::new(&slots, &row, outer);
-                let results = needed.run(self, &env).await?;
+                let results = subqueries.run(self, &env).await?;
                 self.key_of(on, &env.with(&results))?
             };
             if seen.insert(key) {

@@ -33,7 +33,7 @@ use super::executor::Executor;
 use crate::types::array::write_datum;
 
 /// Cached results per subquery at which the cache is cleared.
-const REMEMBERED_MAX: usize = 10_000;
+const CACHED_RESULTS_MAX: usize = 10_000;
 
 /// Levels of subqueries that DataFusion runs. One that fails is run again by the row engine, so the work
 /// may double at each level.
@@ -153,7 +153,7 @@ impl Executor {
         if subplan.is_cacheable {
             let mut results = subplan.results.lock();
             results.renew(&generations);
-            if results.rows.len() >= REMEMBERED_MAX {
+            if results.rows.len() >= CACHED_RESULTS_MAX {
                 results.rows.clear();
             }
             results.rows.insert(key, Arc::clone(&found));

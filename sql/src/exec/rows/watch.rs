@@ -2,6 +2,8 @@
 //!
 //! The last row of a watch has no id and carries the revision to resume from. These functions are not
 //! transactional: they return the current state.
+//!
+//! A revision is an MVCC timestamp; a watch returns the changes after the one it is given.
 
 use std::time::Duration;
 
