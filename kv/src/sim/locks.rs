@@ -233,7 +233,9 @@ fn a_retried_transaction_keeps_its_locks() {
             }
             txn.put(row.clone(), "1".into()).unwrap();
             txn.commit().await.unwrap();
-            lock(&begin(&dbs[1], 3).await, &row, short_wait).await.unwrap();
+            lock(&begin(&dbs[1], 3).await, &row, short_wait)
+                .await
+                .unwrap();
         }
     });
 }
@@ -321,7 +323,9 @@ fn a_prefetch_stops_at_the_first_locked_row() {
         assert_eq!(txn.get(&a).await.unwrap().unwrap(), "1");
         assert_eq!(txn.get(&absent).await.unwrap(), None);
         assert_eq!(by_index.get(&after_busy).await.unwrap().unwrap(), "1");
-        lock(&by_index, &after_busy, LockWait::NoWait).await.unwrap();
+        lock(&by_index, &after_busy, LockWait::NoWait)
+            .await
+            .unwrap();
         lock(&txn, &a, LockWait::NoWait).await.unwrap();
         assert_eq!(since.elapsed(), Duration::ZERO);
         txn.put(a.clone(), "2".into()).unwrap();
@@ -391,7 +395,9 @@ fn locks_go_with_a_range_to_its_next_leader() {
                 }
                 holder.rollback();
                 let waiter = begin(&dbs[2], 3).await;
-                lock(&waiter, &row, LockWait::Wait(Some(500))).await.unwrap();
+                lock(&waiter, &row, LockWait::Wait(Some(500)))
+                    .await
+                    .unwrap();
             }
         });
     }
@@ -418,4 +424,30 @@ fn a_commit_releases_remote_locks_after_its_node_becomes_leader() {
             }
         });
     }
+}
+
+#[test]
+fn a_cancelled_refresh_keeps_the_read_set() {
+    without_faults(0, |cluster| async move {
+        let (read, written) = keys_in_two_ranges();
+        let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
+        let (_, db) = leader_and_other(&dbs, &read).await;
+        for cancel_after_ms in 0..30 {
+            let txn = begin(db, 1).await;
+            txn.get(&read).await.unwrap();
+            let other = begin(db, 2).await;
+            other.put(read.clone(), Bytes::from("other")).unwrap();
+            other.commit().await.unwrap();
+
+            let refresh =
+                tokio::time::timeout(Duration::from_millis(cancel_after_ms), txn.advance());
+            assert!(!matches!(refresh.await, Ok(Ok(_))));
+            txn.put(written.clone(), Bytes::from("stale")).unwrap();
+            let committed = txn.commit().await;
+            assert!(
+                matches!(committed, Err(Error::Conflict { .. })),
+                "{cancel_after_ms} ms: {committed:?}"
+            );
+        }
+    });
 }

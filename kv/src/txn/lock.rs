@@ -127,6 +127,23 @@ impl Inner {
     }
 }
 
+/// The reads that a refresh has taken from the read set to validate them.
+///
+/// Invariant: they return if the refresh fails or is cancelled, since the transaction may still commit.
+struct ReadsInRefresh<'a> {
+    txn: &'a Txn,
+    entries: Vec<ReadEntry>,
+}
+
+impl Drop for ReadsInRefresh<'_> {
+    fn drop(&mut self) {
+        if !self.entries.is_empty() {
+            let entries = std::mem::take(&mut self.entries);
+            self.txn.inner.state.lock().reads.keep(entries);
+        }
+    }
+}
+
 impl Txn {
     /// Locks keys until the end of the transaction; returns the keys that were locked, in key order
     /// (fewer than asked only under [`LockWait::SkipLocked`]).
@@ -447,7 +464,6 @@ impl Txn {
     pub(super) async fn refresh(&self) -> Result<(), Error> {
         let reading = self.inner.gateway.router.timestamps.next().await?;
         let now = reading.at;
-        let mut entries = Vec::new();
         let options = &self.inner.options;
         if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {
             // The transaction guarantees a single snapshot, and without a read set a refresh cannot be shown
@@ -456,29 +472,28 @@ impl Txn {
                 reason: ConflictReason::ConcurrentUpdate,
             });
         }
+        let mut reads = ReadsInRefresh {
+            txn: self,
+            entries: Vec::new(),
+        };
         if self.inner.validates {
             let dependencies = {
                 let mut state = self.inner.state.lock();
-                entries = state.reads.take_for_refresh();
+                reads.entries = state.reads.take_for_refresh();
                 state.dependencies.clone()
             };
-            let valid = self.validate_upto(&entries, dependencies, reading);
-            if let Err(error) = valid.await {
-                self.inner
-                    .state
-                    .lock()
-                    .reads
-                    .put_back(entries, Timestamp::ZERO);
-                return Err(match error {
-                    Error::Conflict { .. } => Error::Conflict {
-                        reason: ConflictReason::ConcurrentUpdate,
-                    },
-                    other => other,
-                });
-            }
+            let valid = self.validate_upto(&reads.entries, dependencies, reading);
+            valid.await.map_err(|error| match error {
+                Error::Conflict { .. } => Error::Conflict {
+                    reason: ConflictReason::ConcurrentUpdate,
+                },
+                other => other,
+            })?;
         }
         let mut state = self.inner.state.lock();
-        state.reads.put_back(entries, now);
+        state
+            .reads
+            .put_back(std::mem::take(&mut reads.entries), now);
         if let Some(dependencies) = &mut state.dependencies
             && self.inner.validates
         {
