@@ -52,7 +52,7 @@ impl Binder<'_> {
         ns.add(Namespace::of_table(excluded))?;
         let level = Level::new(ns, None);
         level.clause.set(Clause::Plain("ON CONFLICT DO UPDATE"));
-        let mut set = self.assignments(t, set, &level)?;
+        let set = self.assignments(t, set, &level)?;
         let filter = match filter {
             Some(f) => {
                 let bound = self.expr(f, &level)?;
@@ -65,12 +65,13 @@ impl Binder<'_> {
         {
             return Err(SqlError::unsupported("a subquery in ON CONFLICT DO UPDATE"));
         }
-        self.regenerate(t, &mut set, &existing)?;
+        let generated = self.generated_values(t, &existing)?;
         Ok(OnConflict {
             arbiters,
             update: Some(ConflictUpdate {
                 existing,
                 set,
+                generated,
                 filter,
             }),
         })

@@ -233,8 +233,10 @@ impl Printer<'_> {
             && let Expr::Cast {
                 arg,
                 explicit: true,
+                ty: converted,
                 ..
             } = inner
+            && converted.typmod < 0
         {
             inner = arg;
         }

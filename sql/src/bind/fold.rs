@@ -19,7 +19,8 @@ pub(crate) fn statement(bound: &mut BoundStatement) {
         BoundStatement::Insert(i) => {
             rel(&mut i.source);
             if let Some(update) = i.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
-                update.set.iter_mut().for_each(|(_, e)| expr(e));
+                let values = update.set.iter_mut().chain(&mut update.generated);
+                values.for_each(|(_, e)| expr(e));
                 update.filter.iter_mut().for_each(expr);
             }
             returning(i.returning.as_mut());

@@ -566,6 +566,8 @@ pub struct ConflictUpdate {
     pub existing: Vec<(usize, Column)>,
     /// Position and new value, over `existing` and the insert's `columns` (EXCLUDED).
     pub set: Vec<(usize, Expr)>,
+    /// Position and value of the generated columns, over `existing` with `set` applied.
+    pub generated: Vec<(usize, Expr)>,
     /// WHERE.
     pub filter: Option<Expr>,
 }

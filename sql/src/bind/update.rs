@@ -162,24 +162,17 @@ impl Binder<'_> {
         let mut ns = Namespace::of_table(scope_entry(&t, alias, &returning_row));
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
-        let mut values = self.assignments(&t, set, &level)?;
-        self.regenerate(&t, &mut values, &old)?;
-        let mut exprs: Vec<(Expr, Column)> = rel
-            .output()
-            .into_iter()
-            .map(|c| (Expr::Column(c.id, c.ty), c))
-            .collect();
+        let values = self.assignments(&t, set, &level)?;
         let mut new = Vec::with_capacity(values.len());
-        for (i, e) in values {
-            let c = column(&t, i)?;
-            let column = self.new_column(c.name.as_str(), c.ty);
-            new.push((i, column.clone()));
-            exprs.push((e, column));
+        let mut source = self.with_new_values(&t, rel, values, &mut new)?;
+        // Generated columns read the results of SET, so that a volatile value is computed once.
+        let assigned = old
+            .iter()
+            .map(|old| new.iter().find(|new| new.0 == old.0).unwrap_or(old).clone());
+        let generated = self.generated_values(&t, &assigned.collect::<Vec<_>>())?;
+        if !generated.is_empty() {
+            source = self.with_new_values(&t, source, generated, &mut new)?;
         }
-        let source = Rel::Project {
-            input: Box::new(rel),
-            exprs,
-        };
         let source = self.leave_with(ctes, source)?;
         Ok(BoundUpdate {
             table: t,
@@ -189,6 +182,28 @@ impl Binder<'_> {
             returning,
             returning_row,
         })
+    }
+
+    /// Appends a column for each value to `rel`, and records it in `new` as the new value at its position.
+    fn with_new_values(
+        &mut self,
+        t: &TableDesc,
+        rel: Rel,
+        values: Vec<(usize, Expr)>,
+        new: &mut Vec<(usize, Column)>,
+    ) -> Result<Rel, SqlError> {
+        let passed = rel.output().into_iter();
+        let mut exprs: Vec<_> = passed.map(|c| (Expr::Column(c.id, c.ty), c)).collect();
+        for (position, value) in values {
+            let c = column(t, position)?;
+            let column = self.new_column(c.name.as_str(), c.ty);
+            // A generated column may have been set to DEFAULT.
+            new.retain(|(other, _)| *other != position);
+            new.push((position, column.clone()));
+            exprs.push((value, column));
+        }
+        let input = Box::new(rel);
+        Ok(Rel::Project { input, exprs })
     }
 
     /// Joins the target with the other tables of an UPDATE or DELETE; also returns their namespace.

@@ -12,7 +12,6 @@ use super::names::{Clause, Level, NamedColumn, NamedTable, Namespace};
 use super::position::strip_parens;
 use super::table_oid::TableOid;
 use super::tree::{Column, Expr, OutputColumn, Returning};
-use super::walk::children_mut;
 use crate::catalog::desc::{ColumnDesc, RelationKind, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -43,17 +42,6 @@ pub(super) fn column(t: &TableDesc, position: usize) -> Result<&ColumnDesc, SqlE
     t.columns
         .get(position)
         .ok_or_else(|| SqlError::internal("column position"))
-}
-
-/// Replaces column references with expressions.
-fn substitute(e: &mut Expr, find: &dyn Fn(super::tree::ColId) -> Option<Expr>) {
-    if let Expr::Column(id, _) = e {
-        if let Some(new) = find(*id) {
-            *e = new;
-        }
-        return;
-    }
-    children_mut(e, &mut |c| substitute(c, find));
 }
 
 /// The scope entry for a table under `alias`, over the caller's columns.
@@ -179,31 +167,19 @@ impl Binder<'_> {
         self.coerce(bound, ty, Context::Assignment, 0)
     }
 
-    /// Adds the new values of generated columns to those that are set.
-    pub(super) fn regenerate(
+    /// The positions and expressions of all generated columns, over the columns of the new `row`.
+    pub(crate) fn generated_values(
         &mut self,
         t: &TableDesc,
-        set: &mut Vec<(usize, Expr)>,
-        old: &[(usize, Column)],
-    ) -> Result<(), SqlError> {
-        let generated: Vec<(usize, String, PgType)> = t
-            .live_columns()
-            .filter_map(|(i, c)| c.generated.clone().map(|g| (i, g, c.ty)))
-            .collect();
-        set.retain(|(i, _)| !generated.iter().any(|g| g.0 == *i));
-        let mut more = Vec::new();
-        for (i, text, ty) in generated {
-            let mut e = self.generated(t, &text, ty, old)?;
-            substitute(&mut e, &|id| {
-                let position = old.iter().find(|(_, c)| c.id == id)?.0;
-                set.iter()
-                    .find(|(p, _)| *p == position)
-                    .map(|(_, e)| e.clone())
-            });
-            more.push((i, e));
+        row: &[(usize, Column)],
+    ) -> Result<Vec<(usize, Expr)>, SqlError> {
+        let mut values = Vec::new();
+        for (position, c) in t.live_columns() {
+            if let Some(text) = &c.generated {
+                values.push((position, self.generated(t, text, c.ty, row)?));
+            }
         }
-        set.extend(more);
-        Ok(())
+        Ok(values)
     }
 
     pub(super) fn returning(

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use super::decode::{BinaryDecoder, Decoder, Record, Tuple};
 use super::options::{CopyFormat, CopyOptions, Header};
-use crate::bind::tree::{ColId, Column, Expr};
+use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
@@ -18,7 +18,7 @@ use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::exec::vector::batch_size::BATCH_BYTES;
-use crate::exec::write::ByPosition;
+use crate::exec::write::{ByPosition, position_columns};
 use crate::exec::{self, ExecContext};
 use crate::parse::statement::Name;
 use crate::result::{CopySink, Outcome};
@@ -132,7 +132,9 @@ impl CopyIn {
             ))
         };
         if record.fields.len() > self.columns.len() {
-            return Err(at_line(format_error("extra data after last expected column")));
+            return Err(at_line(format_error(
+                "extra data after last expected column",
+            )));
         }
         if let Some(position) = self.columns.get(record.fields.len()) {
             let message = format!("missing data for column \"{}\"", self.name(*position));
@@ -452,15 +454,8 @@ pub(crate) fn copy_in(
     let positions = copy_columns(&table, columns)?;
     let eval = runner.eval(catalog);
     let path = Arc::clone(&runner.values.search_path);
-    let visible: Vec<Column> = table
-        .live_columns()
-        .map(|(position, c)| Column {
-            id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
-            name: Arc::from(c.name.as_str()),
-            ty: c.ty,
-        })
-        .collect();
-
+    let row = position_columns(&table);
+    let visible: Vec<Column> = row.iter().map(|(_, c)| c.clone()).collect();
     let cx = BindContext {
         catalog,
         search_path: &path,
@@ -469,14 +464,11 @@ pub(crate) fn copy_in(
         virtual_table,
     };
 
-    let (mut defaults, mut generated) = (Vec::new(), Vec::new());
+    let generated = Binder::new(&cx).generated_values(&table, &row)?;
+    let mut defaults = Vec::new();
     for (position, column) in table.live_columns() {
-        if let Some(text) = &column.generated {
-            let expr = crate::parse::expression(text)?;
-            let clause = "column generation expressions";
-            let bound = Binder::new(&cx).over_columns(&expr, &table.name, &visible, clause)?;
-            generated.push((position, bound));
-        } else if !positions.contains(&position)
+        if column.generated.is_none()
+            && !positions.contains(&position)
             && let Some(default) = column_default(catalog, &path, eval.as_ref(), column)?
         {
             defaults.push((position, default));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 
+use super::alter_column::cast_for_rewrite;
 use super::execute::Ddl;
 use super::expression::is_volatile;
 use crate::bind::check_collation;
@@ -310,10 +311,7 @@ impl Ddl {
             None => super::expression::default_text(self.catalog(), column)?
                 .unwrap_or_else(|| "NULL".to_owned()),
         };
-        Ok(format!(
-            "CAST(({text}) AS {})",
-            crate::types::format_type(column.ty, self)
-        ))
+        Ok(cast_for_rewrite(&text, column.ty))
     }
 
     /// DROP COLUMN.
@@ -378,6 +376,22 @@ impl Ddl {
         Ok(())
     }
 
+    /// A generated column that is computed from the column at `position`.
+    pub(super) fn generated_from<'t>(
+        &mut self,
+        table: &'t TableDesc,
+        position: usize,
+    ) -> Result<Option<&'t ColumnDesc>, SqlError> {
+        for (_, column) in table.live_columns() {
+            if let Some(text) = &column.generated
+                && self.columns_used(text, table)?.contains(&position)
+            {
+                return Ok(Some(column));
+            }
+        }
+        Ok(None)
+    }
+
     /// Fails if a generated column is computed from the column at `position`.
     fn check_no_generated_use(
         &mut self,
@@ -385,24 +399,19 @@ impl Ddl {
         position: usize,
         name: &Ident,
     ) -> Result<(), SqlError> {
-        for (_, other) in table.live_columns() {
-            if let Some(text) = other.generated.clone()
-                && self.columns_used(&text, table)?.contains(&position)
-                && other.name != name.value
-            {
-                return Err(SqlError::new(
-                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                    format!(
-                        "cannot drop column {} of table {} because other objects depend on it",
-                        name.value, table.name
-                    ),
-                )
-                .with_detail(format!(
-                    "column {} of table {} depends on column {} of table {}",
-                    other.name, table.name, name.value, table.name
-                ))
-                .with_hint("Drop the dependent column first."));
-            }
+        if let Some(other) = self.generated_from(table, position)? {
+            return Err(SqlError::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!(
+                    "cannot drop column {} of table {} because other objects depend on it",
+                    name.value, table.name
+                ),
+            )
+            .with_detail(format!(
+                "column {} of table {} depends on column {} of table {}",
+                other.name, table.name, name.value, table.name
+            ))
+            .with_hint("Drop the dependent column first."));
         }
         Ok(())
     }

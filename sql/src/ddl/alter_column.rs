@@ -223,22 +223,46 @@ impl Ddl {
         if let Some(column) = new.columns.get_mut(position) {
             column.ty = ty;
         }
-        for check in &table.checks {
-            // The check must still bind with the new type.
-            let expr = crate::parse::expression(&check.expr)?;
-            self.bind_check(&expr, &new.name, &new.columns).map(drop)?;
-        }
+        self.rebind_checks(&new)?;
         if in_place {
             self.change.put_table(new)?;
             return Ok(());
         }
-        // Cast without the typmod, so that overlong values are rejected rather than truncated.
-        let cast = format!(
-            "CAST(({source}) AS {})",
-            reference::type_name(PgType::new(ty.oid))
-        );
+        if using.is_some() || !is_lossless(old.ty.oid, ty.oid) {
+            self.check_not_generated_from(table, position)?;
+        }
+        let cast = cast_for_rewrite(&source, ty);
         self.rewrite(table, new, &[(position, cast)]).await?;
         self.recheck_foreign_keys(table.oid, position).await
+    }
+
+    /// Fails if rewriting the column at `position` would leave a generated column stale.
+    fn check_not_generated_from(
+        &mut self,
+        table: &TableDesc,
+        position: usize,
+    ) -> Result<(), SqlError> {
+        let Some((generated, source)) = self
+            .generated_from(table, position)?
+            .zip(table.columns.get(position))
+        else {
+            return Ok(());
+        };
+        let message = "cannot alter type of a column used by a generated column";
+        let detail = format!(
+            "Column \"{}\" is used by generated column \"{}\".",
+            source.name, generated.name
+        );
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+    }
+
+    /// Fails if a CHECK constraint does not bind with the table's new column types.
+    fn rebind_checks(&mut self, table: &TableDesc) -> Result<(), SqlError> {
+        for check in &table.checks {
+            let expr = crate::parse::expression(&check.expr)?;
+            self.bind_check(&expr, &table.name, &table.columns)?;
+        }
+        Ok(())
     }
 
     fn check_default_cast(&self, old: &ColumnDesc, ty: PgType) -> Result<(), SqlError> {
@@ -413,4 +437,22 @@ impl Ddl {
             Ok(())
         })
     }
+}
+
+/// Casts an expression to a type without its typmod, so that a rewrite rejects overlong values rather than
+/// truncating them.
+pub(super) fn cast_for_rewrite(expr: &str, ty: PgType) -> String {
+    let ty = reference::type_name(PgType::new(ty.oid));
+    format!("CAST(({expr}) AS {ty})")
+}
+
+/// Whether an assignment cast either keeps a value or fails.
+fn is_lossless(from: Oid, to: Oid) -> bool {
+    let families: [&[Oid]; 2] = [
+        &[Oid::INT2, Oid::INT4, Oid::INT8],
+        &[Oid::TEXT, Oid::VARCHAR],
+    ];
+    families
+        .iter()
+        .any(|family| family.contains(&from) && family.contains(&to))
 }

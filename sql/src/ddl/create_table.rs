@@ -149,9 +149,10 @@ pub(crate) fn query_columns(
     }
     let mut columns: Vec<ColumnDesc> = Vec::with_capacity(output.len() + 1);
     for (i, output_column) in output.iter().enumerate() {
-        let name = names
-            .get(i)
-            .map_or_else(|| output_column.name.to_string(), |ident| ident.value.clone());
+        let name = names.get(i).map_or_else(
+            || output_column.name.to_string(),
+            |ident| ident.value.clone(),
+        );
         let ty = if output_column.ty.oid == Oid::UNKNOWN {
             PgType::new(Oid::TEXT)
         } else {
@@ -221,9 +222,11 @@ impl Ddl {
             match element {
                 TableElement::Column(def) => {
                     let position = table.columns.len();
-                    let column = self
+                    let mut column = self
                         .new_column(&table.name, &table.columns, def, &mut wanted)
                         .await?;
+                    // The text follows below. Until then this shows other columns that they may not use it.
+                    column.generated = def.generated.as_ref().map(|_| String::new());
                     table.columns.push(column);
                     if let Some(expr) = &def.generated {
                         generated.push((position, expr.clone()));

@@ -47,16 +47,14 @@ impl ChildChange {
             };
             set.push((*position, value));
         }
-        for (position, column) in table.live_columns().filter(|_| !positions.is_empty()) {
-            if let Some(text) = &column.generated {
-                let value = binder.generated(table, text, column.ty, &position_columns(table))?;
-                set.push((position, value));
-            }
+        if !positions.is_empty() {
+            set.extend(binder.generated_values(table, &position_columns(table))?);
         }
         let unique = table.indexes.iter().filter(|index| index.is_unique());
         let mut unique = unique.flat_map(|index| &index.columns);
         Ok(Self {
-            changes_unique_keys: unique.any(|c| set.iter().any(|(position, _)| *position == c.column)),
+            changes_unique_keys: unique
+                .any(|c| set.iter().any(|(position, _)| *position == c.column)),
             checks: cx.runtime.checks(table, cx)?,
             set,
         })

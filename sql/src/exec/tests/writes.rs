@@ -244,6 +244,7 @@ async fn on_conflict() {
             update: Some(ConflictUpdate {
                 existing,
                 set: vec![(2, value)],
+                generated: Vec::new(),
                 filter: None,
             }),
         });

@@ -337,11 +337,23 @@ impl<'a> Arbiter<'a> {
         {
             return Ok(None);
         }
-        let mut new = old.to_vec();
-        for (position, expr) in &update.set {
-            if let Some(place) = new.get_mut(*position) {
-                *place = eval(expr, &env, cx, params)?;
+        let assign = |row: &mut [Datum], values: &[(usize, _)], env: &Env<'_>| {
+            for (position, expr) in values {
+                if let Some(place) = row.get_mut(*position) {
+                    *place = eval(expr, env, cx, params)?;
+                }
             }
+            Ok::<_, SqlError>(())
+        };
+        let mut new = old.to_vec();
+        assign(&mut new, &update.set, &env)?;
+        if !update.generated.is_empty() {
+            let (slots, assigned) = project(&update.existing, &new);
+            assign(
+                &mut new,
+                &update.generated,
+                &Env::new(&slots, &assigned, None),
+            )?;
         }
         Ok(Some(new))
     }
