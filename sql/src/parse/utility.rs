@@ -89,22 +89,15 @@ fn set_statement(name: &str, local: bool, value: Option<SetValue>) -> Statement 
     })
 }
 
+/// Whether a custom variable follows. Its prefix may be a keyword, as in `session.user_id`.
+fn at_custom_variable(p: &Parser<'_>) -> bool {
+    p.ahead(1) == &Token::Period
+}
+
 /// Parses the rest of SET.
 pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
-    if p.eat(&["transaction"]) {
-        if p.eat(&["snapshot"]) {
-            return Ok(Statement::SetSnapshot(p.string()?));
-        }
-        return Ok(Statement::SetTransaction {
-            session: false,
-            modes: modes(p)?,
-        });
-    }
-    if p.eat(&["session", "characteristics", "as", "transaction"]) {
-        return Ok(Statement::SetTransaction {
-            session: true,
-            modes: modes(p)?,
-        });
+    if at_custom_variable(p) {
+        return set_variable(p, false);
     }
     if p.eat(&["constraints"]) {
         let names = match p.eat(&["all"]) {
@@ -118,9 +111,29 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         return Ok(Statement::SetConstraints { names, deferred });
     }
     let local = p.eat(&["local"]);
-    if !local && !p.at(&["session", "authorization"]) {
+    let characteristics = ["session", "characteristics", "as", "transaction"];
+    if !local && !p.at(&["session", "authorization"]) && !p.at(&characteristics) {
         p.eat(&["session"]);
     }
+    if at_custom_variable(p) {
+        return set_variable(p, local);
+    }
+    if p.eat(&["transaction", "snapshot"]) {
+        return Ok(Statement::SetSnapshot(p.string()?));
+    }
+    let session = p.eat(&characteristics);
+    if session && local {
+        return super::table::refuse(p, "SET LOCAL SESSION CHARACTERISTICS");
+    }
+    if session || p.eat(&["transaction"]) {
+        let modes = modes(p)?;
+        return Ok(Statement::SetTransaction { session, modes });
+    }
+    set_keyword_or_variable(p, local)
+}
+
+/// Parses SET after its scope, for the settings with a syntax of their own and for all others.
+fn set_keyword_or_variable(p: &mut Parser<'_>, local: bool) -> Parse<Statement> {
     if p.eat(&["session", "authorization"]) {
         let value = if p.eat(&["default"]) {
             None
@@ -156,6 +169,11 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
         let value = SetValue::String(p.string()?);
         return Ok(set_statement("search_path", local, Some(value)));
     }
+    set_variable(p, local)
+}
+
+/// Parses `name = value, ...`.
+fn set_variable(p: &mut Parser<'_>, local: bool) -> Parse<Statement> {
     let name = variable(p)?;
     if !p.eat_token(&Token::Eq) {
         if name == "role" && !p.at(&["to"]) {
@@ -365,7 +383,7 @@ pub(super) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
         };
         CopySubject::Table(name, columns)
     };
-    let from = p.eat(&["from"]);
+    let from = matches!(subject, CopySubject::Table(..)) && p.eat(&["from"]);
     if !from {
         p.expect_words(&["to"])?;
     }
