@@ -12,7 +12,11 @@ use crate::session::{Session, StatementToRun, read_only_error};
 
 impl Session {
     /// COPY.
-    pub(crate) async fn copy(&mut self, copy: &Copy, is_whole_txn: bool) -> Result<Outcome, SqlError> {
+    pub(crate) async fn copy(
+        &mut self,
+        copy: &Copy,
+        is_whole_txn: bool,
+    ) -> Result<Outcome, SqlError> {
         if copy.file.is_some() {
             return Err(
                 SqlError::unsupported("COPY with a file of the server").with_hint(
@@ -45,7 +49,8 @@ impl Session {
                 let Some(parsed) = parsed.pop() else {
                     return Err(SqlError::internal("empty internal statement"));
                 };
-                self.copy_out(&parsed.statement, options, is_whole_txn).await
+                self.copy_out(&parsed.statement, options, is_whole_txn)
+                    .await
             }
         }
     }
@@ -56,8 +61,14 @@ impl Session {
         options: CopyOptions,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        // A write must not commit yet: without RETURNING the statement fails below.
+        let is_whole_txn = is_whole_txn && matches!(statement, Statement::Query(_));
         let outcome = self
-            .run_bound(&StatementToRun::Unprepared(statement), Arc::from([]), is_whole_txn)
+            .run_bound(
+                &StatementToRun::Unprepared(statement),
+                Arc::from([]),
+                is_whole_txn,
+            )
             .await?;
         let Outcome::Rows {
             columns, source, ..

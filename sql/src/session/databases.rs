@@ -11,6 +11,7 @@ use pontoon_kv::Txn;
 use tokio::time::{sleep, timeout};
 
 use super::state::Session;
+use super::transaction::inside_block;
 use crate::catalog::database::DatabaseDesc;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::ddl::template_name;
@@ -110,8 +111,7 @@ impl Session {
             .as_ref()
             .is_some_and(|tx| tx.block || tx.has_changed_catalog);
         if in_transaction && !matches!(command, DatabaseCommand::Rename(_)) {
-            let message = format!("{tag} cannot run inside a transaction block");
-            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+            return Err(inside_block(tag));
         }
         let (runner, catalog) = self.catalog_now().await?;
         let Ok(database) = catalog.databases.named(used) else {

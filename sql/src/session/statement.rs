@@ -365,7 +365,7 @@ impl Session {
     async fn discard(&mut self, what: DiscardWhat) -> Result<Outcome, SqlError> {
         match what {
             DiscardWhat::All => {
-                self.require_no_block("DISCARD ALL")?;
+                self.require_nothing_to_commit("DISCARD ALL")?;
                 self.rollback_work().await;
                 self.shared.temporary.discard();
                 self.portals.clear();

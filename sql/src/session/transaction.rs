@@ -77,6 +77,11 @@ fn level(isolation: Isolation) -> IsolationLevel {
 /// The modes and AS OF timestamp that AND CHAIN passes to the next transaction.
 type ChainedModes = (TransactionModes, Option<Timestamp>);
 
+pub(super) fn inside_block(what: &str) -> SqlError {
+    let message = format!("{what} cannot run inside a transaction block");
+    SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message)
+}
+
 fn not_in_block(what: &str) -> SqlError {
     SqlError::new(
         SqlState::NO_ACTIVE_SQL_TRANSACTION,
@@ -575,12 +580,23 @@ impl Session {
     /// Refuses statements that cannot run inside a block.
     pub(crate) fn require_no_block(&self, what: &str) -> Result<(), SqlError> {
         if self.in_block() {
-            return Err(SqlError::new(
-                SqlState::ACTIVE_SQL_TRANSACTION,
-                format!("{what} cannot run inside a transaction block"),
-            ));
+            return Err(inside_block(what));
         }
         Ok(())
+    }
+
+    /// Also refuses a statement that follows writes in the same query message or pipeline.
+    pub(crate) fn require_nothing_to_commit(&self, what: &str) -> Result<(), SqlError> {
+        let txn = self.transaction.as_ref().and_then(|tx| tx.txn.as_ref());
+        if txn.is_some_and(Txn::has_writes)
+            && self
+                .transaction
+                .as_ref()
+                .is_some_and(Transaction::has_begun)
+        {
+            return Err(inside_block(what));
+        }
+        self.require_no_block(what)
     }
 
     /// Refuses statements that make sense only inside a block.
