@@ -44,7 +44,8 @@ pub struct RemoteFragment {
     pub node: NodeId,
     /// The fragment.
     pub fragment: PlanFragment,
-    /// Local fallback if that node does not run it. With `None`, the request is resent to this node.
+    /// Local fallback if that node does not run it. A shuffle consumer has none: it may have taken pages
+    /// that its producers do not send again.
     pub fallback: Option<Arc<dyn ExecutionPlan>>,
     /// Statistics for EXPLAIN (DIST).
     pub fragment_stats: Option<Arc<FragmentReport>>,
@@ -157,7 +158,10 @@ pub fn in_order(
     CustomExec::plan("fragments", schema, Vec::new(), Arc::new(start))
 }
 
-fn execute(read_state: &SharedReadState, exec: &Arc<dyn ExecutionPlan>) -> Result<Batches, SqlError> {
+fn execute(
+    read_state: &SharedReadState,
+    exec: &Arc<dyn ExecutionPlan>,
+) -> Result<Batches, SqlError> {
     let stream = exec.execute(0, read_state.runtime.task_context());
     let stream = stream.map_err(crate::exec::error::from_datafusion)?;
     Ok(stream.boxed())
@@ -175,9 +179,9 @@ pub(super) fn open_later(read_state: &SharedReadState, remote: &RemoteFragment) 
     stream::once(opened).flatten().boxed()
 }
 
-/// Opens a fragment on its node, or locally if that node refuses or does not respond.
+/// Opens a fragment on its node, or its fallback if that node refuses or does not respond.
 async fn open(read_state: &SharedReadState, remote: &RemoteFragment) -> Result<Batches, SqlError> {
-    let mut cursor = Cursor {
+    let cursor = Cursor {
         node: remote.node,
         fragment_id: read_state.runtime.next_fragment_id(),
         partition: None,
@@ -189,23 +193,15 @@ async fn open(read_state: &SharedReadState, remote: &RemoteFragment) -> Result<B
         fragment_stats.begin();
     }
     let peer_request = PeerRequest::Open(cursor.fragment_id, remote.fragment.clone());
-    let mut first = cursor.page(&peer_request).await?;
-    if let Err(reason) = &first {
-        if let Some(fragment_stats) = &remote.fragment_stats {
-            fragment_stats.fallback(reason);
-        }
-        tracing::debug!(node = %remote.node, reason, "a part of a query is run here instead");
-        if let Some(fallback) = &remote.fallback {
+    let first = match (cursor.page(&peer_request).await?, &remote.fallback) {
+        (Ok(page), _) => page,
+        (Err(reason), None) => return Err(lost(cursor.node, reason)),
+        (Err(reason), Some(fallback)) => {
+            if let Some(fragment_stats) = &remote.fragment_stats {
+                fragment_stats.fallback(&reason);
+            }
+            tracing::debug!(node = %remote.node, reason, "a fragment runs locally instead");
             return execute(read_state, fallback);
-        }
-        cursor.node = read_state.sql_peers.me;
-        first = cursor.page(&peer_request).await?;
-    }
-    let first = match first {
-        Ok(page) => page,
-        Err(reason) => {
-            cursor.open = false;
-            return Err(lost(cursor.node, reason));
         }
     };
     let mut pages = Pages::of(cursor, read_state.clone());

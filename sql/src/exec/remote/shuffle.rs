@@ -51,7 +51,10 @@ pub fn shuffle(
             }
         };
         let batches = stream::once(opened).flatten();
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&stream_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&stream_schema),
+            batches,
+        )) as _)
     };
     CustomExec::plan("shuffle", schema, Vec::new(), Arc::new(start))
 }
@@ -70,6 +73,18 @@ struct Producers {
     opened: Vec<OpenProducer>,
     sql_peers: SqlPeers,
     renewal: Option<Renewal>,
+}
+
+impl Producers {
+    /// The planned node of a consumer if it has accepted a producer, or else the gateway.
+    fn place_consumer(&self, planned: NodeId) -> NodeId {
+        let has_answered = self.opened.iter().any(|producer| producer.node == planned);
+        if has_answered {
+            planned
+        } else {
+            self.sql_peers.me
+        }
+    }
 }
 
 impl Drop for Producers {
@@ -103,12 +118,7 @@ async fn open(
         let fragments = fragments_of(side).into_iter();
         let opened = fragments.map(|placed| open_producer(sql_peers, runtime, placed, side_index));
         let opened = try_join_all(opened).await?;
-        from.push(
-            opened
-                .iter()
-                .map(|b| (b.node, b.id))
-                .collect::<Vec<_>>(),
-        );
+        from.push(opened.iter().map(|b| (b.node, b.id)).collect::<Vec<_>>());
         producers.opened.extend(opened);
     }
     let leased: Vec<_> = from.iter().flatten().copied().collect();
@@ -123,7 +133,8 @@ async fn open(
         full_scan_storage: None,
     };
     let each = shuffled.partitions.iter().zip(0..);
-    let each = each.map(|(node, partition)| (*node, partition..partition + 1));
+    let each =
+        each.map(|(node, partition)| (producers.place_consumer(*node), partition..partition + 1));
     let mut partitions: Vec<(NodeId, Range<u32>)> = each.collect();
     if shuffled.operators.stage() == Some(AggregateStage::Final)
         && are_partials_small(sql_peers, &producers.opened).await?
