@@ -66,6 +66,18 @@ fn repeated_operands_are_limited() {
 }
 
 #[test]
+fn chains_of_operators_are_limited() {
+    let (_node, mut client) = start();
+    for link in [" OPERATOR(+) 1", " + CASE WHEN true THEN 1 END"] {
+        let sql = |links| format!("SELECT 0{}", link.repeat(links));
+        assert_eq!(answer(&mut client, &sql(100)), "100", "{link}");
+        assert_eq!(answer(&mut client, &sql(20_000)), "54001", "{link}");
+    }
+    let chains = nested(&format!("(@{})", "+1".repeat(400)), "0", 100);
+    assert_eq!(answer(&mut client, &format!("SELECT {chains}")), "54001");
+}
+
+#[test]
 fn a_condition_that_would_double_stays_above_its_subquery() {
     let (_node, mut client) = start();
     for form in [

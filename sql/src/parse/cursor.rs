@@ -3,6 +3,7 @@
 use sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use super::depth::Height;
 use super::keywords;
 use super::lexer::Lexed;
 use super::lexer::char_position;
@@ -42,6 +43,8 @@ pub(super) struct Parser<'a> {
     index: usize,
     /// How many statements enclose the current one.
     nesting: usize,
+    /// The greatest height among the parsed operands of the current expression.
+    pub(super) height: Height,
 }
 
 /// The folded text of an unquoted word.
@@ -59,6 +62,7 @@ impl<'a> Parser<'a> {
             tokens,
             index: 0,
             nesting: 0,
+            height: Height::default(),
         }
     }
 

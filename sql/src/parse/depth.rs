@@ -1,8 +1,8 @@
 //! Bounds on how deep a statement may nest, checked on its tokens before anything recurses.
 //!
-//! Invariant: a syntax tree that leaves this module's callers is at most [`DEPTH_MAX`] levels deep,
-//! except for chains of AND / OR, which may be [`CHAIN_MAX`] long and are only walked by loops or on
-//! a large stack.
+//! Chains of operators are parsed by a loop, which bounds their [`Height`].
+//!
+//! Invariant: recursion over a syntax tree that leaves the parser fits the stack of [`with_stack`].
 
 use sqlparser::tokenizer::Token;
 
@@ -42,6 +42,24 @@ pub fn too_repetitive() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
         .with_detail("BETWEEN, CASE, NULLIF, IN and row comparisons repeat an operand at each level of nesting.")
         .with_hint("Compute inner operands as columns of a subquery in FROM.")
+}
+
+/// The weighted number of infix and postfix operators on the longest path of an expression tree.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Height(usize);
+
+impl Height {
+    /// AND and OR weigh 1, since the binder flattens their chains.
+    const OPERATOR_WEIGHT: usize = 5;
+
+    /// Adds an operator on top.
+    pub(super) fn grow(&mut self, is_and_or: bool) -> Result<(), SqlError> {
+        self.0 += if is_and_or { 1 } else { Self::OPERATOR_WEIGHT };
+        if self.0 > CHAIN_MAX + Self::OPERATOR_WEIGHT * DEPTH_MAX {
+            return Err(too_deep());
+        }
+        Ok(())
+    }
 }
 
 /// The nesting within one pair of parentheses or brackets.

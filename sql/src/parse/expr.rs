@@ -106,7 +106,8 @@ const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 
 /// An expression whose operators all have a binding power above `min`.
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Expr> {
-    with_stack(|| {
+    let siblings = std::mem::take(&mut p.height);
+    let parsed = with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
         crate::memory_limit::track_allocation(EXPR_BYTES)?;
         let mut left = prefix(p, is_b_expr)?;
@@ -123,13 +124,16 @@ pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Exp
                 return p.unexpected();
             }
             left = infix(p, left, power, is_b_expr)?;
+            p.height.grow(power <= power::AND)?;
             if matches!(power, power::COMPARISON | power::BETWEEN) {
                 ceiling = power;
             } else if power < power::COMPARISON {
                 ceiling = u8::MAX;
             }
         }
-    })
+    });
+    p.height = p.height.max(siblings);
+    parsed
 }
 
 /// How strongly the next token binds as an infix or postfix operator.

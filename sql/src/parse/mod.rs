@@ -26,6 +26,6 @@ mod type_name;
 pub mod user_type;
 mod utility;
 
-pub use split::{expression, query_text, split, type_text};
+pub use split::{expression, query_text, split};
 pub use statement::{Parsed, Statement};
 pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

@@ -104,12 +104,6 @@ pub fn query_text(sql: &str) -> Result<Box<Query>, SqlError> {
     run(sql, &tokens, super::query::query)
 }
 
-/// Parses a standalone type name, such as `regtype` input.
-pub fn type_text(sql: &str) -> Result<sqlparser::ast::DataType, SqlError> {
-    let tokens = lex(sql)?;
-    run(sql, &tokens, super::type_name::type_name)
-}
-
 /// Runs a parser over all tokens of one statement.
 fn run<T>(
     sql: &str,
