@@ -344,7 +344,7 @@ impl Interpreter<'_> {
                     .map(|e| {
                         let (ty, value) = (e.ty(), self.eval(e)?);
                         // A record field has no typmod, so the value carries its blank padding.
-                        let value = match ty.blanks() {
+                        let value = match ty.padded_width() {
                             Some(width) => with_blanks(&value, width),
                             None => value,
                         };
@@ -430,7 +430,7 @@ impl Interpreter<'_> {
             Expr::Array { items, .. } if is_worth_hashing(items.len()) => {
                 elements.of_constants(ty, || {
                     let constants = items.iter().map(|item| match item {
-                        Expr::Const(value, _) => Some(value),
+                        Expr::Const(value, ty) if !is_array(ty.oid) => Some(value),
                         _ => None,
                     });
                     constants.collect()

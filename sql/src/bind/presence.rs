@@ -55,7 +55,9 @@ pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> E
             whens,
             otherwise: Some(row),
             ..
-        } if matches!(*row, Expr::Row(_, Some(_))) => {
+        } if matches!(*row, Expr::Row(_, Some(_)))
+            && matches!(whens[..], [(_, Expr::Const(Datum::Null, _))]) =>
+        {
             let row = map_row(*row, f);
             let ty = PgType::new(row.ty().oid);
             let null = |(test, _)| (test, Expr::Const(Datum::Null, ty));

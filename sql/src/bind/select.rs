@@ -348,7 +348,8 @@ impl Binder<'_> {
             .iter()
             .map(|c| {
                 let name = super::deparse::identifier(&c.name);
-                let table = level.ns.tables.iter().find(|t| {
+                let levels = std::iter::successors(Some(level), |level| level.parent);
+                let table = levels.flat_map(|level| &level.ns.tables).find(|t| {
                     !t.alias.is_empty()
                         && t.columns
                             .iter()
@@ -610,7 +611,10 @@ impl Binder<'_> {
             let expr = project(self, key.expr, &mut exprs);
             keys.push(SortKey { expr, ..key });
         }
-        let on: Vec<Expr> = on.into_iter().map(|e| project(self, e, &mut exprs)).collect();
+        let on: Vec<Expr> = on
+            .into_iter()
+            .map(|e| project(self, e, &mut exprs))
+            .collect();
         let (locks, table_keys) = self.row_locks(tail, level, &mut exprs)?;
         let mut rel = Rel::Project {
             input: Box::new(rel),

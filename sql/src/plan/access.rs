@@ -134,7 +134,10 @@ fn recognise(
                 return None;
             }
             let term = match array.as_ref() {
-                Expr::Array { items, .. } => KeyTerm::AnyOf(items.clone()),
+                // The items of a multidimensional array are arrays.
+                Expr::Array { items, ty } if items.iter().all(|item| item.ty().oid != ty.oid) => {
+                    KeyTerm::AnyOf(items.clone())
+                }
                 other => KeyTerm::AnyElement(other.clone()),
             };
             Some((position, ColumnConstraint::Term(term)))
@@ -159,8 +162,10 @@ pub fn choose(
     conditions: &mut Vec<Expr>,
     table_rows: f64,
 ) -> (Access, f64) {
-    let bounds: Vec<Option<(usize, ColumnConstraint)>> =
-        conditions.iter().map(|c| recognise(c, scan_columns)).collect();
+    let bounds: Vec<Option<(usize, ColumnConstraint)>> = conditions
+        .iter()
+        .map(|c| recognise(c, scan_columns))
+        .collect();
     let mut best: Option<(f64, f64, Candidate)> = None;
     let primary = std::iter::once(None);
     for index in primary.chain(

@@ -135,16 +135,15 @@ fn decorrelate(
             _ => break,
         }
     }
-    if !free::of_rel(rel).is_disjoint(outer) {
-        return None;
-    }
     let core = rel.clone();
-    Some(if uncorrelated.is_empty() {
+    let right = if uncorrelated.is_empty() {
         core
     } else {
         Rel::Filter {
             input: Box::new(core),
             predicate: Expr::And(uncorrelated),
         }
-    })
+    };
+    // An inlined projection may have brought outer columns into the filter.
+    free::of_rel(&right).is_disjoint(outer).then_some(right)
 }
