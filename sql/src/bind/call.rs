@@ -200,7 +200,8 @@ fn push_named<'q>(name: &str, e: &'q Ast, out: &mut CallParts<'q>) -> Result<(),
     }
     let next = out.args.len();
     match out.args.get_mut(index) {
-        Some(slot) => *slot = e,
+        Some(slot) if std::ptr::eq(*slot, &*ZERO) => *slot = e,
+        Some(_) => return Err(missing()),
         None if index == next => out.args.push(e),
         None => {
             return Err(SqlError::unsupported("named arguments in another order").at(out.position));

@@ -34,7 +34,10 @@ fn char_order(args: &[Datum]) -> Ordering {
 
 fn instant(cx: &dyn EvalContext, value: &Datum, zoned: bool) -> i128 {
     let local = match value {
-        Datum::Date(DATE_INFINITY) => return i128::from(INFINITY),
+        // Finite dates reach beyond the range of timestamps.
+        Datum::Date(DATE_INFINITY) | Datum::Timestamp(INFINITY) | Datum::Timestamptz(INFINITY) => {
+            return i128::MAX;
+        }
         Datum::Date(DATE_NEG_INFINITY) => return i128::from(NEG_INFINITY),
         Datum::Date(v) => i128::from(*v) * i128::from(DAY),
         Datum::Timestamptz(v) => return i128::from(*v),
@@ -42,7 +45,7 @@ fn instant(cx: &dyn EvalContext, value: &Datum, zoned: bool) -> i128 {
         _ => return 0,
     };
     match i64::try_from(local) {
-        Ok(micros) if zoned && micros != INFINITY && micros != NEG_INFINITY => {
+        Ok(micros) if zoned && micros != NEG_INFINITY => {
             local - i128::from(cx.time_zone().offset_of_local(micros)) * 1_000_000
         }
         _ => local,

@@ -378,7 +378,12 @@ fn make_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn make_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let zone = if a.len() > 6 {
-        Zone::parse(a.text(6)?)?
+        let name = a.text(6)?;
+        match Zone::parse(name)? {
+            // Unlike in AT TIME ZONE, a bare offset counts eastwards.
+            Zone::Fixed(offset) if name.starts_with(['+', '-']) => Zone::Fixed(-offset),
+            zone => zone,
+        }
     } else {
         cx.time_zone()
     };

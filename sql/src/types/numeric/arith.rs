@@ -155,9 +155,9 @@ impl Numeric {
                 .ok()
                 .and_then(pow10_i128)
                 .and_then(|p| a.checked_mul(p))
-            && *b != 0
+            && let Some(quotient) = a.checked_div(*b)
         {
-            let (quotient, rest) = (a / b, a % b);
+            let rest = a % b;
             let up = rest.unsigned_abs() >= b.unsigned_abs() - rest.unsigned_abs();
             let step = if (a < 0) == (*b < 0) { 1 } else { -1 };
             return Ok(Self::new(

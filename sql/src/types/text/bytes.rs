@@ -56,10 +56,6 @@ fn base64_encode(bytes: &[u8]) -> String {
     let (mut line, mut steps) = (0, InterruptCounter::default());
     for chunk in bytes.chunks(3) {
         steps.checkpoint();
-        if line >= 76 {
-            out.push('\n');
-            line = 0;
-        }
         let at = |i: usize| u32::from(chunk.get(i).copied().unwrap_or(0));
         let word = (at(0) << 16) | (at(1) << 8) | at(2);
         for i in 0..4 {
@@ -71,6 +67,10 @@ fn base64_encode(bytes: &[u8]) -> String {
             });
         }
         line += 4;
+        if line >= 76 && chunk.len() == 3 {
+            out.push('\n');
+            line = 0;
+        }
     }
     out
 }
@@ -273,6 +273,7 @@ fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> Value {
     require_utf8(a.text(1)?)?;
     let bytes = a.bytes(0)?;
     match std::str::from_utf8(bytes) {
+        Ok(text) if let Some(at) = text.find('\0') => Err(invalid_utf8(bytes, at)),
         Ok(text) => Ok(Datum::text(text)),
         Err(e) => Err(invalid_utf8(bytes, e.valid_up_to())),
     }
@@ -296,11 +297,12 @@ pub(super) fn literal(text: &str) -> String {
     out
 }
 fn quote_literal(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::text(literal(&io::to_text(
-        a.datum(0),
-        Oid::INVALID,
-        cx,
-    ))))
+    let text = match a.datum(0) {
+        // The value is cast to text, which differs from the output of a boolean.
+        Datum::Bool(value) => value.to_string(),
+        value => io::to_text(value, Oid::INVALID, cx),
+    };
+    Ok(Datum::text(literal(&text)))
 }
 fn quote_nullable(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.datum(0).is_null() {
