@@ -353,7 +353,10 @@ mod tests {
         assert_eq!(ended(&cancelled), "canceling statement due to user request");
         let late = "canceling statement due to statement timeout";
         assert_eq!(ended(&timed_out), late);
-        assert_eq!(ended(&disconnected), "canceling statement due to user request");
+        assert_eq!(
+            ended(&disconnected),
+            "canceling statement due to user request"
+        );
         assert!(check().is_ok(), "it is over");
     }
 

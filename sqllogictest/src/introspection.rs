@@ -171,7 +171,10 @@ fn compare(outcome: &Outcome, entry: &Value, sql: &str) -> Result<(), ReplayMism
     let Some(rows) = entry.get("rows").and_then(Value::as_array) else {
         let expected_rows = entry.get("n").and_then(Value::as_u64).unwrap_or(0);
         return if outcome.rows.is_empty() && expected_rows > 0 {
-            Err(("no rows".to_owned(), format!("expected about {expected_rows} rows")))
+            Err((
+                "no rows".to_owned(),
+                format!("expected about {expected_rows} rows"),
+            ))
         } else {
             Ok(())
         };

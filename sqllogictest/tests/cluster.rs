@@ -341,14 +341,14 @@ fn any_node_answers() {
     let host = cluster.nodes[0].rpc_address();
     let said = run(&["node", "decommission", "n2", "--insecure", "--host", &host]);
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
-    assert_eq!(cluster.nodes[1].wait_for_end().unwrap(), Some(0));
+    assert_eq!(cluster.nodes[1].wait_for_exit().unwrap(), Some(0));
     assert!(cluster.ranges().iter().all(|range| !range.contains("n2")));
     let mut four = cluster.client(3);
     let left = four.scalar("SELECT count(*) FROM inventory").unwrap();
     assert_eq!(left.as_deref(), Some("100"));
     // A graceful restart transfers the node's leaderships.
     cluster.nodes[0].terminate().unwrap();
-    assert_eq!(cluster.nodes[0].wait_for_end().unwrap(), Some(0));
+    assert_eq!(cluster.nodes[0].wait_for_exit().unwrap(), Some(0));
     let left = retry(|| {
         let mut client = Client::connect(&cluster.nodes[2].address())?;
         client.scalar("SELECT count(*) FROM inventory")

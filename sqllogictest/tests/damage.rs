@@ -158,7 +158,7 @@ fn a_flipped_bit_never_makes_an_answer_wrong() {
         .unwrap();
     // Some of it is in tables of the store, some in its journal, some in the log only.
     node.terminate().unwrap();
-    node.wait_for_end().unwrap();
+    node.wait_for_exit().unwrap();
     node.start_again().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client

@@ -125,7 +125,12 @@ fn sigterm_ends_sessions_with_a_word_and_the_process_with_0() {
         assert_eq!(error.severity, "FATAL", "{error}");
         assert!(is_ended(client));
     }
-    assert_eq!(node.wait_for_end().unwrap(), Some(0), "{}", node.log_tail());
+    assert_eq!(
+        node.wait_for_exit().unwrap(),
+        Some(0),
+        "{}",
+        node.log_tail()
+    );
     node.start_again().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     let rows = client.scalar("SELECT count(*) FROM t").unwrap();
@@ -344,7 +349,7 @@ fn the_log_is_quiet_and_on_request_json() {
     json.terminate().unwrap();
     assert_eq!(unasked_error(&mut client).code, "57P01");
     let mut json = json;
-    json.wait_for_end().unwrap();
+    json.wait_for_exit().unwrap();
     let log = json.whole_log();
     let lines: Vec<serde_json::Value> = log
         .lines()

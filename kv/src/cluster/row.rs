@@ -81,9 +81,7 @@ impl NodeRow {
     /// Formats the locality as on the command line.
     pub fn locality_text(&self) -> String {
         let tiers = self.locality.iter();
-        let tiers: Vec<String> = tiers
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect();
+        let tiers: Vec<String> = tiers.map(|(key, value)| format!("{key}={value}")).collect();
         tiers.join(",")
     }
 }

@@ -306,7 +306,7 @@ mod tests {
         let secrets = [
             keys::authority_key(),
             keys::join_token_key(&[7; 32]),
-            keys::admission_key(3),
+            keys::used_token_key(3),
         ];
         for key in secrets.iter().chain([&keys::next_node_key()]) {
             assert_eq!(Topic::of(key), None);

@@ -409,7 +409,8 @@ impl LockTable {
         }
         let mut rows = self.rows.lock();
         let first_locked = rows.rows.range::<Bytes, _>(first..=last).next();
-        let before = first_locked.map_or(keys.len(), |(row, _)| keys.partition_point(|key| key < row));
+        let before =
+            first_locked.map_or(keys.len(), |(row, _)| keys.partition_point(|key| key < row));
         let free = keys.get(..before).unwrap_or_default();
         let free = free
             .get(..rows.key_runs.free_prefix_len(owner.txn, free))

@@ -67,7 +67,8 @@ impl Coordinator {
         let mut changed = Vec::new();
         for report in &node_report.leads {
             let version = (report.descriptor.generation, report.membership.position);
-            if report.settled && published_versions.get(&report.descriptor.range) != Some(&version) {
+            if report.settled && published_versions.get(&report.descriptor.range) != Some(&version)
+            {
                 changed.push((report, version));
             }
         }
@@ -105,7 +106,8 @@ impl Coordinator {
             txn.rollback();
         }
         let changed = changed.into_iter();
-        published_versions.extend(changed.map(|(report, version)| (report.descriptor.range, version)));
+        published_versions
+            .extend(changed.map(|(report, version)| (report.descriptor.range, version)));
         Ok(())
     }
 
@@ -130,7 +132,9 @@ impl Coordinator {
                     }
                     Some(Err(PeerError::Refused(Refusal::NotLeader(leader)))) => {
                         let redirect = leader.map(|leader| leader.place.node);
-                        self.router.coordinator_hint.redirected(&recipient, redirect);
+                        self.router
+                            .coordinator_hint
+                            .redirected(&recipient, redirect);
                         return;
                     }
                     _ => {

@@ -355,7 +355,9 @@ impl NodeReports {
             let since = inner.missing.get(location);
             since.is_some_and(|since| now.saturating_sub(*since) >= MISSING_GRACE)
         };
-        let found = missing.into_iter().filter(|(location, _)| is_past_grace(location));
+        let found = missing
+            .into_iter()
+            .filter(|(location, _)| is_past_grace(location));
         found.map(|((node, ..), opening)| (node, opening)).collect()
     }
 }

@@ -120,7 +120,10 @@ impl Coordinator {
             report_changes: self.node_reports.report_changes(),
             at: now,
         };
-        if last_plan.as_ref().is_some_and(|before| before.holds(&version)) {
+        if last_plan
+            .as_ref()
+            .is_some_and(|before| before.holds(&version))
+        {
             return Ok(());
         }
         *last_plan = Some(version);

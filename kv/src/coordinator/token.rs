@@ -127,7 +127,7 @@ pub(super) async fn use_token(
     let now_ms = txn.start_timestamp().millis();
     let (unused, used) = (
         keys::join_token_key(token),
-        keys::admission_key(store_nonce),
+        keys::used_token_key(store_nonce),
     );
     let (unused, used) = (Bytes::from(unused), Bytes::from(used));
     if let Some(stored) = txn.get(&unused).await? {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use pontoon_raft::{LogPosition, ReplicaId};
 
-use crate::cluster::{Answer, Call};
+use crate::cluster::{Answer, Call, OpenReplica};
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::oracle::OracleReading;
@@ -53,22 +54,12 @@ impl Node {
             Call::RelayedHeartbeat(report) => {
                 self.coordinator.receive_report(report).map(Answer::View)
             }
-            Call::Open(request) => {
-                let store = Arc::clone(&self.store);
-                let open = async move { store.open_member(&request).await };
-                let opened = self.router.runtime.run_to_completion(open).await?;
-                Ok(opened.map_or(Answer::Closed, Answer::Opened))
-            }
+            Call::Open(request) => self.open_replica(request).await,
             Call::Close {
                 range,
                 replica,
                 membership,
-            } => {
-                let store = Arc::clone(&self.store);
-                let close = async move { store.close_member(range, replica, membership).await };
-                self.router.runtime.run_to_completion(close).await?;
-                Ok(Answer::Done)
-            }
+            } => self.close_replica(range, replica, membership).await,
             Call::Change(change) => Box::pin(self.store.change(change))
                 .await
                 .map(|()| Answer::Done),
@@ -78,7 +69,11 @@ impl Node {
             }
             Call::IsMerged { range } => Ok(Answer::Merged(self.store.is_merged(range)?)),
             Call::Overview => self.coordinator.overview().await.map(Answer::Overview),
-            Call::Watch(request) => self.metadata.watch_local(&request).await.map(Answer::Watched),
+            Call::Watch(request) => self
+                .metadata
+                .watch_local(&request)
+                .await
+                .map(Answer::Watched),
             Call::SetNodeState { node, state } => {
                 self.coordinator.set_node_state(node, state).await?;
                 Ok(Answer::Done)
@@ -119,6 +114,25 @@ impl Node {
                 Ok(Answer::Drained(remaining as u64))
             }
         }
+    }
+
+    async fn open_replica(&self, request: OpenReplica) -> Result<Answer, Refusal> {
+        let store = Arc::clone(&self.store);
+        let open = async move { store.open_member(&request).await };
+        let opened = self.router.runtime.run_to_completion(open).await?;
+        Ok(opened.map_or(Answer::Closed, Answer::Opened))
+    }
+
+    async fn close_replica(
+        &self,
+        range: u64,
+        replica: ReplicaId,
+        removed_at: Option<LogPosition>,
+    ) -> Result<Answer, Refusal> {
+        let store = Arc::clone(&self.store);
+        let close = async move { store.close_member(range, replica, removed_at).await };
+        self.router.runtime.run_to_completion(close).await?;
+        Ok(Answer::Done)
     }
 }
 

@@ -76,7 +76,9 @@ impl Node {
         let mut tasks = node.store.start_tasks(events);
         tasks.extend([
             runtime.spawn(txn::sweep_abandoned(Arc::downgrade(&node.gateway))),
-            runtime.spawn(txn::expire_lock_state(Arc::downgrade(&node.gateway))),
+            runtime.spawn(txn::remove_stale_session_locks(Arc::downgrade(
+                &node.gateway,
+            ))),
             runtime.spawn(coordinator::send_heartbeats(Arc::downgrade(
                 &node.coordinator,
             ))),

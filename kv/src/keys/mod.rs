@@ -51,12 +51,12 @@ pub(crate) use space::is_watched;
 pub use space::{
     ADDRESS, ADMISSION, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS,
     JOIN_TOKEN, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK,
-    SETTING, SQL_STATE, SYSTEM_MIN, TABLE, USER_MIN, address_key, address_span, admission_key,
-    admission_span, authority_key, catalog_prefix, decode_table_prefix, index_span, jobs_prefix,
-    join_token_key, join_token_span, next_node_key, next_range_key, next_replica_key, node_key,
-    node_span, pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span,
-    probe_key, session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
-    sql_state_prefix, system_span, table_prefix, table_span, user_span,
+    SETTING, SQL_STATE, SYSTEM_MIN, TABLE, USER_MIN, address_key, address_span, admission_span,
+    authority_key, catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key,
+    join_token_span, next_node_key, next_range_key, next_replica_key, node_key, node_span,
+    pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span, probe_key,
+    session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
+    sql_state_prefix, system_span, table_prefix, table_span, used_token_key, user_span,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

@@ -162,7 +162,7 @@ pub fn join_token_span() -> Span {
 }
 
 /// The join token that a node used; `store_nonce` is the random id of its store.
-pub fn admission_key(store_nonce: u64) -> Vec<u8> {
+pub fn used_token_key(store_nonce: u64) -> Vec<u8> {
     with_id(ADMISSION, store_nonce)
 }
 

@@ -55,7 +55,8 @@ pub fn collect(
                 progress.next = Some(history);
                 return Ok(progress);
             }
-            let is_shadowed = newest(engine, &key)?.is_none_or(|newest| newest.commit <= safe_point);
+            let is_shadowed =
+                newest(engine, &key)?.is_none_or(|newest| newest.commit <= safe_point);
             current = Some((key.clone(), is_shadowed));
         }
         progress.seen += 1 + (history.len() + stored.len()) / ENTRY_BYTES;

@@ -225,9 +225,8 @@ mod tests {
                 scope.spawn(for_catalog_change),
             ];
             let taken: Vec<Vec<OracleReading>> = taking.map(|thread| thread.join().unwrap()).into();
-            let catalog_changed_at: Vec<Vec<Timestamp>> = changing
-                .map(|thread| thread.join().unwrap())
-                .into();
+            let catalog_changed_at: Vec<Vec<Timestamp>> =
+                changing.map(|thread| thread.join().unwrap()).into();
             (taken.concat(), catalog_changed_at.concat())
         });
         let mut catalog_changed_at = catalog_changed_at;

@@ -52,7 +52,11 @@ impl Colocation {
 
     /// The moving range, if neither range needs repair.
     pub(super) fn ready<'r>(&self, healthy: &[&'r RangeReport]) -> Option<&'r RangeReport> {
-        let find = |range_id| healthy.iter().find(|range| range.descriptor.range == range_id);
+        let find = |range_id| {
+            healthy
+                .iter()
+                .find(|range| range.descriptor.range == range_id)
+        };
         find(self.other)?;
         find(self.range).copied()
     }
@@ -109,13 +113,12 @@ fn colocation_step(
         range.settled && !planner_input.changing.contains(&range.descriptor.range)
     };
     // A range in mid-change cannot be judged; a later round checks it.
-    (!is_settled(moving) || !is_settled(other) || is_stable(plan, (moving, other), replica_move)).then_some(
-        Colocation {
+    (!is_settled(moving) || !is_settled(other) || is_stable(plan, (moving, other), replica_move))
+        .then_some(Colocation {
             range: moving.descriptor.range,
             other: other.descriptor.range,
             replica_move,
-        },
-    )
+        })
 }
 
 /// How many voters a range has, or is about to have.

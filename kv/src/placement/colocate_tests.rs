@@ -105,7 +105,11 @@ fn ranges_are_colocated_only_if_they_can_merge() {
     unknown.planner_input.ranges[2].bytes = 0;
     assert_not_moved(unknown);
     let mut pinned_split = model();
-    let start = pinned_split.planner_input.ranges[2].descriptor.span.start.clone();
+    let start = pinned_split.planner_input.ranges[2]
+        .descriptor
+        .span
+        .start
+        .clone();
     pinned_split.planner_input.pinned_splits.insert(start);
     assert_not_moved(pinned_split);
 }

@@ -96,7 +96,8 @@ impl FullDisks {
         self.view.nodes.iter().any(|status| {
             let (row, node) = (&status.row, status.row.place.node);
             let is_in_service = status.alive && row.state == NodeState::Active && row.roles.data;
-            let has_space = status.usage.free_bytes / 2 > free_on_full && !self.notices.contains_key(&node);
+            let has_space =
+                status.usage.free_bytes / 2 > free_on_full && !self.notices.contains_key(&node);
             is_in_service && has_space && !old_voters.contains(&node)
         })
     }

@@ -67,7 +67,8 @@ impl NodeLoad {
     /// by enough that measurement noise cannot reverse the move.
     fn reduces_imbalance(self, other: u64, moved_load: u64) -> bool {
         self.significant_excess(other).is_some_and(|excess| {
-            moved_load > (excess / 10).min(self.small_move_threshold()) && moved_load < excess / 3 * 2
+            moved_load > (excess / 10).min(self.small_move_threshold())
+                && moved_load < excess / 3 * 2
         })
     }
 
@@ -75,7 +76,8 @@ impl NodeLoad {
     fn justifies_move(self, other: u64, moved_load: u64) -> bool {
         self.significant_excess(other).is_some_and(|excess| {
             let is_large = excess > LOAD_MIN * 2 && excess > self.requests / 2;
-            is_large && moved_load > (excess / 5).min(self.small_move_threshold())
+            is_large
+                && moved_load > (excess / 5).min(self.small_move_threshold())
                 && moved_load < excess / 5 * 3
         })
     }
@@ -267,7 +269,8 @@ impl<'a> Plan<'a> {
             return Vec::new();
         };
         let add_step = (range, ChangeKind::Add(node), REASON_ADD);
-        let (target_replicas, source_replicas) = (self.replica_count(node), self.replica_count(displaced));
+        let (target_replicas, source_replicas) =
+            (self.replica_count(node), self.replica_count(displaced));
         if target_replicas < source_replicas {
             return vec![add_step];
         }

@@ -47,7 +47,10 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
         }
         let (from, to) = (NodeId(*from), NodeId(*to));
         let range = &model.planner_input.ranges[at];
-        assert_eq!(objection_to(&model, range, OperatorAction::Move { from, to }), "");
+        assert_eq!(
+            objection_to(&model, range, OperatorAction::Move { from, to }),
+            ""
+        );
         let number = range.descriptor.range;
         model
             .planner_input

@@ -557,7 +557,12 @@ impl<'a> Plan<'a> {
                     .iter()
                     .map(|o| common_tiers(node_state.status, o))
                     .sum();
-                (!is_preferred_voter, shared_tiers, node_state.replicas, **node)
+                (
+                    !is_preferred_voter,
+                    shared_tiers,
+                    node_state.replicas,
+                    **node,
+                )
             })
             .map(|(node, _)| *node)
             .or_else(|| self.last_resort(range))

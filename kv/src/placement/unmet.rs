@@ -14,7 +14,10 @@ pub fn unmet(rule: &Rule, span: &Span, overview: &Overview) -> Option<String> {
     let mut violation = None;
     for range in ranges {
         let range_span = &range.descriptor.span;
-        unreported = unreported.iter().flat_map(|part| part.without(range_span)).collect();
+        unreported = unreported
+            .iter()
+            .flat_map(|part| part.without(range_span))
+            .collect();
         violation = violation.or_else(|| first_violation(rule, range, &overview.view.nodes));
     }
     if !unreported.is_empty() {

@@ -58,7 +58,10 @@ impl Replica {
         let until = self.runtime.monotonic() + TIMEOUT;
         let index = at.map_or(0, |at| at.index);
         loop {
-            if let Some(closed) = self.state().advance_closed_timestamp(upto, index, generation) {
+            if let Some(closed) = self
+                .state()
+                .advance_closed_timestamp(upto, index, generation)
+            {
                 return closed;
             }
             if self.runtime.monotonic() >= until {

@@ -149,7 +149,7 @@ fn encodings_are_as_pinned() {
         keys::node_key(1),
         keys::authority_key(),
         keys::join_token_key(&[1; 32]),
-        keys::admission_key(1),
+        keys::used_token_key(1),
         keys::setting_key("k"),
     ] {
         samples.add("system key", key);

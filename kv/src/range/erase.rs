@@ -42,7 +42,8 @@ pub(crate) fn holds_bytes(
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
     let _guard = state.write_mutex.lock();
     let (engine, descriptor) = (&*state.engine, state.descriptor());
-    let is_ready = descriptor.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
+    let is_ready =
+        descriptor.frozen.is_none() && state.is_initialized() && state.safe_point() >= at;
     if !is_ready || !span.covers(&descriptor.span) || !holds_bytes(engine, &descriptor.span, 1)? {
         return Ok(false);
     }

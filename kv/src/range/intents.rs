@@ -80,13 +80,16 @@ impl IntentRuns {
         let from = self.around(&span.start).unwrap_or(&span.start);
         let bounds = (Bound::Included(from), Bound::Excluded(&span.end));
         let overlapping = (*from < span.end).then(|| self.by_first.range::<Bytes, _>(bounds));
-        overlapping.into_iter().flatten().filter_map(|(first, key_run)| {
-            let all = Span {
-                start: first.clone(),
-                end: after(&key_run.last),
-            };
-            all.intersection(span)
-        })
+        overlapping
+            .into_iter()
+            .flatten()
+            .filter_map(|(first, key_run)| {
+                let all = Span {
+                    start: first.clone(),
+                    end: after(&key_run.last),
+                };
+                all.intersection(span)
+            })
     }
 
     /// The first key of a run that overlaps `first..=last`.
@@ -126,7 +129,13 @@ impl IntentIndex {
         self.by_key.len() + self.compressed_count
     }
 
-    fn add_run(&mut self, start: Timestamp, primary: &Bytes, keys: (Bytes, Bytes), unresolved: usize) {
+    fn add_run(
+        &mut self,
+        start: Timestamp,
+        primary: &Bytes,
+        keys: (Bytes, Bytes),
+        unresolved: usize,
+    ) {
         let key_runs = self.key_runs.entry(start).or_insert_with(|| IntentRuns {
             primary: primary.clone(),
             by_first: BTreeMap::new(),

@@ -165,7 +165,8 @@ impl Samples {
 
     fn split_key(&mut self) -> Option<Bytes> {
         let has_enough_samples = |c: &&SplitCandidate| c.below + c.above >= SAMPLES_MIN;
-        let SplitCandidate { key, below, above } = self.candidate.as_ref().filter(has_enough_samples)?;
+        let SplitCandidate { key, below, above } =
+            self.candidate.as_ref().filter(has_enough_samples)?;
         let even = (*below).min(*above) >= (below + above) / SIDE_DIVISOR;
         let found = even.then(|| key.clone());
         self.candidate = None;

@@ -41,7 +41,8 @@ impl LocalReplicas {
             generation, span, ..
         } = replica.state().descriptor();
         let mut index = self.index.write();
-        index.by_start
+        index
+            .by_start
             .retain(|_, known| known.state().range != range);
         if generation > 0 {
             index.by_start.insert(span.start, Arc::clone(&replica));
@@ -52,7 +53,8 @@ impl LocalReplicas {
     /// Forgets the replica of a range.
     pub fn remove(&self, range: u64) {
         let mut index = self.index.write();
-        index.by_start
+        index
+            .by_start
             .retain(|_, known| known.state().range != range);
         index.by_range.remove(&range);
     }

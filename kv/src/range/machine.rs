@@ -345,7 +345,7 @@ impl RangeMachine {
         if let Some(descriptor) = effects.descriptor {
             let resized = match effects.merged_ranges.last() {
                 Some(last) => state.widen(descriptor, last.span.end.clone()),
-                None => state.narrow(descriptor),
+                None => state.set_descriptor(descriptor),
             };
             resized.map_err(storage_error)?;
             for merged_range in effects.merged_ranges {

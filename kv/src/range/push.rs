@@ -142,7 +142,7 @@ impl Replica {
         may_roll_back: bool,
     ) -> Result<Evaluated<Status>, Refusal> {
         self.holds_all(Some(primary), None)?;
-        if let Some(ending) = self.ending(primary, start)? {
+        if let Some(ending) = self.txn_outcome(primary, start)? {
             return Ok(Evaluated::Done(Status::Ended(ending)));
         }
         let intent = self.state().intents.get(primary, start)?;

@@ -722,7 +722,8 @@ async fn replicate(
     guard.in_flight(command.term);
     let encoded = command.encode();
     // A merge can be rejected on apply for reasons other than term and bounds.
-    let waits_for_apply = matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_ACK_BYTES_MAX;
+    let waits_for_apply =
+        matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_ACK_BYTES_MAX;
     let proposed = if waits_for_apply {
         group.propose(encoded).await.map(Committed::Applied)
     } else {

@@ -147,7 +147,7 @@ impl Replica {
     }
 
     /// Unfreezes the range if it is frozen at `generation`. The merge must have been aborted.
-    pub async fn thaw(&self, generation: u64) -> Result<(), Refusal> {
+    pub async fn unfreeze(&self, generation: u64) -> Result<(), Refusal> {
         if self.state().descriptor().generation > generation {
             return Ok(());
         }

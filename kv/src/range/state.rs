@@ -209,7 +209,7 @@ impl RangeState {
     /// Installs the descriptor after a split, freeze or thaw.
     ///
     /// Invariant: no write to the moved keys is in flight: the split latched the whole range.
-    pub(crate) fn narrow(&self, descriptor: Descriptor) -> Result<(), Error> {
+    pub(crate) fn set_descriptor(&self, descriptor: Descriptor) -> Result<(), Error> {
         let span = descriptor.span.clone();
         *self.descriptor.write() = descriptor;
         self.intents.keep(&span)?;

@@ -24,7 +24,7 @@ use crate::concurrency::{LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{Span, after, meta};
-use crate::mvcc::{self, Mark, Outcome as Ending, Record, Replaced, Write, encode_version};
+use crate::mvcc::{self, Mark, Outcome, Record, Replaced, Write, encode_version};
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::evaluate::{WriteEntry, Writes};
@@ -338,12 +338,16 @@ impl Replica {
     }
 
     /// How the transaction ended, if it has.
-    pub(super) fn ending(&self, primary: &[u8], start: Timestamp) -> Result<Option<Ending>, Error> {
+    pub(super) fn txn_outcome(
+        &self,
+        primary: &[u8],
+        start: Timestamp,
+    ) -> Result<Option<Outcome>, Error> {
         if let Some(record) = self.record(primary, start)? {
             return Ok(Some(record.outcome));
         }
         let committed = mvcc::committed_by(&*self.state().engine, primary, start)?;
-        Ok(committed.map(Ending::Committed))
+        Ok(committed.map(Outcome::Committed))
     }
 
     /// Builds versions from the transaction's intents on `keys`, stopping once they reach `bytes` bytes.
@@ -394,23 +398,23 @@ impl Replica {
         commit: Timestamp,
         keys: &Arc<[Bytes]>,
         spans: &[Span],
-    ) -> Result<Ending, Refusal> {
+    ) -> Result<Outcome, Refusal> {
         debug_assert!(keys.contains(primary), "the primary key is among the keys");
         let evaluate = || {
             self.holds_all(keys.first(), keys.last())?;
-            if let Some(ending) = self.ending(primary, start)? {
-                return Ok(Evaluated::Done(ending));
+            if let Some(outcome) = self.txn_outcome(primary, start)? {
+                return Ok(Evaluated::Done(outcome));
             }
             if !self.state().intents.has(primary, start)? {
                 // On a retry this late, the versions of an earlier commit may have been collected.
                 if commit < self.state().safe_point() {
                     return Err(Error::Ambiguous.into());
                 }
-                return Ok(Evaluated::Done(Ending::RolledBack));
+                return Ok(Evaluated::Done(Outcome::RolledBack));
             }
-            let ending = Ending::Committed(commit);
+            let outcome = Outcome::Committed(commit);
             let record = Record {
-                outcome: ending,
+                outcome,
                 spans: spans.to_vec(),
             };
             let resolve = Resolve {
@@ -421,14 +425,14 @@ impl Replica {
                 removed: Vec::new(),
             };
             let body = Body::Resolve(resolve);
-            Ok(Evaluated::Replicate(body, commit, ending))
+            Ok(Evaluated::Replicate(body, commit, outcome))
         };
-        let ending = self.under_latches(keys, evaluate).await?;
+        let outcome = self.under_latches(keys, evaluate).await?;
         self.state().heartbeats.forget(primary, start);
-        Ok(ending)
+        Ok(outcome)
     }
 
-    /// Resolves a transaction's intents in `span` according to `ending`, in up to `entries` log entries of a
+    /// Resolves a transaction's intents in `span` according to `outcome`, in up to `entries` log entries of a
     /// few thousand intents each. Returns the resume key; `None` if no intents remain in `span`.
     ///
     /// Invariant: `None` is definitive, because the transaction record may then be removed. So at the check
@@ -438,7 +442,7 @@ impl Replica {
         &self,
         primary: &Bytes,
         start: Timestamp,
-        ending: Ending,
+        outcome: Outcome,
         span: &Span,
         entries: usize,
     ) -> Result<Option<Bytes>, Refusal> {
@@ -475,7 +479,7 @@ impl Replica {
             }
             left -= 1;
             let keys: Arc<[Bytes]> = keys.into();
-            let evaluate = || self.evaluate_resolve(primary, start, ending, &keys);
+            let evaluate = || self.evaluate_resolve(primary, start, outcome, &keys);
             if let Some(last) = self.under_latches(&keys, evaluate).await? {
                 from = after(&last);
             }
@@ -487,22 +491,22 @@ impl Replica {
         &self,
         primary: &Bytes,
         start: Timestamp,
-        ending: Ending,
+        outcome: Outcome,
         keys: &[Bytes],
     ) -> Result<Evaluated<Option<Bytes>>, Refusal> {
         // After a merge, only the surviving range may write these rows.
         self.holds_all(keys.first(), keys.last())?;
         let (mut writes, mut removed, mut from) = (Vec::new(), Vec::new(), Timestamp::MAX);
         let mut last = keys.last().cloned();
-        match ending {
-            Ending::Committed(commit) => {
+        match outcome {
+            Outcome::Committed(commit) => {
                 writes = self.versions(keys, (start, commit), RESOLVED_BYTES)?;
                 if let Some(written) = writes.last() {
                     last = Some(written.key.clone());
                 }
                 from = commit;
             }
-            Ending::RolledBack => {
+            Outcome::RolledBack => {
                 for key in keys {
                     if self.state().intents.has(key, start)? {
                         removed.push(key.clone());

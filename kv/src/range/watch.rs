@@ -75,7 +75,11 @@ impl Written {
         let bytes = keys.keys().map(Bytes::len).sum();
         self.bytes -= bytes;
         let is_invalid = self.is_invalid;
-        Self { keys, bytes, is_invalid }
+        Self {
+            keys,
+            bytes,
+            is_invalid,
+        }
     }
 }
 

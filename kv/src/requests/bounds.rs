@@ -64,7 +64,7 @@ impl Evaluate for Unfreeze {
 
     async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
         leader.replica.await_leadership().await?;
-        leader.replica.thaw(self.generation).await?;
+        leader.replica.unfreeze(self.generation).await?;
         Ok(())
     }
 }

@@ -30,7 +30,10 @@ impl Deadline {
 
     /// The timeout of an attempt that starts `now`.
     pub(super) fn attempt_timeout(&self, now: Duration) -> Duration {
-        let left = |end: Duration| end.saturating_sub(now).max(self.timeout / ATTEMPT_TIMEOUT_DIVISOR);
+        let left = |end: Duration| {
+            end.saturating_sub(now)
+                .max(self.timeout / ATTEMPT_TIMEOUT_DIVISOR)
+        };
         self.ends_at.lock().map_or(self.timeout, left)
     }
 

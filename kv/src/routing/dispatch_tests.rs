@@ -19,7 +19,13 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
     let routes_locally = |key: &Bytes| matches!(node.router.route(key), Ok(Route::Local(_)));
     assert!(routes_locally(&left_key) && routes_locally(&right_key));
 
-    let mut right = node.router.ranges.at(&split_key).unwrap().state().descriptor();
+    let mut right = node
+        .router
+        .ranges
+        .at(&split_key)
+        .unwrap()
+        .state()
+        .descriptor();
     right.span.start = split_key.clone();
     let address = |generation| Address {
         descriptor: crate::range::Descriptor {

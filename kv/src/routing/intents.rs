@@ -250,9 +250,13 @@ impl Router {
         let deadline = &self.deadline();
         let decided = || async {
             let route = self.route(primary)?;
-            let (range_span, ends) = (route.span(), primary_range_keys.first().zip(primary_range_keys.last()));
-            let has_all_keys =
-                ends.is_some_and(|(first, last)| range_span.contains(first) && range_span.contains(last));
+            let (range_span, ends) = (
+                route.span(),
+                primary_range_keys.first().zip(primary_range_keys.last()),
+            );
+            let has_all_keys = ends.is_some_and(|(first, last)| {
+                range_span.contains(first) && range_span.contains(last)
+            });
             let keys = match has_all_keys {
                 true => Arc::clone(primary_range_keys),
                 false => Arc::from([primary.clone()]),

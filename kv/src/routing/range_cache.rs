@@ -34,7 +34,8 @@ impl RemoteRange {
     pub(crate) fn is_newer_than(&self, replica: &Replica) -> bool {
         let membership_position = replica.group().status().membership.position;
         let generation = replica.state().descriptor().generation;
-        (self.address.descriptor.generation, self.address.position) > (generation, membership_position)
+        (self.address.descriptor.generation, self.address.position)
+            > (generation, membership_position)
     }
 
     /// The next target: the presumed leader, or else the members in round-robin order.

@@ -187,7 +187,8 @@ impl OracleService {
             .await
             .map_err(into_error)?;
         if leadership.term == term {
-            self.window.open(term, previous_bound, catalog_changed_at, bound);
+            self.window
+                .open(term, previous_bound, catalog_changed_at, bound);
         }
         Ok(())
     }

@@ -65,7 +65,13 @@ fn real_time(history: &[Record]) -> Result<(), String> {
 fn inserted_once(history: &[Record]) -> Result<(), String> {
     let mut by_key = BTreeMap::new();
     for record in history {
-        if let (Operation::Insert { key, existed: false }, End::Done(_)) = (&record.what, record.end)
+        if let (
+            Operation::Insert {
+                key,
+                existed: false,
+            },
+            End::Done(_),
+        ) = (&record.what, record.end)
             && let Some(other) = by_key.insert(*key, record)
         {
             return Err(format!("inserted twice: {other:?} and {record:?}"));

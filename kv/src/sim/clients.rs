@@ -419,10 +419,16 @@ impl Client {
                 }
             }
             Operation::OnCall { people } => {
-                *people = rows(&txn, keys::table_span(ON_CALL_TABLE)).await?.iter().sum();
+                *people = rows(&txn, keys::table_span(ON_CALL_TABLE))
+                    .await?
+                    .iter()
+                    .sum();
             }
             Operation::LeaveOrReturn => {
-                let people: u64 = rows(&txn, keys::table_span(ON_CALL_TABLE)).await?.iter().sum();
+                let people: u64 = rows(&txn, keys::table_span(ON_CALL_TABLE))
+                    .await?
+                    .iter()
+                    .sum();
                 // One person leaves only if both are on call; otherwise the absent one returns.
                 let who = self.rng.random_range(0..2);
                 if self.rng.random_bool(0.3) {

@@ -225,7 +225,8 @@ impl Peers for SimPeers {
         recipient: Recipient,
         call: Call,
     ) -> BoxFuture<'static, Result<Answer, PeerError>> {
-        let (cluster, from, sender_incarnation) = (Weak::clone(&self.cluster), self.node, self.incarnation);
+        let (cluster, from, sender_incarnation) =
+            (Weak::clone(&self.cluster), self.node, self.incarnation);
         let to = match recipient {
             Recipient::Node(node) => node.0 as usize - 1,
             Recipient::Address(address) => address.parse().unwrap_or(usize::MAX),

@@ -122,7 +122,8 @@ fn run_shard(shard: u64) {
 }
 
 fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
-    let (mut runs, mut acknowledged, mut ranges_total, mut quiescent_total, mut hashes) = (0, 0, 0, 0, 0);
+    let (mut runs, mut acknowledged, mut ranges_total, mut quiescent_total, mut hashes) =
+        (0, 0, 0, 0, 0);
     let (mut merges, mut received) = (0, 0);
     for seed in seeds {
         match run_seed(shape, seed, Bug::None) {

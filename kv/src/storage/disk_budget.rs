@@ -108,9 +108,9 @@ pub enum BallastMove {
     /// Nothing.
     Keep,
     /// Delete the file, to free space for waiting writes.
-    GiveUp,
+    Release,
     /// Recreate the file.
-    TakeBack,
+    Restore,
 }
 
 /// Disk space metrics.
@@ -339,14 +339,14 @@ impl DiskBudget {
         let tight = sample.free < needed;
         if sample.ballast > 0 {
             return if sample.starved || tight {
-                BallastMove::GiveUp
+                BallastMove::Release
             } else {
                 BallastMove::Keep
             };
         }
         // The floor includes the missing ballast, so recreating it keeps admission open.
         if self.reserve.ballast > 0 && !sample.starved && sample.free > reopens_at {
-            return BallastMove::TakeBack;
+            return BallastMove::Restore;
         }
         BallastMove::Keep
     }
@@ -517,7 +517,7 @@ mod tests {
         };
         assert_eq!(disk_budget.observe(sample(false)), BallastMove::Keep);
         assert!(disk_budget.is_tight() && !disk_budget.is_tight_without_ballast());
-        assert_eq!(disk_budget.observe(sample(true)), BallastMove::GiveUp);
+        assert_eq!(disk_budget.observe(sample(true)), BallastMove::Release);
     }
 
     #[test]
@@ -609,14 +609,20 @@ mod tests {
             starved: true,
             ..sample(0)
         };
-        assert_eq!(disk_budget.observe(starved), BallastMove::GiveUp);
+        assert_eq!(disk_budget.observe(starved), BallastMove::Release);
         let without_ballast = |free| Sample {
             ballast: 0,
             ..sample(free)
         };
-        assert_eq!(disk_budget.observe(without_ballast(32 * MIB)), BallastMove::Keep);
+        assert_eq!(
+            disk_budget.observe(without_ballast(32 * MIB)),
+            BallastMove::Keep
+        );
         assert!(disk_budget.stats().refuses);
-        assert_eq!(disk_budget.observe(without_ballast(69 * MIB)), BallastMove::TakeBack);
+        assert_eq!(
+            disk_budget.observe(without_ballast(69 * MIB)),
+            BallastMove::Restore
+        );
         assert!(!disk_budget.stats().refuses);
         assert_eq!(disk_budget.observe(sample(37 * MIB)), BallastMove::Keep);
         assert!(!disk_budget.stats().refuses, "open as it was before");

@@ -32,7 +32,11 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
             .is_some_and(|free| above(free) > SLOW_SAMPLING_FREE_BYTES);
         drop(strong);
         runtime
-            .sleep(if has_ample_space { SLOW_SAMPLE_INTERVAL } else { INTERVAL })
+            .sleep(if has_ample_space {
+                SLOW_SAMPLE_INTERVAL
+            } else {
+                INTERVAL
+            })
             .await;
     }
 }
@@ -72,8 +76,8 @@ impl Store {
 fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastMove) {
     let bytes = match what {
         BallastMove::Keep => return,
-        BallastMove::GiveUp => 0,
-        BallastMove::TakeBack => disk_budget.reserve().ballast,
+        BallastMove::Release => 0,
+        BallastMove::Restore => disk_budget.reserve().ballast,
     };
     match volume.set_ballast(bytes) {
         Ok(()) if bytes == 0 => {

@@ -94,7 +94,8 @@ impl Store {
         alive.max_by_key(|voter| {
             let place = status.membership.members.get(voter);
             // A node without the `data` role would have to transfer leadership again.
-            let has_data_role = place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
+            let has_data_role =
+                place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
             (has_data_role, status.matched.get(voter).copied().flatten())
         })
     }

@@ -72,7 +72,8 @@ impl Store {
         });
         let position = position.ok_or_else(|| refuse("the members of the range have changed"))?;
         let right_replica = self.router.ranges.of(right);
-        let Some(right_replica) = right_replica.filter(|replica| replica.state().descriptor().span.start == span.end)
+        let Some(right_replica) =
+            right_replica.filter(|replica| replica.state().descriptor().span.start == span.end)
         else {
             return Err(refuse(format!(
                 "range {right} is not its right neighbour, or has no replica on this node"

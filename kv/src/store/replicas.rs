@@ -363,7 +363,8 @@ impl Store {
         let mut claim = descriptor.clone();
         claim.span.end = claim.span.end.max(known.span.end);
         self.check_unclaimed(&claim)?;
-        self.remember_joined(local.group().replica(), &claim).await?;
+        self.remember_joined(local.group().replica(), &claim)
+            .await?;
         self.sync_engine().await?;
         local.state().set_expected_bounds(claim);
         Ok(())
@@ -465,7 +466,9 @@ impl Store {
             };
             let remove = move || {
                 let unclaimed_spans = unclaimed(&*engine, range, span)?;
-                unclaimed_spans.iter().try_for_each(|span| remove_span(&*engine, span))
+                unclaimed_spans
+                    .iter()
+                    .try_for_each(|span| remove_span(&*engine, span))
             };
             self.runtime.try_blocking(remove).await?;
         }

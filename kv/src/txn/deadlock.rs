@@ -214,7 +214,7 @@ impl Gateway {
 }
 
 /// Removes the entries of session locks whose holders no longer exist, once after startup.
-pub(crate) async fn expire_lock_state(gateway: Weak<Gateway>) {
+pub(crate) async fn remove_stale_session_locks(gateway: Weak<Gateway>) {
     loop {
         let Some(strong) = gateway.upgrade() else {
             return;

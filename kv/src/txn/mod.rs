@@ -47,7 +47,7 @@ pub use api::{
     CommitInfo, IsolationLevel, KvBatch, LeaderSpan, Savepoint, ScanOptions, TxnOptions,
 };
 pub use catalog_cache::CatalogCacheEntry;
-pub(crate) use deadlock::expire_lock_state;
+pub(crate) use deadlock::remove_stale_session_locks;
 pub use gateway::Gateway;
 pub(crate) use gateway::sweep_abandoned;
 pub use long_wait::{LongWait, WaitObserver};

@@ -446,7 +446,8 @@ impl Drop for Commit {
             return;
         }
         let gateway = Arc::clone(&self.gateway);
-        let (primary, start, known_outcome) = (self.primary.clone(), self.start, self.known_outcome);
+        let (primary, start, known_outcome) =
+            (self.primary.clone(), self.start, self.known_outcome);
         let primary_range_keys = Arc::clone(&self.primary_range_keys.lock());
         let unrecorded = self.unrecorded;
         let runtime = gateway.runtime.clone();

@@ -47,7 +47,10 @@ impl Numbers {
             return start_ts..start_ts + 1;
         }
         let start = self.reserved.start;
-        let end = self.reserved.end.min(start.saturating_add(u64::from(count)));
+        let end = self
+            .reserved
+            .end
+            .min(start.saturating_add(u64::from(count)));
         self.reserved.start = end;
         start..end
     }

@@ -209,7 +209,8 @@ async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec
         let mut all = holders(&txn, key).await?;
         all.retain(|holder| holder.owner.txn != me.owner.txn);
         let is_compatible = |holder: &Holder| !(me.exclusive || holder.exclusive);
-        let (mut compatible, conflicting): (Vec<_>, Vec<_>) = all.into_iter().partition(is_compatible);
+        let (mut compatible, conflicting): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(is_compatible);
         let mut others: Vec<Owner> = conflicting.iter().map(|holder| holder.owner).collect();
         if !others.is_empty() {
             let open = gateway.filter_open(others.iter().copied()).await;

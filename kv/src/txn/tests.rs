@@ -460,7 +460,9 @@ async fn locking_a_newer_row_moves_the_snapshot_if_nothing_else_changed() {
     assert!(get(&concurrent, "a").await.is_some());
     put(&db, "a", "5").await;
     assert!(is_conflict(
-        concurrent.lock(&[key("a")], LockStrength::Update, wait).await
+        concurrent
+            .lock(&[key("a")], LockStrength::Update, wait)
+            .await
     ));
     drop(concurrent);
     // READ COMMITTED just moves on.

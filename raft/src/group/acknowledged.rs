@@ -49,7 +49,10 @@ impl Acknowledged {
             };
         }
         let has_lost_entries = false;
-        let known = state.peers.entry(peer).or_insert(Peer { upto, has_lost_entries });
+        let known = state.peers.entry(peer).or_insert(Peer {
+            upto,
+            has_lost_entries,
+        });
         known.upto = known.upto.max(upto);
     }
 

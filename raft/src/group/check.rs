@@ -57,8 +57,8 @@ impl Group {
             return Ok(());
         };
         // Until a snapshot has replaced it, a log can still hold entries that were never committed.
-        let is_comparable =
-            applied.index <= their_applied.index && log.position(their_applied.index) == Some(their_applied);
+        let is_comparable = applied.index <= their_applied.index
+            && log.position(their_applied.index) == Some(their_applied);
         ensure(
             !is_comparable
                 || log

@@ -278,7 +278,9 @@ impl Core {
                 (ChangeMembers::AddNodes(node), true)
             }
             MemberChange::Voters(voters) => (ChangeMembers::ReplaceAllVoters(ids(voters)), false),
-            MemberChange::RemoveLearners(learners) => (ChangeMembers::RemoveNodes(ids(learners)), false),
+            MemberChange::RemoveLearners(learners) => {
+                (ChangeMembers::RemoveNodes(ids(learners)), false)
+            }
         };
         let conditions = only_if.map(|position| Precondition::LastMembershipLogId {
             last_membership_log_id: Some(convert::log_id(position)),

@@ -123,7 +123,8 @@ impl RaftStateMachine<Types> for Machine {
             responders.push(responder);
             if entries.len() >= BATCH_ENTRIES_MAX || bytes >= BATCH_BYTES_MAX {
                 let batch_responders = std::mem::take(&mut responders);
-                self.apply_batch(&mut entries, batch_responders, bytes).await?;
+                self.apply_batch(&mut entries, batch_responders, bytes)
+                    .await?;
                 bytes = 0;
             }
         }

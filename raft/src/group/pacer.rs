@@ -230,7 +230,10 @@ mod tests {
         pacer.note_stored(b, 9);
         assert!(!pacer.can_wait(a) && !pacer.can_wait(b) && pacer.can_wait(c));
         pacer.set_members(members(&[&[1, 2, 3], &[1, 2, 4]]));
-        assert!(!pacer.can_wait(a), "the second set has nobody else in front");
+        assert!(
+            !pacer.can_wait(a),
+            "the second set has nobody else in front"
+        );
         assert!(pacer.can_wait(c));
     }
 

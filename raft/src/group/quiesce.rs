@@ -130,7 +130,8 @@ impl Core {
             replica: ReplicaId(*id),
             place: *place,
         });
-        (leads && is_membership_stable && is_replicated).then(|| (Quiesce { term, last }, others.collect()))
+        (leads && is_membership_stable && is_replicated)
+            .then(|| (Quiesce { term, last }, others.collect()))
     }
 }
 
@@ -262,7 +263,8 @@ impl GroupInner {
 
     /// Handles a leader's quiesce request or a follower's probe.
     pub(super) fn serve_quiesce(&self, core: &Core, from: Peer, quiesce: Quiesce) -> Reply {
-        let state_matches = core.fully_applied_end() == Some(quiesce.last) && core.term() == quiesce.term;
+        let state_matches =
+            core.fully_applied_end() == Some(quiesce.last) && core.term() == quiesce.term;
         if self.cell.led_term() != 0 {
             let agreed = state_matches && core.is_quiescent();
             return Reply::Quiesce { agreed };

@@ -242,17 +242,23 @@ impl GroupInner {
 /// Responds when the snapshot is installed, or with `Installing` after a while, so that the sender does not
 /// time out.
 async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, Refusal> {
-    Ok(Reply::Snapshot(match install.wait(INSTALL_REPLY_INTERVAL).await {
-        Some(Some(vote)) => SnapshotReply::Installed(vote),
-        Some(None) => return Err(Refusal::Stopped),
-        None => {
-            core.staging.lock().installing(install);
-            SnapshotReply::Installing
-        }
-    }))
+    Ok(Reply::Snapshot(
+        match install.wait(INSTALL_REPLY_INTERVAL).await {
+            Some(Some(vote)) => SnapshotReply::Installed(vote),
+            Some(None) => return Err(Refusal::Stopped),
+            None => {
+                core.staging.lock().installing(install);
+                SnapshotReply::Installing
+            }
+        },
+    ))
 }
 
-async fn serve_vote(core: &Core, request: VoteRequest, is_pre_vote: bool) -> Result<Reply, Refusal> {
+async fn serve_vote(
+    core: &Core,
+    request: VoteRequest,
+    is_pre_vote: bool,
+) -> Result<Reply, Refusal> {
     if !request.transfer && core.vote_guard_holds() {
         return Ok(refuse_vote(core));
     }

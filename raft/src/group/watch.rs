@@ -105,7 +105,10 @@ impl Watch for OrderedWatch {
             OrderedSender {
                 channel: Arc::clone(&channel),
             },
-            OrderedReceiver { channel, seen_version: 0 },
+            OrderedReceiver {
+                channel,
+                seen_version: 0,
+            },
         )
     }
 }
@@ -159,7 +162,10 @@ impl<T> Drop for WaiterGuard<'_, T> {
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<OrderedWatch, T> for OrderedReceiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        let Self { channel, seen_version } = self;
+        let Self {
+            channel,
+            seen_version,
+        } = self;
         let channel = &**channel;
         let mut waiter = WaiterGuard { channel, id: None };
         // Not `move`: that would copy `waiter.id`, and `waiter` would leave the waker on the list.

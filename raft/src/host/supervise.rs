@@ -106,7 +106,9 @@ impl HostInner {
                 None => {
                     let host_context = &group.host_context;
                     let entries_kept = host_context.config.log_entries_kept;
-                    single.compact(entries_kept, host_context.log_bytes_kept()).await;
+                    single
+                        .compact(entries_kept, host_context.log_bytes_kept())
+                        .await;
                 }
                 Some(reason) => {
                     let panicked = single.has_panicked();

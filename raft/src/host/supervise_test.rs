@@ -59,7 +59,14 @@ where
     };
     let up = tokio::time::timeout(Duration::from_secs(20), up);
     up.await.expect("the replica is opened again");
-    assert!(cluster.nodes[&victim].events.fatal.lock().unwrap().is_empty());
+    assert!(
+        cluster.nodes[&victim]
+            .events
+            .fatal
+            .lock()
+            .unwrap()
+            .is_empty()
+    );
     cluster.power_off(other).await;
     propose(&cluster, "after").await;
     let data = cluster.nodes[&victim].data[&GROUP].visible();

@@ -62,7 +62,7 @@ mod linux {
     use rustix::fs::{Advice, OFlags};
     use rustix::io::{Errno, ReadWriteFlags};
 
-    use super::{Arc, Path, AlignedBuffer, is_eligible};
+    use super::{AlignedBuffer, Arc, Path, is_eligible};
 
     /// A file opened for direct writes.
     pub(in super::super) struct Direct {
@@ -75,7 +75,11 @@ mod linux {
 
     impl Direct {
         /// Opens `path` for direct writes; `cached` is the same file's handle for buffered reads.
-        pub(in super::super) fn open(path: &Path, cached: &File, aligned_buffer: &Arc<AlignedBuffer>) -> Self {
+        pub(in super::super) fn open(
+            path: &Path,
+            cached: &File,
+            aligned_buffer: &Arc<AlignedBuffer>,
+        ) -> Self {
             let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or(0);
             let file = OpenOptions::new()
                 .write(true)
@@ -151,7 +155,7 @@ mod other {
     use std::fs::File;
     use std::io;
 
-    use super::{Arc, Path, AlignedBuffer};
+    use super::{AlignedBuffer, Arc, Path};
 
     /// A stub for platforms without direct I/O.
     pub(in super::super) struct Direct;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::direct::{Direct, AlignedBuffer};
+use super::direct::{AlignedBuffer, Direct};
 use super::disk::{Disk, DiskFile};
 
 /// How long to wait before trying again on a full disk.

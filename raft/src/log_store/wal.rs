@@ -246,7 +246,11 @@ fn wait_for_work(shared: &Shared) -> bool {
     let mut queue = shared.queue.lock();
     while !queue.urgent && !queue.stopped {
         queue.asleep = true;
-        if shared.wake.wait_for(&mut queue, END_MARKER_AFTER).timed_out() {
+        if shared
+            .wake
+            .wait_for(&mut queue, END_MARKER_AFTER)
+            .timed_out()
+        {
             break;
         }
     }
@@ -348,8 +352,7 @@ fn write_and_mark(shared: &Shared, writer: &mut Writer) -> bool {
 
 /// Writes the end-of-log marker unless writes are pending.
 fn mark_end(shared: &Shared, writer: &mut Writer) {
-    let is_idle =
-        !shared.pending.load(Ordering::Acquire) && !writer.store.has_pending_frame();
+    let is_idle = !shared.pending.load(Ordering::Acquire) && !writer.store.has_pending_frame();
     if is_idle && shared.failed.get().is_none() {
         writer.store.write_end_marker();
     }

@@ -81,7 +81,10 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
         let what = member_status(range, *replica);
         rows.push([title.to_owned(), format!("{} {what}", place.node)]);
     }
-    let moves = overview.moves.iter().filter(|replica_move| replica_move.range == number);
+    let moves = overview
+        .moves
+        .iter()
+        .filter(|replica_move| replica_move.range == number);
     let mut changes: Vec<_> = moves.map(|replica_move| replica_move.why.clone()).collect();
     if !range.settled && changes.is_empty() {
         changes.push("its members or its bounds change".to_owned());

@@ -110,7 +110,9 @@ impl Contact {
                 }
             }
         };
-        let answer = self.with_majority(timeout(ANSWER_TIME_MAX, attempts)).await?;
+        let answer = self
+            .with_majority(timeout(ANSWER_TIME_MAX, attempts))
+            .await?;
         Err(Failure::Usage(match answer {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => message,
@@ -142,7 +144,8 @@ impl Contact {
         let quorum_lost = async {
             loop {
                 sleep(POLL_INTERVAL).await;
-                if let Some(diagnosis) = self.diagnosis().await.filter(Diagnosis::stops_everything) {
+                if let Some(diagnosis) = self.diagnosis().await.filter(Diagnosis::stops_everything)
+                {
                     return Failure::NoMajority(Box::new(diagnosis));
                 }
             }

@@ -51,7 +51,10 @@ impl Contact {
                     diagnosis.lines(),
                     cluster::nodes(&diagnosis.view)
                 ));
-                let ranges = diagnosis.unavailable.iter().map(|(range, _)| range.to_string());
+                let ranges = diagnosis
+                    .unavailable
+                    .iter()
+                    .map(|(range, _)| range.to_string());
                 let ranges: Vec<String> = ranges.collect();
                 print_flushed(&format!(
                     "\nranges without a majority: {}\n",

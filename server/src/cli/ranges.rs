@@ -232,7 +232,11 @@ impl Contact {
                     print_flushed(&progress_line);
                     last_printed = progress_line;
                 }
-                if !overview.moves.iter().any(|replica_move| replica_move.range == range) {
+                if !overview
+                    .moves
+                    .iter()
+                    .any(|replica_move| replica_move.range == range)
+                {
                     return Err(Failure::Usage(format!(
                         "the move was given up: the log of {} says why, and `pontoon range status \
                          {range}` how the range is",

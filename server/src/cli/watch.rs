@@ -151,7 +151,11 @@ fn as_text(page: &Response) -> String {
         let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
         page.kind != WatchedKind::Changes && row.get("state") == Some(&json!("gone"))
     };
-    let lines = page.events.iter().filter(|event| !is_decommissioned(event)).map(line);
+    let lines = page
+        .events
+        .iter()
+        .filter(|event| !is_decommissioned(event))
+        .map(line);
     compacted.into_iter().chain(lines).collect()
 }
 

@@ -59,9 +59,10 @@ impl LogDebouncer {
             *age < REPEATED_AFTER_ROUNDS
         });
         let last_logged = &self.last_logged;
-        let is_urgent =
-            summary.silent != last_logged.silent || summary.lacks_majority != last_logged.lacks_majority;
-        let is_due = rounds >= ROUNDS_MIN || (last_logged.full.is_empty() && !summary.full.is_empty());
+        let is_urgent = summary.silent != last_logged.silent
+            || summary.lacks_majority != last_logged.lacks_majority;
+        let is_due =
+            rounds >= ROUNDS_MIN || (last_logged.full.is_empty() && !summary.full.is_empty());
         let repeats = !summary.full.is_empty()
             && self
                 .recent

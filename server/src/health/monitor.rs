@@ -100,7 +100,11 @@ impl Monitor {
     /// Waits until the node learns that it has been decommissioned.
     pub(crate) async fn removed(&self) {
         // The sender lives as long as `self`.
-        let _ = self.removed.subscribe().wait_for(|is_removed| *is_removed).await;
+        let _ = self
+            .removed
+            .subscribe()
+            .wait_for(|is_removed| *is_removed)
+            .await;
     }
 }
 

@@ -48,7 +48,10 @@ impl BoundNode {
             let rpc = listen(rpc, "--listen-rpc", port_fallback && !rpc_by_user).await?;
             let local_address = *rpc_address.insert(address(&rpc)?);
             let row = NodeRow {
-                rpc: config.advertise_rpc.clone().unwrap_or(local_address.to_string()),
+                rpc: config
+                    .advertise_rpc
+                    .clone()
+                    .unwrap_or(local_address.to_string()),
                 sql: match &sql {
                     Some(sql) => address(sql)?.to_string(),
                     None => String::new(),

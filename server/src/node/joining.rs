@@ -87,9 +87,9 @@ impl JoinClient for TokenJoin {
                         .map_err(NotJoined::Permanent)?;
                     Ok(joined)
                 }
-                Ok(Answer::Denied(denial @ Denial::Token)) => {
-                    Err(NotJoined::Permanent(format!("{denial}; {NEW_TOKEN_ADVICE}")))
-                }
+                Ok(Answer::Denied(denial @ Denial::Token)) => Err(NotJoined::Permanent(format!(
+                    "{denial}; {NEW_TOKEN_ADVICE}"
+                ))),
                 Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 Err(PeerError::Unreachable { .. }) if pin.saw_other_authority() => {
                     Err(NotJoined::Permanent(format!(

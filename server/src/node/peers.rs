@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::Failure;
-use super::joining::{TokenJoin, InsecureJoin};
+use super::joining::{InsecureJoin, TokenJoin};
 use crate::certs::{self, Authority, CertDir, Credentials, JoinToken, Keyring, SigningRequest};
 use crate::health::{EngineSlot, Monitor};
 use crate::node::{NodeConfig, PeerMode};

@@ -20,7 +20,7 @@ use pontoon_sql::{SqlError, SqlState, scheduling};
 
 use super::admission::SessionSlot;
 use super::frames::{self, Frame, Frontend};
-use super::io::{Io, Stream, Woken};
+use super::io::{Io, Stream, WaitOutcome};
 use super::out;
 use super::rows::RowEncoder;
 use crate::metrics::Metrics;
@@ -127,9 +127,9 @@ impl<S: Stream> Connection<S> {
                 true => Box::pin(self.wait_in_reserved_slot()).await,
             };
             match woken {
-                Woken::Input => {}
-                Woken::Closed => break,
-                Woken::Shutdown => {
+                WaitOutcome::Input => {}
+                WaitOutcome::Closed => break,
+                WaitOutcome::Shutdown => {
                     self.send_termination(SqlError::new(
                         SqlState::ADMIN_SHUTDOWN,
                         "terminating connection due to administrator command",
@@ -154,7 +154,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Waits for input. Closes the session on its idle timeout or when it must terminate.
-    async fn wait(&mut self) -> Woken {
+    async fn wait(&mut self) -> WaitOutcome {
         let until = self
             .session
             .idle_timeout()
@@ -175,12 +175,12 @@ impl<S: Stream> Connection<S> {
                 (None, None) => continue,
             };
             self.send_termination(error);
-            return Woken::Closed;
+            return WaitOutcome::Closed;
         }
     }
 
     /// Waits for input, unless another superuser evicts the session from its slot.
-    async fn wait_in_reserved_slot(&mut self) -> Woken {
+    async fn wait_in_reserved_slot(&mut self) -> WaitOutcome {
         if self.session.status() != TransactionStatus::Idle {
             return self.wait().await;
         }
@@ -196,7 +196,7 @@ impl<S: Stream> Connection<S> {
                     )
                     .with_detail("All connections are in use, and the last ones are reserved for superusers."),
                 );
-                Woken::Closed
+                WaitOutcome::Closed
             }
         }
     }

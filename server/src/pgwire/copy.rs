@@ -5,7 +5,7 @@ use pontoon_sql::{SqlError, SqlState};
 
 use super::connection::Connection;
 use super::frames::{self, Frontend};
-use super::io::{Stream, Woken};
+use super::io::{Stream, WaitOutcome};
 use super::out;
 
 impl<S: Stream> Connection<S> {
@@ -21,8 +21,8 @@ impl<S: Stream> Connection<S> {
             let frame = match frames::take(&mut self.io.input)? {
                 Some(frame) => frame,
                 None => match self.io.wait().await {
-                    Woken::Input => continue,
-                    Woken::Closed | Woken::Shutdown => {
+                    WaitOutcome::Input => continue,
+                    WaitOutcome::Closed | WaitOutcome::Shutdown => {
                         return Err(SqlError::new(
                             SqlState::CONNECTION_FAILURE,
                             "unexpected EOF on client connection with an open transaction",

@@ -31,7 +31,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// Why waiting for input ended.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Woken {
+pub(crate) enum WaitOutcome {
     /// There is more input.
     Input,
     /// The client closed the connection, or it broke.
@@ -73,25 +73,25 @@ impl<S: Stream> Io<S> {
     }
 
     /// Waits for more input.
-    pub(crate) async fn wait(&mut self) -> Woken {
+    pub(crate) async fn wait(&mut self) -> WaitOutcome {
         if self.closed {
-            return Woken::Closed;
+            return WaitOutcome::Closed;
         }
         if self.must_end() {
-            return Woken::Shutdown;
+            return WaitOutcome::Shutdown;
         }
         self.input.reserve(READ_BYTES);
         tokio::select! {
             biased;
             read = self.socket.read_buf(&mut self.input) => match read {
-                Ok(n) if n > 0 => Woken::Input,
+                Ok(n) if n > 0 => WaitOutcome::Input,
                 _ => {
                     self.closed = true;
-                    Woken::Closed
+                    WaitOutcome::Closed
                 }
             },
-            () = self.shutdown.begun() => Woken::Shutdown,
-            () = self.termination.requested() => Woken::Shutdown,
+            () = self.shutdown.begun() => WaitOutcome::Shutdown,
+            () = self.termination.requested() => WaitOutcome::Shutdown,
         }
     }
 

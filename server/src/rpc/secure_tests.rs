@@ -22,7 +22,7 @@ use super::class::Class;
 use super::handshake::{Hello, Identity};
 use super::message::{self, Answer, RpcRequest};
 use super::tests::{
-    CLUSTER, LONG, ME, DETECTION_MAX, PEER, TestNode, network_of, now, retry_now, raw_with, reason,
+    CLUSTER, DETECTION_MAX, LONG, ME, PEER, TestNode, network_of, now, raw_with, reason, retry_now,
 };
 use crate::certs::tests::{an_hour_ago, member, member_until};
 use crate::certs::{Authority, CertDir, Credentials, JoinToken, NodeName, Pin, SigningRequest};

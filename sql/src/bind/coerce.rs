@@ -170,7 +170,7 @@ impl Binder<'_> {
         let from = e.ty();
         let explicit = context == Context::Explicit;
         if target.typmod == KEEPS_BLANKS_TYPMOD && from.oid == target.oid {
-            return Ok(match from.blanks() {
+            return Ok(match from.padded_width() {
                 Some(_) => io_cast(e, target),
                 None => e,
             });

@@ -241,5 +241,8 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), 
         }
         chars.splice(start - 1..end - 1, text.chars());
     }
-    Ok((dependencies.into_iter().collect(), chars.into_iter().collect()))
+    Ok((
+        dependencies.into_iter().collect(),
+        chars.into_iter().collect(),
+    ))
 }

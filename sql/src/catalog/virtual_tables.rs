@@ -11,9 +11,10 @@ use crate::types::{Datum, Oid};
 use super::desc::CatalogSnapshot;
 
 /// Computes rows from the catalog snapshot of the transaction.
-pub type OfCatalog = fn(&CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+pub type CatalogRowsFn =
+    fn(&CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 /// Computes rows from the cluster as its coordinator sees it.
-pub type OfCluster =
+pub type ClusterRowsFn =
     fn(&Overview, &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 
 /// Computes rows from the cluster's row locks that have waiters.
@@ -24,9 +25,9 @@ pub type OfLocks =
 #[derive(Clone, Copy)]
 pub enum VirtualRowSource {
     /// The catalog and the evaluation context.
-    Catalog(OfCatalog),
+    Catalog(CatalogRowsFn),
     /// Also the cluster state, fetched from the coordinator when the table is read.
-    Cluster(OfCluster),
+    Cluster(ClusterRowsFn),
     /// The locks, fetched from all nodes when the table is read.
     Locks(OfLocks),
 }

@@ -408,7 +408,9 @@ fn read_header(cursor: &mut Cursor<'_>) -> Result<Option<()>, SqlError> {
         return Err(format_error("invalid COPY file header (WITH OIDS)"));
     }
     if flags.cast_unsigned() >> 17 != 0 {
-        return Err(format_error("unrecognized critical flags in COPY file header"));
+        return Err(format_error(
+            "unrecognized critical flags in COPY file header",
+        ));
     }
     let Ok(extension) = usize::try_from(extension) else {
         return Err(format_error("invalid COPY file header (missing length)"));

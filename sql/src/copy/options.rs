@@ -223,7 +223,10 @@ impl GivenOptions {
 
 impl CopyOptions {
     /// Parses the options of a statement.
-    pub(crate) fn read(given: &[(String, CopyOption)], is_copy_from: bool) -> Result<Self, SqlError> {
+    pub(crate) fn read(
+        given: &[(String, CopyOption)],
+        is_copy_from: bool,
+    ) -> Result<Self, SqlError> {
         let given = GivenOptions::read(given, is_copy_from)?;
         given.check_combination(is_copy_from)?;
         let format = given.format.unwrap_or(CopyFormat::Text);

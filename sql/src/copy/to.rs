@@ -67,7 +67,13 @@ impl CopyOut {
                     }
                     if format == CopyFormat::Csv {
                         let is_only_column = self.columns.len() == 1;
-                        csv_field(&column.name, &self.options, false, is_only_column, &mut line);
+                        csv_field(
+                            &column.name,
+                            &self.options,
+                            false,
+                            is_only_column,
+                            &mut line,
+                        );
                     } else {
                         text_field(&column.name, &self.options, &mut line);
                     }

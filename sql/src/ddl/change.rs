@@ -304,8 +304,10 @@ impl CatalogChange {
                 schema_name: table.schema_name.clone(),
                 name: table.name.clone(),
             };
-            self.txn
-                .put(rows::undrop_key(database, table.oid), rows::encode(&dropped_name)?)?;
+            self.txn.put(
+                rows::undrop_key(database, table.oid),
+                rows::encode(&dropped_name)?,
+            )?;
         }
         Ok(())
     }

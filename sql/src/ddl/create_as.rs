@@ -136,7 +136,8 @@ impl Ddl {
             .context(&self.change.snapshot_so_far(), Arc::from([]));
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
-            count += exec::insert_in_batches(table, rows_of(batch, &output_columns), &context).await?;
+            count +=
+                exec::insert_in_batches(table, rows_of(batch, &output_columns), &context).await?;
         }
         Ok(count)
     }

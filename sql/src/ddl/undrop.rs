@@ -68,7 +68,10 @@ impl Ddl {
             for (key, value) in batch.iter() {
                 let dropped: DroppedName = rows::decode(value)?;
                 let database = dropped.database.unwrap_or(POSTGRES_DATABASE);
-                if database == self.catalog().database && dropped.name == table && matches_schema(&dropped) {
+                if database == self.catalog().database
+                    && dropped.name == table
+                    && matches_schema(&dropped)
+                {
                     last = last.max(txn.written_at(&Key::copy_from_slice(key)).await?);
                 }
             }

@@ -122,7 +122,8 @@ impl Engine {
             .other_nodes()
             .into_iter()
             .filter(|(_, is_alive)| *is_alive);
-        let requests = others.map(|(node, _)| timeout(RESPONSE_TIMEOUT, request.ask(&sql_peers, node)));
+        let requests =
+            others.map(|(node, _)| timeout(RESPONSE_TIMEOUT, request.ask(&sql_peers, node)));
         let counts = join_all(requests).await.into_iter().flatten().flatten();
         local_count + counts.sum::<usize>()
     }

@@ -162,7 +162,11 @@ impl Engine {
     }
 
     /// Replaces `mark` with a history mark, unless another node has changed it.
-    async fn replace_mark(&self, mark: &RemovalMarker, history_state: &'static [u8]) -> Result<(), SqlError> {
+    async fn replace_mark(
+        &self,
+        mark: &RemovalMarker,
+        history_state: &'static [u8],
+    ) -> Result<(), SqlError> {
         // Removes the SPLIT AT points. The boundary keys of a discarded index are shorter, and remain.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
         self.db.unpin_splits_if(&mark.span(), is_at_a_row).await?;
@@ -251,7 +255,8 @@ impl Engine {
         let is_expired = |at: Timestamp| {
             Duration::from_millis(now.saturating_sub(at.millis())) > self.db.default_retention()
         };
-        let (mut expired, mut expired_bounds, mut needed_bounds) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut expired, mut expired_bounds, mut needed_bounds) =
+            (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for (mark, at) in self.histories().await? {
             let span = mark.span();
             if mark.value == rows::HISTORY_DISCARDED {

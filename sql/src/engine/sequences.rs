@@ -240,7 +240,9 @@ async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, 
         if let Some(value) = take_value(&mut ready, sequence) {
             return Ok(value);
         }
-        let busy = ready.reserved_at.is_some_and(|at| at.elapsed() < BUSY_INTERVAL);
+        let busy = ready
+            .reserved_at
+            .is_some_and(|at| at.elapsed() < BUSY_INTERVAL);
         let size = if busy {
             ready.size.saturating_mul(2)
         } else {

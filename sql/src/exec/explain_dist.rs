@@ -105,7 +105,9 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
     for operator in &report.operators {
         lines.push(format!("  {}", operator.title));
         let shown = operator.fragments.iter().take(LINES_MAX);
-        lines.extend(shown.map(|fragment| format!("    {}", fragment_line(fragment, report.analyzed))));
+        lines.extend(
+            shown.map(|fragment| format!("    {}", fragment_line(fragment, report.analyzed))),
+        );
         lines.extend(omitted_line(operator.fragments.len(), "parts"));
         if !operator.local_ranges.is_empty() || (report.analyzed && operator.read_here > 0) {
             let mut line = format!(

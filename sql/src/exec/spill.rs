@@ -80,7 +80,10 @@ impl Shared {
             .floor_bytes
             .saturating_mul(2)
             .saturating_add(bytes);
-        if disk_stats.free_bytes.is_some_and(|free| free < free_bytes_min) {
+        if disk_stats
+            .free_bytes
+            .is_some_and(|free| free < free_bytes_min)
+        {
             return Err(full());
         }
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|sum| *sum <= self.bytes_max);

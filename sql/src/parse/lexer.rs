@@ -538,7 +538,8 @@ impl Lexer<'_> {
             text.push(c);
             self.at += 1;
         }
-        let is_nonstandard = |t: &str| t.contains(['~', '!', '@', '#', '^', '&', '|', '`', '?', '%']);
+        let is_nonstandard =
+            |t: &str| t.contains(['~', '!', '@', '#', '^', '&', '|', '`', '?', '%']);
         while text.len() > 1 && text.ends_with(['+', '-']) && !is_nonstandard(&text) {
             text.pop();
             self.at -= 1;

@@ -15,7 +15,7 @@ use super::key_text::TablesByStorage;
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::placement::rule_of;
-use crate::catalog::virtual_tables::OfCluster;
+use crate::catalog::virtual_tables::ClusterRowsFn;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
@@ -32,7 +32,7 @@ c placement_rules 15005 v\tschema_name:name table_name:name replicas:int4 placem
 ";
 
 /// The function that computes a view.
-pub(super) fn rows(name: &str) -> Option<OfCluster> {
+pub(super) fn rows(name: &str) -> Option<ClusterRowsFn> {
     Some(match name {
         "nodes" => nodes,
         "ranges" => ranges,
@@ -184,7 +184,10 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
             };
             add(number, format!("{replica} catches up"), why);
         }
-        let has_move = overview.moves.iter().any(|range_move| range_move.range == number);
+        let has_move = overview
+            .moves
+            .iter()
+            .any(|range_move| range_move.range == number);
         if !range.settled && !has_move {
             let why = "its leader has not reported the end of a change";
             add(

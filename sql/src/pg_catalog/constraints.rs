@@ -237,9 +237,17 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 (parent, &key.parent_columns, "n"),
             ] {
                 let attnums = relation.columns_at(columns).map(|c| i32::from(c.attnum));
-                edges.extend(
-                    attnums.map(|n| (PG_CONSTRAINT, key.oid, 0, PG_CLASS, relation.oid, n, deptype)),
-                );
+                edges.extend(attnums.map(|n| {
+                    (
+                        PG_CONSTRAINT,
+                        key.oid,
+                        0,
+                        PG_CLASS,
+                        relation.oid,
+                        n,
+                        deptype,
+                    )
+                }));
             }
         }
     }

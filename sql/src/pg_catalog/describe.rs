@@ -50,7 +50,7 @@ pub fn describe(
             let shown = text(0).map(|expr| to_show(&with_type_names(expr, cx), s, search_path));
             text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
-        "pg_get_indexdef" => indexdef(s, oid(0), number(1), flag(2)),
+        "pg_get_indexdef" => indexdef(s, search_path, oid(0), number(1), flag(2)),
         "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => {
             let found = text(0).map_or(Some(oid(0)), |name| {
@@ -141,14 +141,20 @@ fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
     })
 }
 
-/// The whole definition (column 0), `short` without the table's schema, or one column.
-fn indexdef(s: &CatalogSnapshot, oid: Oid, column: i64, short: bool) -> Datum {
+/// The whole definition (column 0), or one column. `short` omits a schema that is in the search path.
+fn indexdef(
+    s: &CatalogSnapshot,
+    search_path: &[String],
+    oid: Oid,
+    column: i64,
+    short: bool,
+) -> Datum {
     let Some((table, index)) = index(s, oid) else {
         return NULL;
     };
     if column == 0 {
         let name = if short {
-            quoted(&table.name)
+            visible_name(s, search_path, table.schema, &table.name)
         } else {
             qualified(&table.schema_name, &table.name)
         };

@@ -12,7 +12,7 @@ use crate::catalog::desc::{
 };
 use crate::catalog::named_relations::to_show;
 use crate::catalog::type_scope::with_type_names;
-use crate::catalog::virtual_tables::OfCatalog;
+use crate::catalog::virtual_tables::CatalogRowsFn;
 use crate::error::SqlError;
 use crate::parse::is_temporary;
 use crate::parse::statement::Deferral;
@@ -27,7 +27,7 @@ fn catalog(s: &CatalogSnapshot) -> Datum {
 }
 
 /// The function that computes a view.
-pub(super) fn rows(name: &str) -> Option<OfCatalog> {
+pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
     Some(match name {
         "information_schema_catalog_name" => |s, _| Ok(vec![vec![catalog(s)]]),
         "schemata" => schemata,

@@ -9,7 +9,7 @@ use super::{
     relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::virtual_tables::{OfCatalog, VirtualRowSource, VirtualTable};
+use crate::catalog::virtual_tables::{CatalogRowsFn, VirtualRowSource, VirtualTable};
 use crate::error::SqlError;
 use crate::types::Oid;
 use crate::types::registry::EvalContext;
@@ -114,7 +114,7 @@ fn empty(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError>
     Ok(Vec::new())
 }
 
-fn rows(schema: &str, name: &str) -> OfCatalog {
+fn rows(schema: &str, name: &str) -> CatalogRowsFn {
     if schema == "information_schema" {
         return information_schema::rows(name).unwrap_or(empty);
     }

@@ -26,13 +26,13 @@ use super::{empty, prune, semi};
 const SEMI_JOINS_MAX: usize = 100;
 
 /// Row count estimate for a table by storage id (its id in keys), if available.
-pub type Sizes<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
+pub type RowEstimates<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 
 /// Builds a plan that produces at least `wanted`.
 ///
 /// # Errors
 /// Those of [`interrupt::check`]: ordering hundreds of joins takes seconds.
-pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Result<Plan, SqlError> {
+pub fn plan(rel: &Rel, wanted: &[Column], sizes: &RowEstimates<'_>) -> Result<Plan, SqlError> {
     let mut plan = interrupt::catch_interrupt(|| build(rel, Vec::new(), sizes))?;
     empty::remove_empty_joins(&mut plan);
     let needed = wanted.iter().map(|c| c.id).collect();
@@ -43,7 +43,7 @@ pub fn plan(rel: &Rel, wanted: &[Column], sizes: &Sizes<'_>) -> Result<Plan, Sql
 
 /// Applies conditions to rows: subqueries as semi joins where that is possible, the rest by a
 /// filter.
-pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let mut kept = Vec::with_capacity(conditions.len());
     let mut joins = Vec::new();
     for condition in conditions {
@@ -83,7 +83,11 @@ pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &Sizes<'_>) 
 type HashedSemi = (JoinType, Plan, Vec<JoinKey>, Vec<Expr>);
 
 /// The parts of a semi join if it has a key to hash.
-fn hashed_semi_join(join: semi::SemiJoin, input: &Plan, sizes: &Sizes<'_>) -> Option<HashedSemi> {
+fn hashed_semi_join(
+    join: semi::SemiJoin,
+    input: &Plan,
+    sizes: &RowEstimates<'_>,
+) -> Option<HashedSemi> {
     let left = ids(&input.columns);
     let right_ids = ids(&join.right.output());
     let (mut keys, mut residual) = (Vec::new(), Vec::new());
@@ -120,7 +124,7 @@ fn filtered(input: Plan, conditions: Vec<Expr>) -> Plan {
 }
 
 /// Builds a relation whose columns are taken by position.
-fn build_positional(rel: &Rel, sizes: &Sizes<'_>) -> Plan {
+fn build_positional(rel: &Rel, sizes: &RowEstimates<'_>) -> Plan {
     let wanted = rel.output();
     let plan = build(rel, Vec::new(), sizes);
     if plan
@@ -160,13 +164,13 @@ fn with_conditions(
     columns: Vec<Column>,
     rows: f64,
     conditions: Vec<Expr>,
-    sizes: &Sizes<'_>,
+    sizes: &RowEstimates<'_>,
 ) -> Plan {
     filter(Plan { op, columns, rows }, conditions, sizes)
 }
 
 /// Builds `rel` with `conditions` applied; they name columns of `rel` or of enclosing rows.
-pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+pub(super) fn build(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     interrupt::checkpoint();
     with_stack(|| build_operator(rel, conditions, sizes))
 }
@@ -186,7 +190,7 @@ pub(super) fn empty_if_false(rel: &Rel, conditions: &[Expr]) -> Option<Plan> {
 }
 
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
-fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     if let Some(plan) = empty_if_false(rel, &conditions) {
         return plan;
     }
@@ -308,7 +312,7 @@ fn table_scan(
     table: &Arc<TableDesc>,
     columns: &[(usize, Column)],
     mut conditions: Vec<Expr>,
-    sizes: &Sizes<'_>,
+    sizes: &RowEstimates<'_>,
 ) -> Plan {
     let scan_columns: BTreeMap<_, _> = columns.iter().map(|(p, c)| (c.id, *p)).collect();
     let table_rows = sizes(table.storage).unwrap_or(UNKNOWN_ROWS).max(1.0);
@@ -333,7 +337,7 @@ fn project_set(
     input: &Rel,
     sets: &[(&'static Function, Vec<Expr>, Column)],
     mut conditions: Vec<Expr>,
-    sizes: &Sizes<'_>,
+    sizes: &RowEstimates<'_>,
 ) -> Plan {
     let produced: BTreeSet<_> = sets.iter().map(|(_, _, c)| c.id).collect();
     let below = extract(&mut conditions, |c| {
@@ -351,7 +355,7 @@ fn project_set(
 }
 
 /// Plans an aggregate, pushing down conditions that reference only grouping keys.
-fn aggregate(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn aggregate(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let Rel::Aggregate {
         input,
         keys,
@@ -405,7 +409,7 @@ fn aggregate(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
 
 /// Distinct rows; with DISTINCT ON all conditions stay above, since they would change which row
 /// is the first.
-fn distinct(input: &Rel, on: &[Expr], mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn distinct(input: &Rel, on: &[Expr], mut conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let below = if on.is_empty() {
         extract(&mut conditions, |c| !free::is_volatile(c))
     } else {
@@ -422,7 +426,12 @@ fn distinct(input: &Rel, on: &[Expr], mut conditions: Vec<Expr>, sizes: &Sizes<'
 
 /// Row locks. As in PostgreSQL, rows that a condition of the query around it rejects are not locked,
 /// unless LIMIT has chosen them.
-fn lock(input: &Rel, locks: &[RowLock], mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn lock(
+    input: &Rel,
+    locks: &[RowLock],
+    mut conditions: Vec<Expr>,
+    sizes: &RowEstimates<'_>,
+) -> Plan {
     let is_limited = matches!(input, Rel::Limit { .. });
     let below = extract(&mut conditions, |c| !is_limited && !free::is_volatile(c));
     let input = Box::new(build(input, below, sizes));
@@ -456,7 +465,7 @@ fn sort(input: Plan, keys: &[SortKey]) -> Plan {
     Plan { op, columns, rows }
 }
 
-fn with(rel: &Rel, conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+fn with(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let Rel::With {
         cte,
         query,
@@ -491,7 +500,7 @@ fn project(
     input: &Rel,
     exprs: &[(Expr, Column)],
     mut conditions: Vec<Expr>,
-    sizes: &Sizes<'_>,
+    sizes: &RowEstimates<'_>,
 ) -> Plan {
     let by: BTreeMap<_, _> = exprs.iter().map(|(e, c)| (c.id, e)).collect();
     let mut below = Vec::new();

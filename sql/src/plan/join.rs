@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::access;
-use super::build::{Sizes, build, empty_if_false, extract, filter, ids};
+use super::build::{RowEstimates, build, empty_if_false, extract, filter, ids};
 use super::disjunction;
 use super::free;
 use super::node::{Access, JoinKey, JoinType, Op, Plan};
@@ -13,7 +13,7 @@ use crate::interrupt;
 use crate::types::registry::Comparison;
 
 /// A group of inner joins and filters.
-pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &Sizes<'_>) -> Plan {
+pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let mut leaves = Vec::new();
     flatten(rel, &mut leaves, &mut conditions);
     if let Some(plan) = empty_if_false(rel, &conditions) {
@@ -278,7 +278,7 @@ fn combine(
     right: Plan,
     (joined_columns, output): (&BTreeSet<ColId>, &BTreeSet<ColId>),
     usable: Vec<Expr>,
-    sizes: &Sizes<'_>,
+    sizes: &RowEstimates<'_>,
 ) -> Plan {
     // Look-up: the right side's scan takes its key from the left row.
     if matches!(rel, Rel::Scan { .. }) && !usable.is_empty() && current.rows <= 100.0 {
@@ -330,7 +330,7 @@ pub(super) fn join(
     on: Option<&Expr>,
     lateral: bool,
     mut conditions: Vec<Expr>,
-    sizes: &Sizes<'_>,
+    sizes: &RowEstimates<'_>,
 ) -> Plan {
     let (left_ids, right_ids) = (ids(&left.output()), ids(&right.output()));
     let mut on_conditions = Vec::new();

@@ -65,7 +65,10 @@ impl Session {
     ) -> Option<BoxFuture<'a, ()>> {
         let current_rows = exec::rows_to_prefetch(statement, cx)?;
         // A plain read of one row takes one round trip anyway.
-        if self.pipelined.is_empty() && !current_rows.iter().any(|row| row.locks() || row.through.is_some())
+        if self.pipelined.is_empty()
+            && !current_rows
+                .iter()
+                .any(|row| row.locks() || row.through.is_some())
         {
             return None;
         }
@@ -74,6 +77,8 @@ impl Session {
             let cx = runner.context(&cx.catalog, Arc::clone(params));
             exec::rows_to_prefetch(&bound.statement, &cx)
         });
-        runner.txn.prefetch(current_rows.into_iter().chain(next.flatten()))
+        runner
+            .txn
+            .prefetch(current_rows.into_iter().chain(next.flatten()))
     }
 }

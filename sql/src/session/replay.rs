@@ -198,7 +198,11 @@ impl Session {
         // A query outside a block usually ends its transaction, so it is not logged.
         let is_loggable = tx.block || matches!(outcome, Outcome::Done(_));
         let full = |log: &ReplayLog| log.steps.len() >= STEPS_MAX;
-        let Some(log) = tx.replay_log.as_mut().filter(|log| is_loggable && !full(log)) else {
+        let Some(log) = tx
+            .replay_log
+            .as_mut()
+            .filter(|log| is_loggable && !full(log))
+        else {
             tx.replay_log = None;
             return outcome;
         };

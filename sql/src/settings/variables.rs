@@ -185,7 +185,9 @@ fn parse_number(variable: &Variable, value: &str) -> Result<f64, SqlError> {
         return Ok(number);
     }
     match (unit_size(unit), unit_size(variable.unit)) {
-        (Some((a, size)), Some((b, variable_unit_size))) if a == b => Ok(number * size / variable_unit_size),
+        (Some((a, size)), Some((b, variable_unit_size))) if a == b => {
+            Ok(number * size / variable_unit_size)
+        }
         (_, None) => Err(invalid(variable, value)),
         (_, Some((family, _))) => Err(invalid(variable, value).with_hint(if family == 't' {
             "Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\"."
@@ -352,7 +354,9 @@ pub(crate) fn show(variable: &Variable, value: &str) -> String {
             _ => value.to_owned(),
         };
     };
-    let (Ok(number), Some((family, variable_unit_size))) = (value.parse::<i64>(), unit_size(variable.unit)) else {
+    let (Ok(number), Some((family, variable_unit_size))) =
+        (value.parse::<i64>(), unit_size(variable.unit))
+    else {
         return value.to_owned();
     };
     if number <= 0 {

@@ -302,7 +302,10 @@ fn predicate(args: &[Datum], holds: fn(Inet, Inet) -> bool) -> Value {
 fn pair(args: &[Datum], mismatch_message: &'static str) -> Result<(Inet, Inet), SqlError> {
     let (a, b) = (argument(args, 0)?, argument(args, 1)?);
     if a.width != b.width {
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, mismatch_message));
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            mismatch_message,
+        ));
     }
     Ok((a, b))
 }

@@ -16,7 +16,7 @@ pub struct PgType {
     pub oid: Oid,
     /// PostgreSQL's encoding of the modifier (length + 4 and so on); -1 for none. Values below -1 also mean
     /// none, but record the padding: [`KEEPS_BLANKS_TYPMOD`], or the negated typmod of the source `char(n)` (see
-    /// [`PgType::blanks`]).
+    /// [`PgType::padded_width`]).
     pub typmod: i32,
 }
 
@@ -36,7 +36,7 @@ impl PgType {
 
     /// The width in characters to which a `char(n)` value or array element is padded. Datums are unpadded; a
     /// result without a typmod, such as that of `min`, keeps the padding of its argument.
-    pub fn blanks(self) -> Option<usize> {
+    pub fn padded_width(self) -> Option<usize> {
         let width = usize::try_from(self.typmod.saturating_abs() - 4).ok()?;
         (matches!(self.oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY) && width > 0).then_some(width)
     }
@@ -44,7 +44,9 @@ impl PgType {
     /// The type of a typmod-less result that is computed from values of these types.
     pub fn made_of(oid: Oid, values: impl IntoIterator<Item = Self>) -> Self {
         let mut widths = values.into_iter().filter_map(|ty| match ty.oid {
-            Oid::BPCHAR | Oid::BPCHAR_ARRAY => Some(ty.blanks().map_or(0, |width| width as i32)),
+            Oid::BPCHAR | Oid::BPCHAR_ARRAY => {
+                Some(ty.padded_width().map_or(0, |width| width as i32))
+            }
             _ => None,
         });
         let is_char = matches!(oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY);
@@ -60,7 +62,7 @@ impl PgType {
     pub fn with_mixed_typmods(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
         let common = Self::made_of(oid, values.clone());
-        let is_padded = |ty: Self| ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
+        let is_padded = |ty: Self| ty.padded_width().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
         match common.typmod == -1 && oid == Oid::BPCHAR && values.clone().any(is_padded) {
             true => Self::with_typmod(oid, KEEPS_BLANKS_TYPMOD),
             false => common,

@@ -88,7 +88,9 @@ pub(super) fn type_oid(text: &str, cx: &dyn EvalContext) -> Option<Oid> {
         }
         None => name.to_owned(),
     };
-    let bare = without_modifier.strip_prefix("pg_catalog.").unwrap_or(&without_modifier);
+    let bare = without_modifier
+        .strip_prefix("pg_catalog.")
+        .unwrap_or(&without_modifier);
     let bare = bare
         .strip_prefix('"')
         .and_then(|b| b.strip_suffix('"'))

@@ -311,7 +311,7 @@ impl Function {
     /// text form and the datum alone does not determine it (object names, `char(n)` padding).
     pub fn wants_text_of(&self, ty: PgType) -> bool {
         let depends_on_type = match ty.oid {
-            Oid::BPCHAR => ty.blanks().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD,
+            Oid::BPCHAR => ty.padded_width().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD,
             Oid::REGCLASS
             | Oid::REGTYPE
             | Oid::REGPROC

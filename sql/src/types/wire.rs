@@ -56,7 +56,7 @@ pub fn wire_text(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut Vec<
 
 /// Appends the binary form of a value.
 pub fn wire_binary(value: &Datum, ty: PgType, types: &dyn UserTypes, out: &mut Vec<u8>) {
-    match ty.blanks() {
+    match ty.padded_width() {
         Some(width) => binary::send(&with_blanks(value, width), ty.oid, types, out),
         None => binary::send(value, ty.oid, types, out),
     }

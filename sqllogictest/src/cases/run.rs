@@ -127,8 +127,20 @@ mod tests {
     fn white_space_counts() {
         let normalizer: Normalizer = sqllogictest::default_normalizer;
         let rows = [vec!["a".to_owned(), "b c".to_owned()]];
-        assert!(rows_match_exactly(normalizer, &rows, &["a\tb c".to_owned()]));
-        assert!(!rows_match_exactly(normalizer, &rows, &["a\tb  c".to_owned()]));
-        assert!(!rows_match_exactly(normalizer, &rows, &["a b c".to_owned()]));
+        assert!(rows_match_exactly(
+            normalizer,
+            &rows,
+            &["a\tb c".to_owned()]
+        ));
+        assert!(!rows_match_exactly(
+            normalizer,
+            &rows,
+            &["a\tb  c".to_owned()]
+        ));
+        assert!(!rows_match_exactly(
+            normalizer,
+            &rows,
+            &["a b c".to_owned()]
+        ));
     }
 }

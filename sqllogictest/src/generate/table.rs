@@ -200,7 +200,10 @@ fn key_constraints(random: &mut Random) -> Vec<String> {
         6 => &["NOT NULL"],
         _ => &[],
     };
-    rules.iter().map(|constraint| (*constraint).to_owned()).collect()
+    rules
+        .iter()
+        .map(|constraint| (*constraint).to_owned())
+        .collect()
 }
 
 fn column(ty: Type, random: &mut Random) -> Column {

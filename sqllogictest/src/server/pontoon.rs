@@ -237,7 +237,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When it cannot be waited for, or does not end.
-    pub fn wait_for_end(&mut self) -> Result<Option<i32>, ServerFailure> {
+    pub fn wait_for_exit(&mut self) -> Result<Option<i32>, ServerFailure> {
         let since = Instant::now();
         while since.elapsed() < EXIT_TIMEOUT {
             let status = self.child.try_wait();

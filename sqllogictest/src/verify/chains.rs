@@ -108,6 +108,8 @@ impl Checker for Chains {
 
     fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let anomalies = locked(&self.anomalies).clone().into_iter();
-        Ok(anomalies.filter(|_| level >= Level::RepeatableRead).collect())
+        Ok(anomalies
+            .filter(|_| level >= Level::RepeatableRead)
+            .collect())
     }
 }

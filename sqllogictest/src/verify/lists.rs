@@ -236,7 +236,8 @@ impl<'a> ValueIndex<'a> {
                 .into_iter()
                 .flat_map(|record| &record.ops);
             let last_append = own.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
-            if writer != txn && last_append != Some(&Op::Append(k, *last)) && last_append.is_some() {
+            if writer != txn && last_append != Some(&Op::Append(k, *last)) && last_append.is_some()
+            {
                 self.anomalies.insert(format!(
                     "list {k} was read as {list:?}, in the middle of a transaction (G1b)"
                 ));

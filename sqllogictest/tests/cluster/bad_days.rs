@@ -210,7 +210,7 @@ fn a_dead_node_is_removed_by_hand_and_stays_out() {
     assert_eq!(said, "pontoon: there is no n9 in the cluster\n");
 
     cluster.nodes[1].spawn_again().unwrap();
-    cluster.nodes[1].wait_for_end().unwrap();
+    cluster.nodes[1].wait_for_exit().unwrap();
     let log = cluster.nodes[1].whole_log();
     assert!(log.contains("n2 has left the cluster for good"), "{log}");
     assert_plain(&cluster.nodes[0].whole_log());
@@ -270,7 +270,7 @@ fn a_directory_of_another_cluster_is_refused() {
     let said = command(&first, &["node", "decommission", "n2"], &access);
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
     joined.spawn_again().unwrap();
-    joined.wait_for_end().unwrap();
+    joined.wait_for_exit().unwrap();
     let log = joined.whole_log();
     assert!(log.contains("n2 has left the cluster for good"), "{log}");
 }

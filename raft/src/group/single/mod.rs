@@ -473,7 +473,9 @@ impl Shared {
         {
             let mut queue = self.queue.lock();
             match (&queue.end, &end) {
-                (None, _) | (Some(StopReason::Draining), StopReason::Stopping) => queue.end = Some(end),
+                (None, _) | (Some(StopReason::Draining), StopReason::Stopping) => {
+                    queue.end = Some(end)
+                }
                 _ => return,
             }
         }

@@ -170,7 +170,8 @@ async fn act_once(
             batch_bytes += bytes;
             memory_limit::push(&mut batch, change.of(link, row, parent)?, bytes)?;
         }
-        if (batch.len() >= BATCH_ROWS || batch_bytes >= BATCH_BYTES) && !change.changes_unique_keys {
+        if (batch.len() >= BATCH_ROWS || batch_bytes >= BATCH_BYTES) && !change.changes_unique_keys
+        {
             apply(link.child, &std::mem::take(&mut batch), cx).await?;
             batch_bytes = 0;
         }

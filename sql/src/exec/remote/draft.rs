@@ -303,7 +303,8 @@ impl<'p> Draft<'p> {
     /// Pushes a top-N into the draft.
     fn with_top_n(mut self, mut top: Top, params: &[Datum]) -> Option<Self> {
         let keys = top.keys.iter_mut().map(|key| &mut key.expr);
-        let is_distributable = make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
+        let is_distributable =
+            make_portable(keys, params) && self.returns_rows() && top.limit <= TOP_MAX;
         if let Source::Table(rows) = &mut self.operators.source {
             // Without sort keys a fragment stops early, so the scan may not cover the table.
             rows.covers_table &= !top.keys.is_empty();
@@ -412,7 +413,8 @@ impl<'p> Draft<'p> {
     ) -> Option<Self> {
         let form = |key: &JoinKey| -> (Expr, Form) { (side(key), form_of(key)) };
         let keys: Vec<_> = keys.iter().map(form).collect();
-        let is_distributable = !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);
+        let is_distributable =
+            !keys.is_empty() && self.returns_rows() && self.may_be_shuffled(broadcast_state);
         self.operators.shuffle = Some(Shuffle {
             keys: Keys::Exprs(keys),
             partitions: 0,

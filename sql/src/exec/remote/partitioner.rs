@@ -92,7 +92,8 @@ impl<'a> Partitioner<'a> {
             else {
                 continue;
             };
-            let partition_rows = take_record_batch(batch, &UInt32Array::from(rows)).map_err(from_arrow)?;
+            let partition_rows =
+                take_record_batch(batch, &UInt32Array::from(rows)).map_err(from_arrow)?;
             partition.bytes += bytes_of(&partition_rows);
             partition.batches.push(partition_rows);
             if partition.bytes >= PAGE_BYTES {
@@ -160,11 +161,7 @@ impl<'a> Partitioner<'a> {
 
 impl Partition {
     /// Sends the buffered batches as one page. `read` is `Some` on the last page.
-    async fn send(
-        &mut self,
-        read: Option<u64>,
-        totals: &Mutex<Finished>,
-    ) -> Result<(), SqlError> {
+    async fn send(&mut self, read: Option<u64>, totals: &Mutex<Finished>) -> Result<(), SqlError> {
         let batches = std::mem::take(&mut self.batches);
         self.bytes = 0;
         let Some(to) = &self.to else {

@@ -290,7 +290,11 @@ impl Running {
     /// Buffers an input for sorting.
     fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
         memory_limit::track_retained(order.len() + size_of_val(args))?;
-        memory_limit::push(&mut self.unsorted, (order, args.to_vec()), size_of_val(args))
+        memory_limit::push(
+            &mut self.unsorted,
+            (order, args.to_vec()),
+            size_of_val(args),
+        )
     }
 
     fn finish(mut self, cx: &dyn EvalContext) -> Result<Datum, SqlError> {

@@ -82,7 +82,8 @@ impl Executor {
                 return Err(rerun());
             }
             if locked.len() < requested.len() {
-                let (locked, mut keys): (HashSet<Key>, _) = (locked.into_iter().collect(), keys.iter());
+                let (locked, mut keys): (HashSet<Key>, _) =
+                    (locked.into_iter().collect(), keys.iter());
                 rows.retain(|_| {
                     keys.next()
                         .and_then(Option::as_ref)

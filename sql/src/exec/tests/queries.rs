@@ -236,7 +236,11 @@ async fn key_access_equals_full_scan() {
                     (big(0), big(value.into()))
                 };
                 let left = col(&c[position]);
-                let left = if defeats_index { op("+", left, zero) } else { left };
+                let left = if defeats_index {
+                    op("+", left, zero)
+                } else {
+                    left
+                };
                 query(filter(scan, op(name, left, constant)), &c)
             };
             let by_key = db.run(make(false)).await.expect("key").sorted();

@@ -249,7 +249,10 @@ fn nested_loop_joins(plan: &Plan) -> usize {
         Op::Join { keys, lateral, .. } => usize::from(keys.is_empty() && !lateral),
         _ => 0,
     };
-    own + children(plan).into_iter().map(nested_loop_joins).sum::<usize>()
+    own + children(plan)
+        .into_iter()
+        .map(nested_loop_joins)
+        .sum::<usize>()
 }
 
 #[test]

@@ -51,7 +51,10 @@ pub(super) fn with_batch_limit<const N: usize>(
     make: impl Fn([Operator; N]) -> Result<Operator, SqlError> + Send + Sync + 'static,
 ) -> Result<Operator, SqlError> {
     let unlimited = make(inputs.clone())?;
-    if !inputs.iter().any(|input| has_variable_width(&input.schema())) {
+    if !inputs
+        .iter()
+        .any(|input| has_variable_width(&input.schema()))
+    {
         return Ok(unlimited);
     }
     let schema = unlimited.schema();
@@ -65,7 +68,10 @@ pub(super) fn with_batch_limit<const N: usize>(
             operator.execute(0, runtime.task_context_for(rows))
         };
         let batches = stream::once(started).try_flatten();
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&output_schema),
+            batches,
+        )) as _)
     };
     Ok(CustomExec::plan(
         "limited",
@@ -85,7 +91,9 @@ async fn measure(
     runtime: &Runtime,
     mut buffered: Vec<SendableRecordBatchStream>,
 ) -> Result<(Vec<Operator>, usize)> {
-    let streamed = buffered.pop().ok_or_else(|| into_datafusion(unexpected()))?;
+    let streamed = buffered
+        .pop()
+        .ok_or_else(|| into_datafusion(unexpected()))?;
     // Accounts for these rows until the operator reserves their memory.
     let reserved = MemoryConsumer::new("build side").register(runtime.task_context().memory_pool());
     let (mut inputs, mut row_bytes, mut has_empty) = (Vec::new(), 0, false);

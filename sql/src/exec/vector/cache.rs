@@ -83,7 +83,8 @@ impl ColumnCache {
     /// Whether there are chunks of a table.
     pub fn has(&self, storage: u32) -> bool {
         let cached = self.cached.lock();
-        cached.tables
+        cached
+            .tables
             .get(&storage)
             .is_some_and(|table| !table.by_start.is_empty())
     }
@@ -186,8 +187,14 @@ impl CachedTables {
 
     /// Evicts the least recently used table other than `except`; returns whether there was one.
     fn evict(&mut self, except: u32) -> bool {
-        let others = self.tables.iter().filter(|(storage, _)| **storage != except);
-        let Some(oldest) = others.min_by_key(|(_, table)| table.last_used).map(|(s, _)| *s) else {
+        let others = self
+            .tables
+            .iter()
+            .filter(|(storage, _)| **storage != except);
+        let Some(oldest) = others
+            .min_by_key(|(_, table)| table.last_used)
+            .map(|(s, _)| *s)
+        else {
             return false;
         };
         if let Some(removed) = self.tables.remove(&oldest) {

@@ -234,7 +234,8 @@ impl ColumnReader {
         let Block::Batch(batch) = &block else {
             return Err(SqlError::internal("a scan of a span has no keys"));
         };
-        pending.builder
+        pending
+            .builder
             .push(batch.iter().map(|(key, _)| key), &decoded);
         pending.bytes += batch.bytes();
         if store.rows.saw_newer_version() {

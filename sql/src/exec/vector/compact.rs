@@ -31,7 +31,10 @@ pub(super) fn compacted(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan>
         let batches = futures::stream::iter(streams)
             .flatten()
             .map(|batch| compact(batch?));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&output_schema),
+            batches,
+        )) as _)
     };
     CustomExec::plan("compact", schema, vec![input], Arc::new(start))
 }

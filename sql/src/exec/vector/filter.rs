@@ -26,7 +26,10 @@ pub(super) fn filter(
             .flatten()
             .map(move |batch| batch_filter(&batch?, &predicate))
             .try_filter(|batch| future::ready(batch.num_rows() > 0));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&output_schema),
+            batches,
+        )) as _)
     };
     CustomExec::plan("filter", schema, vec![input], Arc::new(start))
 }

@@ -310,7 +310,10 @@ async fn push_down_limit(
         return Ok(None);
     };
     let (sorts, keys) = (!keys.is_empty(), keys.to_vec());
-    let wanted = RequestedResult::TopN(Top { keys, limit: rows_max });
+    let wanted = RequestedResult::TopN(Top {
+        keys,
+        limit: rows_max,
+    });
     let exec = match remote::distribution(executor, plan, wanted).await? {
         None => return Ok(None),
         Some(Distribution::Scan(distributed)) if !sorts => {
@@ -405,8 +408,15 @@ pub fn with_columns(
     lowered: Lowered,
     columns: &[Column],
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
-    let Lowered { exec, columns: produced } = lowered;
-    if produced.iter().map(|c| c.id).eq(columns.iter().map(|c| c.id)) {
+    let Lowered {
+        exec,
+        columns: produced,
+    } = lowered;
+    if produced
+        .iter()
+        .map(|c| c.id)
+        .eq(columns.iter().map(|c| c.id))
+    {
         return Ok(exec);
     }
     let order = column_positions(&Slots::new(&produced), columns)?;

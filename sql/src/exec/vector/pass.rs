@@ -31,7 +31,10 @@ pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn 
                 batch
             }
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&output_schema),
+            batches,
+        )) as _)
     };
     CustomExec::plan("pass-through", schema, vec![exec], Arc::new(start))
 }

@@ -42,7 +42,10 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
             };
             match limit_plus_offset(limit.as_ref(), offset.as_ref(), &executor.cx.params) {
                 Some(rows_max) => {
-                    let wanted = RequestedResult::TopN(Top { keys, limit: rows_max });
+                    let wanted = RequestedResult::TopN(Top {
+                        keys,
+                        limit: rows_max,
+                    });
                     place_as(executor, rows, wanted, Some(rows))
                 }
                 None => assign_fragments(executor, rows),

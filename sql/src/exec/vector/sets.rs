@@ -102,7 +102,10 @@ fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
             )
             .map_err(|e| into_datafusion(from_arrow(e)))
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&output_schema),
+            batches,
+        )) as _)
     };
     let inputs = inputs.into_iter().map(|input| input.exec).collect();
     Lowered {
@@ -135,7 +138,10 @@ fn filter_rows(
             let batch = state.next().await.map_err(into_datafusion)?;
             Ok(batch.map(|batch| (batch, state)))
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output_schema), batches)) as _)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&output_schema),
+            batches,
+        )) as _)
     };
     let inputs = [Some(left.exec), right.map(|right| right.exec)];
     let inputs = inputs.into_iter().flatten().collect();

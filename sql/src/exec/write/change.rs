@@ -129,11 +129,7 @@ impl<'a> KeyChanges<'a> {
             key::check_length(table, Some(index), &key)?;
             memory_limit::track_allocation(key.len())?;
             let unique = key::omits_row_key(index, row).then_some((&**index, row));
-            self.added.push(Added {
-                key,
-                value,
-                unique,
-            });
+            self.added.push(Added { key, value, unique });
         }
         Ok(())
     }

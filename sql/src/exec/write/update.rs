@@ -86,7 +86,14 @@ pub async fn update(
         let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
         batches.apply(table, &changes).await?;
         returned.count += changes.len();
-        return_updated(update, &changes, &source_rows, &slots, &cx, &mut returned.rows)?;
+        return_updated(
+            update,
+            &changes,
+            &source_rows,
+            &slots,
+            &cx,
+            &mut returned.rows,
+        )?;
         batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
     batches.end()?;

@@ -244,7 +244,10 @@ pub fn extract_interval(word: &str, span: Interval) -> Result<Numeric, SqlError>
         // a year counts 365.25 days
         let whole_seconds = i128::from(months / 12) * 36_525 * 864
             + (i128::from(months % 12) * 30 + i128::from(span.days)) * 86_400;
-        return Ok(Numeric::new(whole_seconds * 1_000_000 + i128::from(span.micros), 6));
+        return Ok(Numeric::new(
+            whole_seconds * 1_000_000 + i128::from(span.micros),
+            6,
+        ));
     }
     let Some(unit) = unit(&lower) else {
         return Err(if is_calendar_word(&lower) {

@@ -9,8 +9,8 @@ mod cast;
 mod cluster;
 mod comparison;
 mod datetime;
-mod datetime_more;
 mod float;
+mod formatting;
 mod integer;
 mod locale;
 mod number_read;
@@ -38,7 +38,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         cast::SCALARS,
         comparison::SCALARS,
         datetime::SCALARS,
-        datetime_more::SCALARS,
+        formatting::SCALARS,
         float::SCALARS,
         integer::SCALARS,
         numeric::SCALARS,
@@ -74,5 +74,5 @@ pub(super) fn window(prosrc: &str) -> Option<&'static str> {
 
 /// The shared body of routines that are recognized by a name pattern.
 pub(super) fn by_name_pattern(prosrc: &str) -> Option<super::registry::ScalarFn> {
-    system_catalog::asks_privilege(prosrc).then_some(system_catalog::privilege)
+    system_catalog::is_privilege_check(prosrc).then_some(system_catalog::privilege)
 }

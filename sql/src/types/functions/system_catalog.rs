@@ -266,12 +266,12 @@ pub(super) const SCALARS: &[Scalar] = &[
 ];
 
 /// Whether a routine is a privilege check; the single role has all privileges.
-pub(super) fn asks_privilege(prosrc: &str) -> bool {
+pub(super) fn is_privilege_check(prosrc: &str) -> bool {
     (prosrc.starts_with("has_") && prosrc.contains("_privilege_"))
         || prosrc.starts_with("pg_has_role_")
 }
 
-/// Body of the routines of [`asks_privilege`].
+/// Body of the routines of [`is_privilege_check`].
 pub(super) fn privilege(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     yes(cx, a)
 }

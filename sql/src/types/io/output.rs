@@ -28,7 +28,7 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
         Datum::Numeric(v) => v.write(out),
         Datum::Text(v) => {
             out.push_str(v);
-            if let Some(width) = ty.blanks() {
+            if let Some(width) = ty.padded_width() {
                 let have = if v.is_ascii() {
                     v.len()
                 } else {

@@ -223,7 +223,9 @@ fn lay_out(text: &str, limit: i32, out: &mut String) {
     let point = integer.len() as i32 - zeros as i32 + exponent;
     let significant = all.get(zeros..).unwrap_or(&[]);
     let trailing_zeros = significant.iter().rev().take_while(|b| **b == b'0').count();
-    let significant = significant.get(..significant.len() - trailing_zeros).unwrap_or(&[]);
+    let significant = significant
+        .get(..significant.len() - trailing_zeros)
+        .unwrap_or(&[]);
     let shown = std::str::from_utf8(significant).unwrap_or("");
     if negative {
         out.push('-');

@@ -390,21 +390,23 @@ impl<'a> Parser<'a> {
                 let code = match first {
                     0xD800..=0xDBFF => {
                         if self.slice(self.at, self.at + 2) != "\\u" {
-                            return Err(self
-                                .surrogate_error("Unicode low surrogate must follow a high surrogate."));
+                            return Err(self.surrogate_error(
+                                "Unicode low surrogate must follow a high surrogate.",
+                            ));
                         }
                         self.at += 2;
                         let second = self.hex()?;
                         if !(0xDC00..=0xDFFF).contains(&second) {
-                            return Err(self
-                                .surrogate_error("Unicode low surrogate must follow a high surrogate."));
+                            return Err(self.surrogate_error(
+                                "Unicode low surrogate must follow a high surrogate.",
+                            ));
                         }
                         0x1_0000 + ((first - 0xD800) << 10) + (second - 0xDC00)
                     }
                     0xDC00..=0xDFFF => {
-                        return Err(
-                            self.surrogate_error("Unicode low surrogate must follow a high surrogate.")
-                        );
+                        return Err(self.surrogate_error(
+                            "Unicode low surrogate must follow a high surrogate.",
+                        ));
                     }
                     code => code,
                 };

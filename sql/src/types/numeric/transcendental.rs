@@ -172,7 +172,8 @@ impl Numeric {
             Self::NegInfinity => return Ok(Self::ZERO),
             _ => {}
         }
-        let weight = (self.to_f64() * std::f64::consts::LOG10_E).clamp(-RESULT_WEIGHT_MAX, RESULT_WEIGHT_MAX);
+        let weight = (self.to_f64() * std::f64::consts::LOG10_E)
+            .clamp(-RESULT_WEIGHT_MAX, RESULT_WEIGHT_MAX);
         let scale = clamp_scale(SIGNIFICANT - weight as i64, &[self.scale()]);
         self.exp_to(scale)
     }
@@ -281,7 +282,11 @@ impl Numeric {
         let negative = self.signum() < 0 && !even;
         let base = self.abs();
         let estimate_scale = (8 - base.ln_weight()).clamp(0, 1000) as u16;
-        let estimate = base.ln_to(estimate_scale)?.mul(exponent)?.rescale(estimate_scale).to_f64();
+        let estimate = base
+            .ln_to(estimate_scale)?
+            .mul(exponent)?
+            .rescale(estimate_scale)
+            .to_f64();
         if estimate.abs() > RESULT_WEIGHT_MAX * 3.01 {
             if estimate > 0.0 {
                 return Err(overflow());
@@ -291,7 +296,8 @@ impl Numeric {
         let weight = (estimate * std::f64::consts::LOG10_E) as i64;
         let scale = clamp_scale(SIGNIFICANT - weight, &[self.scale(), exponent.scale()]);
         let digits = i64::from(scale) + weight.abs() + 8;
-        let work_scale = (digits + exponent.decimal_exponent().unwrap_or(0).max(0)).clamp(0, 4000) as u16;
+        let work_scale =
+            (digits + exponent.decimal_exponent().unwrap_or(0).max(0)).clamp(0, 4000) as u16;
         let product = base.ln_to(work_scale)?.mul(exponent)?.rescale(work_scale);
         let result = product.exp_to(scale)?;
         Ok(if negative { result.neg() } else { result })

@@ -26,9 +26,9 @@ impl Vector {
     pub(super) fn satisfies(&self, query: &QueryTree) -> Result<bool, SqlError> {
         interrupt::check()?;
         Ok(match query {
-            QueryTree::Term(term) => self
-                .term_positions(term)
-                .any(|positions| positions.is_empty() || positions.values().any(|w| term.accepts(*w))),
+            QueryTree::Term(term) => self.term_positions(term).any(|positions| {
+                positions.is_empty() || positions.values().any(|w| term.accepts(*w))
+            }),
             QueryTree::Not(operand) => !self.satisfies(operand)?,
             QueryTree::Pair(Connective::And, a, b) => self.satisfies(a)? && self.satisfies(b)?,
             QueryTree::Pair(Connective::Or, a, b) => self.satisfies(a)? || self.satisfies(b)?,

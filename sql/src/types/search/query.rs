@@ -132,7 +132,11 @@ impl TextQuery {
         };
         let (tree, gaps) = match (self.tree, right.tree) {
             (None, None) => {
-                let width = distance.unwrap_or(if left_gaps == right_gaps { left_gaps.0 } else { 0 });
+                let width = distance.unwrap_or(if left_gaps == right_gaps {
+                    left_gaps.0
+                } else {
+                    0
+                });
                 (None, (width, width))
             }
             (None, right) => (right, (distance.unwrap_or(right_gaps.0), right_gaps.1)),

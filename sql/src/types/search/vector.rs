@@ -86,7 +86,9 @@ impl Vector {
         for (lexeme, positions) in other.lexemes {
             self.add(
                 lexeme,
-                positions.into_iter().map(|(at, weight)| (at + last, weight)),
+                positions
+                    .into_iter()
+                    .map(|(at, weight)| (at + last, weight)),
             )?;
         }
         Ok(())

@@ -65,7 +65,11 @@ fn upper(text: &str) -> String {
 fn initcap(text: &str) -> String {
     let mut in_word = false;
     let one = |c: char| {
-        let mapped = if in_word { lower_char(c) } else { upper_char(c) };
+        let mapped = if in_word {
+            lower_char(c)
+        } else {
+            upper_char(c)
+        };
         in_word = is_of_word(c);
         mapped
     };

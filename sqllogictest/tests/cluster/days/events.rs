@@ -119,7 +119,7 @@ fn resize(day: &mut Day<'_>) {
         return day.site.add(DISK_MB);
     }
     decommission(day.site, &day.site.machines[chosen].name);
-    assert_eq!(day.site.take(chosen).node.wait_for_end().unwrap(), Some(0));
+    assert_eq!(day.site.take(chosen).node.wait_for_exit().unwrap(), Some(0));
 }
 
 fn drain(day: &mut Day<'_>) {
@@ -183,7 +183,7 @@ fn five_nodes_become_three() {
     });
     for last in [4, 3] {
         decommission(&site, &site.machines[last].name);
-        assert_eq!(site.take(last).node.wait_for_end().unwrap(), Some(0));
+        assert_eq!(site.take(last).node.wait_for_exit().unwrap(), Some(0));
         site.wait_until_well();
     }
     site.finish();

@@ -197,7 +197,7 @@ impl Machine {
     /// Stops the node in good order, and starts it again.
     pub(super) fn restart(&mut self) {
         self.node.terminate().unwrap();
-        assert_eq!(self.node.wait_for_end().unwrap(), Some(0), "{}", self.name);
+        assert_eq!(self.node.wait_for_exit().unwrap(), Some(0), "{}", self.name);
         self.node.start_again().unwrap();
     }
 }

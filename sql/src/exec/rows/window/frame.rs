@@ -130,7 +130,9 @@ impl<'a> Frames<'a> {
             Bound::Unbounded => 0,
             Bound::Current if frame.unit == FrameUnit::Rows => at,
             Bound::Current => self.partition.peers_of(at).start,
-            Bound::Count { count, preceding } => self.counted(frame.unit, at, *count, *preceding).start,
+            Bound::Count { count, preceding } => {
+                self.counted(frame.unit, at, *count, *preceding).start
+            }
             Bound::Value { offset, preceding } => {
                 self.head = self.by_value(frame, at, self.head, (offset, *preceding, true), cx)?;
                 self.head
@@ -140,7 +142,9 @@ impl<'a> Frames<'a> {
             Bound::Unbounded => self.partition.rows.len(),
             Bound::Current if frame.unit == FrameUnit::Rows => at + 1,
             Bound::Current => self.partition.peers_of(at).end,
-            Bound::Count { count, preceding } => self.counted(frame.unit, at, *count, *preceding).end,
+            Bound::Count { count, preceding } => {
+                self.counted(frame.unit, at, *count, *preceding).end
+            }
             Bound::Value { offset, preceding } => {
                 self.tail = self.by_value(frame, at, self.tail, (offset, *preceding, false), cx)?;
                 self.tail

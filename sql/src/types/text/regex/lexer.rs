@@ -259,7 +259,9 @@ impl<'a> Lexer<'a> {
             '*' if self.previous == PreviousToken::Other => self.repeat(0, None),
             '[' => self.bracket()?,
             '.' => self.any(),
-            '^' if matches!(self.previous, PreviousToken::Start | PreviousToken::Open) => Token::LineStart,
+            '^' if matches!(self.previous, PreviousToken::Start | PreviousToken::Open) => {
+                Token::LineStart
+            }
             '$' => {
                 self.skip();
                 if self.peek(0).is_none() || self.starts_with("\\)") {

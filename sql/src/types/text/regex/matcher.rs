@@ -104,7 +104,10 @@ impl Regex {
         if text.len().saturating_mul(self.program.states) > QUICK_WORK_MAX {
             return None;
         }
-        let input_bytes = self.input_bytes.get().saturating_add(text.len() + TEXT_BYTES);
+        let input_bytes = self
+            .input_bytes
+            .get()
+            .saturating_add(text.len() + TEXT_BYTES);
         self.input_bytes.set(input_bytes);
         if input_bytes < QUICK_AFTER_BYTES {
             return None;
