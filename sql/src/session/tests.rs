@@ -407,6 +407,16 @@ async fn a_transaction_larger_than_its_memory_limit_stays_atomic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copy_casts_generated_values_to_their_column() {
+    let engine = engine().await;
+    let mut c = connect(&engine);
+    let create = "CREATE TABLE t (a float8, g numeric(4,1) GENERATED ALWAYS AS (a) STORED)";
+    c.check(create, "CREATE TABLE").await;
+    assert_eq!(c.copy("COPY t (a) FROM STDIN", "1.26\n").await, "COPY 1");
+    c.check("SELECT g FROM t", "1.3\nSELECT 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copy_in_and_out() {
     let engine = engine().await;
     let mut c = connect(&engine);
