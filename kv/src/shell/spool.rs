@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn only_sealed_snapshots_are_found() {
+    fn only_sealed_snapshots_survive_drop() {
         let directory = tempfile::tempdir().unwrap();
         let names = || fs::read_dir(directory.path()).unwrap().count();
         let spool = FileSpool::open(directory.path(), 0).unwrap();

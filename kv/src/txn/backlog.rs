@@ -9,7 +9,7 @@ use crate::shell::Runtime;
 use crate::storage::Engine;
 
 /// Bytes that a transaction writes between checks of the compaction backlog.
-pub(super) const PIECE_BYTES: usize = 256 << 10;
+pub(super) const BYTES_PER_CHECK: usize = 256 << 10;
 /// Polling interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum wait, after which the transaction proceeds regardless.

@@ -225,7 +225,7 @@ pub(crate) async fn remove_stale_session_locks(gateway: Weak<Gateway>) {
         let Some(strong) = gateway.upgrade() else {
             return;
         };
-        match strong.remove_old_entries().await {
+        match strong.remove_orphaned_lock_entries().await {
             Ok(()) => return,
             Err(error) => tracing::debug!(%error, "entries of old locks stay"),
         }

@@ -16,7 +16,7 @@ use crate::shell::{Runtime, Scratch};
 use crate::storage::Engine;
 use crate::timestamp::Timestamp;
 use crate::txn::active::ActiveTxns;
-use crate::txn::{HolderEntry, NodeLease, Txn, TxnOptions};
+use crate::txn::{HolderEntryId, NodeLease, Txn, TxnOptions};
 
 /// The interval between sweeps for abandoned intents and transaction records.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ pub struct Gateway {
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
     /// Obsolete entries of session locks, to be deleted.
-    pub(crate) stale_lock_entries: Mutex<BTreeSet<HolderEntry>>,
+    pub(crate) stale_lock_entries: Mutex<BTreeSet<HolderEntryId>>,
     /// This node's lease with the coordinator.
     pub(crate) lease: Mutex<NodeLease>,
     /// Commit latencies of write transactions.

@@ -57,7 +57,7 @@ pub use private::{PRIVATE_TABLES, PrivateRows};
 pub use references::{ParentLookup, Relationship, SpanGuard};
 pub use request_stats::RequestStats;
 pub use scan::Scan;
-pub(crate) use session_lock::HolderEntry;
+pub(crate) use session_lock::HolderEntryId;
 pub use session_lock::SessionLock;
 pub use transaction::Txn;
 

@@ -42,7 +42,7 @@ const ATTEMPTS_MAX: u32 = 100;
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before stale entries are removed in one batch.
 const REMOVED_AFTER: Duration = Duration::from_secs(1);
-/// Maximum entries queued for removal; others stay until the name is reused or the node restarts.
+/// Maximum entries queued for removal; others stay until a conflicting request or a restart.
 const QUEUED_REMOVALS_MAX: usize = 10_000;
 
 /// A holder of a lock.
@@ -235,11 +235,11 @@ async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec
 }
 
 /// Identifies a holder entry by row and transaction.
-pub(crate) type HolderEntry = (Bytes, Timestamp);
+pub(crate) type HolderEntryId = (Bytes, Timestamp);
 
 impl Gateway {
     /// Queues the entry of a released lock for removal in the background; it is already invalid.
-    fn queue_entry_removal(&self, entry: HolderEntry) {
+    fn queue_entry_removal(&self, entry: HolderEntryId) {
         let mut stale = self.stale_lock_entries.lock();
         if stale.len() >= QUEUED_REMOVALS_MAX {
             return;
@@ -252,13 +252,13 @@ impl Gateway {
             self.runtime.spawn(async move {
                 runtime.sleep(REMOVED_AFTER).await;
                 if let Some(gateway) = gateway.upgrade() {
-                    gateway.remove_entries().await;
+                    gateway.remove_queued_lock_entries().await;
                 }
             });
         }
     }
 
-    async fn remove_entries(self: &Arc<Self>) {
+    async fn remove_queued_lock_entries(self: &Arc<Self>) {
         let stale = std::mem::take(&mut *self.stale_lock_entries.lock());
         for attempt in 1..=ATTEMPTS_MAX {
             match remove(self, &stale).await {
@@ -273,7 +273,7 @@ impl Gateway {
     }
 
     /// Removes the entries left by dead nodes, or by this node before a restart.
-    pub(crate) async fn remove_old_entries(self: &Arc<Self>) -> Result<(), Error> {
+    pub(crate) async fn remove_orphaned_lock_entries(self: &Arc<Self>) -> Result<(), Error> {
         let txn = Txn::begin(self, read_only()).await?;
         let mut old = BTreeSet::new();
         let entries = entries(&txn).await?;
@@ -326,7 +326,7 @@ async fn entries(txn: &Txn) -> Result<Vec<(Bytes, Holder)>, Error> {
     Ok(found)
 }
 
-async fn remove(gateway: &Arc<Gateway>, entries: &BTreeSet<HolderEntry>) -> Result<(), Error> {
+async fn remove(gateway: &Arc<Gateway>, entries: &BTreeSet<HolderEntryId>) -> Result<(), Error> {
     let txn = Txn::begin(gateway, TxnOptions::default()).await?;
     let keys: BTreeSet<&Bytes> = entries.iter().map(|(key, _)| key).collect();
     for key in keys {

@@ -45,8 +45,8 @@ pub(super) struct State {
     pub(super) writes: WriteBuffer,
     /// The rows of the session's temporary tables.
     pub(super) private: PrivateBuffers,
-    /// Size of `writes`, in units of `PIECE_BYTES`, at the last [`Txn::spill_if_full`](super::Txn::spill_if_full).
-    pub(super) pieces: usize,
+    /// Size of `writes`, in units of `BYTES_PER_CHECK`, at the last [`Txn::spill_if_full`](super::Txn::spill_if_full).
+    pub(super) checked_size: usize,
     pub(super) savepoints: Vec<SavepointState>,
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,

@@ -19,7 +19,7 @@ use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::Gateway;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
-use crate::txn::backlog::{PIECE_BYTES, wait_for_compaction};
+use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::numbers::Numbers;
 use crate::txn::prefetch::Prefetched;
@@ -154,7 +154,7 @@ impl Txn {
             dependencies: None,
             writes: WriteBuffer::default(),
             private: PrivateBuffers::default(),
-            pieces: 0,
+            checked_size: 0,
             savepoints: Vec::new(),
             next_savepoint: 0,
             reads: ReadSet::of_first_statement(),
@@ -426,8 +426,8 @@ impl Txn {
         let (bytes, has_grown, private) = {
             let mut state = self.inner.state.lock();
             let bytes = state.writes.bytes();
-            let pieces = bytes / PIECE_BYTES;
-            let has_grown = std::mem::replace(&mut state.pieces, pieces) < pieces;
+            let checked_size = bytes / BYTES_PER_CHECK;
+            let has_grown = std::mem::replace(&mut state.checked_size, checked_size) < checked_size;
             (bytes, has_grown, state.private.index_to_spill())
         };
         if let Some((index, view)) = private {

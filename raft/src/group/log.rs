@@ -33,6 +33,7 @@ pub(crate) struct LogAdapter {
     pub(super) cell: Arc<LeaderCell>,
     /// The appends that are not durable yet; the state machine waits for them.
     pub(super) unsynced: Arc<Unsynced>,
+    /// Delays appends to followers that the quorum does not need, so it must know the members.
     pub(super) pacer: Arc<AppendPacer>,
     pub(super) counters: Arc<Counters>,
 }

@@ -187,12 +187,12 @@ impl MonitorTask {
         }
         diagnosis.tables = match diagnosis.unavailable == before.unavailable {
             true => before.tables.clone(),
-            false => self.tables(&diagnosis).await,
+            false => self.unavailable_tables(&diagnosis).await,
         };
         diagnosis
     }
 
-    async fn tables(&self, diagnosis: &Diagnosis) -> Vec<String> {
+    async fn unavailable_tables(&self, diagnosis: &Diagnosis) -> Vec<String> {
         let engine = self.engine.get().and_then(Weak::upgrade);
         let needs_names = !diagnosis.unavailable.is_empty() && !diagnosis.stops_everything();
         let Some(engine) = engine.filter(|_| needs_names) else {

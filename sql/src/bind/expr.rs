@@ -283,7 +283,7 @@ impl Binder<'_> {
         let at = position_of(a);
         if let (Some(x), Some(y)) = (row_items(a), row_items(b)) {
             if x.len() != y.len() {
-                return Err(unequal_rows(at));
+                return Err(row_length_mismatch(at));
             }
             let mut parts = Vec::new();
             for (l, r) in x.iter().zip(y) {
@@ -361,11 +361,11 @@ impl Binder<'_> {
         let value = self.expr(e, level)?;
         let low_bound = self.expr(low, level)?;
         let high_bound = self.expr(high, level)?;
-        let (ge, le) = if negated { ("<", ">") } else { (">=", "<=") };
+        let (low_operator, high_operator) = if negated { ("<", ">") } else { (">=", "<=") };
         let places = |b: &Ast| [at, at, position_of(b)];
         let copy = self.copy(&value)?;
-        let first = self.apply_operator(ge, Some(copy), low_bound, places(low))?;
-        let second = self.apply_operator(le, Some(value), high_bound, places(high))?;
+        let first = self.apply_operator(low_operator, Some(copy), low_bound, places(low))?;
+        let second = self.apply_operator(high_operator, Some(value), high_bound, places(high))?;
         let parts = vec![first, second];
         Ok(if negated {
             Expr::Or(parts)
@@ -776,7 +776,7 @@ pub(crate) fn row_items(e: &Ast) -> Option<&[Ast]> {
 }
 
 /// `42601`
-pub(crate) fn unequal_rows(at: usize) -> SqlError {
+pub(crate) fn row_length_mismatch(at: usize) -> SqlError {
     SqlError::new(
         SqlState::SYNTAX_ERROR,
         "unequal number of entries in row expressions",

@@ -4,7 +4,7 @@ use sqlparser::ast::{BinaryOperator, Expr as Ast, Query};
 
 use super::coerce::{Context, array_of, element_of};
 use super::context::Binder;
-use super::expr::{refuse_vector, row_items, unequal_rows};
+use super::expr::{refuse_vector, row_items, row_length_mismatch};
 use super::names::Level;
 use super::position::strip_parens;
 use super::position_of;
@@ -335,7 +335,7 @@ impl Binder<'_> {
             let mut parts = Vec::new();
             for item in list {
                 let Some(other) = row_items(item) else {
-                    return Err(unequal_rows(position_of(item)));
+                    return Err(row_length_mismatch(position_of(item)));
                 };
                 // The left row is bound once for each item.
                 let part = self.row_compare(name, items, other, at, level)?;
@@ -454,7 +454,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         if a.len() != b.len() {
-            return Err(unequal_rows(at));
+            return Err(row_length_mismatch(at));
         }
         let left = a
             .iter()
@@ -476,7 +476,7 @@ impl Binder<'_> {
         at: usize,
     ) -> Result<Expr, SqlError> {
         if left.len() != right.len() {
-            return Err(unequal_rows(at));
+            return Err(row_length_mismatch(at));
         }
         if left.is_empty() {
             return Err(SqlError::unsupported("comparison of rows without columns").at(at));

@@ -1,8 +1,8 @@
 //! The catalog changes of one statement: descriptors are written both to the transaction and to the
 //! statement's private snapshot.
 //!
-//! Invariant: every change also writes the version row, so two transactions that change the catalog conflict,
-//! and so do a change and a transaction that read the catalog before it.
+//! Invariant: every change of a permanent object also writes the version row, so two transactions that change
+//! the catalog conflict, and so do a change and a transaction that read the catalog before it.
 //!
 //! The version row holds the catalog's version number. A `storage` is the id under which the keys of a table
 //! or sequence are stored; unlike the OID, it changes when the data is replaced, as by TRUNCATE.
@@ -208,13 +208,13 @@ impl CatalogChange {
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
         self.check_no_type(table.schema, &table.name)?;
         table.version += 1;
-        table.children = self.children_of(&table);
+        table.children = self.referencing_tables(&table);
         let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
         table
             .constraint_comments
             .retain(|(oid, _)| constraints.contains(oid));
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
-        self.put_rule(old.as_deref(), Some(&table))?;
+        self.sync_placement_rule(old.as_deref(), Some(&table))?;
         if let Some(old) = &old {
             self.remove_names(old);
         }
@@ -230,13 +230,13 @@ impl CatalogChange {
         }
         let table = self.put(table)?;
         for version in old.iter().chain([&table]) {
-            self.update_parents(version)?;
+            self.update_referenced_tables(version)?;
         }
         Ok(table)
     }
 
     /// The tables with a foreign key to `table`, whose descriptor may be newer than the snapshot's.
-    fn children_of(&self, table: &TableDesc) -> Vec<Oid> {
+    fn referencing_tables(&self, table: &TableDesc) -> Vec<Oid> {
         let others = self.snapshot.tables.values().filter(|t| t.oid != table.oid);
         let all = others.map(Arc::as_ref).chain([table]);
         let children = all.filter(|t| t.foreign_keys.iter().any(|key| key.parent == table.oid));
@@ -244,10 +244,10 @@ impl CatalogChange {
     }
 
     /// Updates the list of referencing tables in each table that a foreign key of `child` references.
-    fn update_parents(&mut self, child: &TableDesc) -> Result<(), SqlError> {
+    fn update_referenced_tables(&mut self, child: &TableDesc) -> Result<(), SqlError> {
         for key in &child.foreign_keys {
             if let Some(parent) = self.snapshot.tables.get(&key.parent)
-                && parent.children != self.children_of(parent)
+                && parent.children != self.referencing_tables(parent)
             {
                 self.put_table(TableDesc::clone(parent))?;
             }
@@ -256,7 +256,7 @@ impl CatalogChange {
     }
 
     /// Keeps the placement rule of a table's keys in sync with its descriptor.
-    fn put_rule(
+    fn sync_placement_rule(
         &mut self,
         old: Option<&TableDesc>,
         new: Option<&TableDesc>,
@@ -296,7 +296,7 @@ impl CatalogChange {
     /// Removes a table or view, and remembers a table for UNDROP.
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.erase_table(table)?;
-        self.update_parents(table)?;
+        self.update_referenced_tables(table)?;
         if table.view.is_none() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
             let dropped_name = DroppedName {
@@ -315,7 +315,7 @@ impl CatalogChange {
     /// Removes the descriptor of a table or view; its storage is deleted after the commit.
     fn erase_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.remove(table)?;
-        self.put_rule(Some(table), None)?;
+        self.sync_placement_rule(Some(table), None)?;
         self.remove_names(table);
         match table.kind {
             RelationKind::Table => self.drop_storage(table.storage),
@@ -490,7 +490,7 @@ pub(crate) fn creation_target(
 }
 
 /// A free name for a relation in `schema`; `reserved` are names that the same statement takes.
-pub(crate) fn choose_relation(
+pub(crate) fn choose_relation_name(
     change: &CatalogChange,
     schema: Oid,
     table: &str,

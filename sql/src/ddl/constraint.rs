@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 
-use super::change::choose_relation;
+use super::change::choose_relation_name;
 use super::create_table::row_id_column;
 use super::execute::Ddl;
 use super::index::NewIndex;
@@ -219,7 +219,7 @@ impl Ddl {
                 name.clone()
             }
             None if new.kind == IndexKind::Primary => {
-                choose_relation(&self.change, table.schema, &table.name, None, "pkey", used)
+                choose_relation_name(&self.change, table.schema, &table.name, None, "pkey", used)
             }
             None => {
                 let columns: Vec<&str> = new
@@ -228,7 +228,7 @@ impl Ddl {
                     .filter_map(|p| table.columns.get(*p))
                     .map(|c| c.name.as_str())
                     .collect();
-                choose_relation(
+                choose_relation_name(
                     &self.change,
                     table.schema,
                     &table.name,

@@ -2,7 +2,7 @@
 
 use sqlparser::ast;
 
-use super::change::{choose_relation, creation_target};
+use super::change::{choose_relation_name, creation_target};
 use super::execute::Ddl;
 use super::expression::nextval;
 use super::options;
@@ -326,7 +326,7 @@ impl Ddl {
             };
             let name = match &want.options.name {
                 Some(name) => names::split(self.catalog(), name)?.1,
-                None => choose_relation(
+                None => choose_relation_name(
                     &self.change,
                     table.schema,
                     &table.name,

@@ -98,7 +98,7 @@ fn set_variable(
 }
 
 impl Ddl {
-    pub(crate) async fn database(
+    pub(crate) async fn execute_database_command(
         &mut self,
         name: &str,
         command: &DatabaseCommand,
@@ -158,7 +158,7 @@ impl Ddl {
     }
 
     fn renamed(&self, database: DatabaseDesc, to: &str) -> Result<DatabaseDesc, SqlError> {
-        self.check_free_database(to)?;
+        self.check_database_name_unused(to)?;
         if database.oid == self.catalog().database {
             let message = "current database cannot be renamed";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -169,7 +169,7 @@ impl Ddl {
         })
     }
 
-    fn check_free_database(&self, name: &str) -> Result<(), SqlError> {
+    fn check_database_name_unused(&self, name: &str) -> Result<(), SqlError> {
         if self.catalog().databases.named(name).is_ok() {
             let message = format!("database \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
@@ -230,7 +230,7 @@ impl Ddl {
         }
         let template = self.catalog().databases.named(template_name(options));
         let template = template.map_err(|e| SqlError::new(e.state, format!("template {e}")))?;
-        self.check_free_database(name)?;
+        self.check_database_name_unused(name)?;
         let objects = self.objects_of(template.oid).await?;
         self.copy_objects(&objects, database.oid).await?;
         self.change.put_database(database)

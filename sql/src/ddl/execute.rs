@@ -70,7 +70,10 @@ pub(crate) async fn execute(
         SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
         SchemaChange::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
-        SchemaChange::Database(name, command) => ddl.database(name, command).await?.to_owned(),
+        SchemaChange::Database(name, command) => ddl
+            .execute_database_command(name, command)
+            .await?
+            .to_owned(),
         SchemaChange::Refresh(s) => ddl.refresh(s).await?.to_owned(),
         SchemaChange::Truncate(s) => ddl.truncate(s).await?.to_owned(),
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),

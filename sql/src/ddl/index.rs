@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::Expr;
 
-use super::change::choose_relation;
+use super::change::choose_relation_name;
 use super::execute::Ddl;
 use super::options;
 use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
@@ -173,7 +173,7 @@ impl Ddl {
             .map(|c| c.name.as_str())
             .collect();
         let joined = names::index_columns(&used);
-        choose_relation(
+        choose_relation_name(
             &self.change,
             table.schema,
             &table.name,

@@ -1,8 +1,8 @@
 //! Rewrites correlated EXISTS and IN subqueries as semi and anti joins.
 //!
-//! The rewrite applies only if the correlation is in conditions directly under the subquery and at least one
-//! of them is hashable. Any other subquery runs once per row. NOT IN is never rewritten: its NULL semantics
-//! differ from an anti join's.
+//! The rewrite applies only if the correlation is in filters above the subquery's joins and aggregates; the
+//! caller also requires a hashable condition. Any other subquery runs once per row. NOT IN is never
+//! rewritten: its NULL semantics differ from an anti join's.
 
 use std::collections::BTreeSet;
 

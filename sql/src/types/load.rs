@@ -239,7 +239,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
     let sets: HashMap<_, _> = functions::sets()
         .into_iter()
         .chain(text::sets())
-        .chain(json::SETS.iter().copied())
+        .chain(json::SET_FUNCTIONS.iter().copied())
         .map(|(name, body, columns)| (name, (body, columns)))
         .collect();
     let vectors: HashMap<&str, VectorFn> = vector::VECTORS.iter().copied().collect();

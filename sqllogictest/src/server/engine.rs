@@ -159,10 +159,10 @@ impl Server {
 const PORTS_FROM: u16 = 10_000;
 /// The usual start of the ephemeral port range.
 const EPHEMERAL_PORT_MIN: u16 = 32_768;
-/// How often another port is drawn.
-const DRAWS_MAX: usize = 1_000;
+/// How many random ports are tried.
+const PORT_ATTEMPTS_MAX: usize = 1_000;
 
-/// A free loopback port below the ephemeral range, in which an outgoing connection could take it while the
+/// A free loopback port below the ephemeral range, so that no outgoing connection takes it while the
 /// server is down.
 pub(super) fn free_port() -> Result<u16, ServerFailure> {
     /// Ports that were drawn last: their servers may not listen yet.
@@ -174,7 +174,7 @@ pub(super) fn free_port() -> Result<u16, ServerFailure> {
     let ephemeral_min = ephemeral.unwrap_or(EPHEMERAL_PORT_MIN);
     let count = ephemeral_min.saturating_sub(PORTS_FROM).max(1);
     let mut last = None;
-    for draw in 0..DRAWS_MAX {
+    for draw in 0..PORT_ATTEMPTS_MAX {
         // A new hasher has a random key, so concurrent test processes draw different ports.
         let random = RandomState::new().hash_one(draw);
         let port = PORTS_FROM + u16::try_from(random % u64::from(count)).unwrap_or_default();

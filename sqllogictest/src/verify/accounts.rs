@@ -30,7 +30,7 @@ impl Checker for Accounts {
         "money that moves between accounts is neither made nor lost, nor ever seen on its way"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         let each = TOTAL / ACCOUNTS as i64;
         vec![
             "CREATE TABLE accounts (id bigint PRIMARY KEY, balance bigint NOT NULL)".to_owned(),
@@ -38,7 +38,7 @@ impl Checker for Accounts {
         ]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE accounts SPLIT AT VALUES (4), (7), (10)")
     }
 
@@ -74,7 +74,7 @@ impl Checker for Accounts {
         });
     }
 
-    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let last = sum(client, "true")?;
         if level < Level::RepeatableRead {
             return Ok(Vec::new());

@@ -30,14 +30,14 @@ impl Checker for Bags {
         "what was acknowledged is there, and what failed is not (lost and dirty writes)"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec![
             "CREATE TABLE things (id bigint PRIMARY KEY)".to_owned(),
             "CREATE TABLE bags (bag bigint PRIMARY KEY, things text NOT NULL)".to_owned(),
         ]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE things SPLIT AT VALUES (500), (1500)")
     }
 
@@ -65,7 +65,7 @@ impl Checker for Bags {
         locked(&self.outcomes).insert(thing as i64, txn_outcome);
     }
 
-    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let all = "SELECT id FROM things UNION ALL \
                    SELECT unnest(string_to_array(things, ','))::bigint FROM bags";
         let found = numbers(&client.query(all)?);

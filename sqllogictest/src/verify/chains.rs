@@ -57,7 +57,7 @@ impl Checker for Chains {
         "whoever sees a write sees those that were acknowledged before it (causal reverse)"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec![
             "CREATE TABLE chains (slot bigint, chain bigint, n bigint, \
              PRIMARY KEY (slot, chain, n))"
@@ -65,7 +65,7 @@ impl Checker for Chains {
         ]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE chains SPLIT AT VALUES (1), (2), (3), (4)")
     }
 
@@ -106,7 +106,7 @@ impl Checker for Chains {
         }
     }
 
-    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let anomalies = locked(&self.anomalies).clone().into_iter();
         Ok(anomalies
             .filter(|_| level >= Level::RepeatableRead)

@@ -23,14 +23,14 @@ impl Checker for Counts {
         "numbers that are taken from the highest one are taken once, and in the order of time"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec![
             "CREATE TABLE counts (id bigint PRIMARY KEY, n bigint NOT NULL)".to_owned(),
             "CREATE INDEX ON counts (n)".to_owned(),
         ]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE counts SPLIT AT VALUES (400), (800), (1200)")
     }
 
@@ -50,7 +50,7 @@ impl Checker for Counts {
         }
     }
 
-    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         Ok(find_anomalies(&mut locked(&self.numbers), level))
     }
 }

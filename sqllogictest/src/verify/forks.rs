@@ -33,11 +33,11 @@ impl Checker for Forks {
         "all readers see two writes in the same order (long fork)"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec!["CREATE TABLE forks (id bigint PRIMARY KEY)".to_owned()]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE forks SPLIT AT VALUES (1000000)")
     }
 
@@ -81,7 +81,7 @@ impl Checker for Forks {
         }
     }
 
-    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let seen = locked(&self.seen);
         let forked = seen.iter().filter(|(_, seen)| seen[0] && seen[1]);
         let forked = forked.filter(|_| level >= Level::RepeatableRead);

@@ -72,11 +72,11 @@ impl Checker for Lists {
         "transactions that append to lists and read them have an order that explains all they saw"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec!["CREATE TABLE lists (k bigint PRIMARY KEY, v text NOT NULL)".to_owned()]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         // Neighbours are in different ranges now and then.
         Some("ALTER TABLE lists SPLIT AT VALUES (3), (9), (15), (21), (40), (82), (123), (300)")
     }
@@ -112,7 +112,7 @@ impl Checker for Lists {
         locked(&self.history).push(Txn { ended, ops });
     }
 
-    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let count = self.values.load(Ordering::Relaxed) / VALUES * LISTS + LISTS;
         let ops = read(client, 0, count)?;
         let mut history = locked(&self.history).clone();

@@ -145,15 +145,15 @@ trait Checker: Sync {
     /// The anomalies that it detects.
     fn about(&self) -> &'static str;
     /// Statements that create its tables in the shared schema.
-    fn tables(&self) -> Vec<String>;
+    fn create_statements(&self) -> Vec<String>;
     /// The statement that splits a table into ranges, if the server has ranges.
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         None
     }
     /// Runs one operation of one client.
     fn step(&self, worker: &mut Worker<'_>);
     /// Returns the anomalies, after all clients have stopped.
-    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError>;
+    fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError>;
 }
 
 fn checkers() -> Vec<Box<dyn Checker>> {
@@ -208,10 +208,10 @@ pub fn run(
         client.simple(&format!("CREATE SCHEMA {SCHEMA}"))
     })?;
     for checker in &checkers {
-        for statement in checker.tables() {
+        for statement in checker.create_statements() {
             client.simple(&statement)?;
         }
-        if let Some(split_statement) = checker.split_points() {
+        if let Some(split_statement) = checker.split_statement() {
             // Only Pontoon has ranges.
             let _ = client.simple(split_statement);
         }
@@ -247,7 +247,7 @@ pub fn run(
     for (checker, tally) in checkers.iter().zip(tallies) {
         let mut anomalies = Vec::new();
         with_retries(options, |client| {
-            anomalies = checker.verdict(client, options.verified_level)?;
+            anomalies = checker.find_anomalies(client, options.verified_level)?;
             Ok(())
         })?;
         verdicts.push(Verdict {

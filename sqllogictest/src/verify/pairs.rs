@@ -24,7 +24,7 @@ impl Checker for Pairs {
         "two who may leave only if the other one stays do not both leave (write skew)"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec![
             "CREATE TABLE pairs (pair bigint, who bigint, on_duty boolean NOT NULL, \
              PRIMARY KEY (who, pair))"
@@ -36,7 +36,7 @@ impl Checker for Pairs {
         ]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE pairs SPLIT AT VALUES (2)")
     }
 
@@ -59,7 +59,7 @@ impl Checker for Pairs {
         }
     }
 
-    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let mut empty = locked(&self.empty).clone();
         for pair in 1..=PAIRS {
             let count = format!("SELECT count(*) FROM pairs WHERE pair = {pair} AND on_duty");

@@ -32,14 +32,14 @@ impl Checker for Registers {
         "a row is as it was written last, for everybody who asks later (linearizable)"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec![
             "CREATE TABLE registers (k bigint PRIMARY KEY, version bigint NOT NULL)".to_owned(),
             format!("INSERT INTO registers SELECT n, 0 FROM generate_series(1, {REGISTERS}) n"),
         ]
     }
 
-    fn split_points(&self) -> Option<&'static str> {
+    fn split_statement(&self) -> Option<&'static str> {
         Some("ALTER TABLE registers SPLIT AT VALUES (2), (4)")
     }
 
@@ -75,7 +75,7 @@ impl Checker for Registers {
         }
     }
 
-    fn verdict(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, _: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         Ok(find_anomalies(&mut locked(&self.accesses), level))
     }
 }

@@ -30,7 +30,7 @@ impl Checker for Schemas {
         "rows stay whole, and in step with their indexes, while the schema changes"
     }
 
-    fn tables(&self) -> Vec<String> {
+    fn create_statements(&self) -> Vec<String> {
         vec!["CREATE TABLE changing (id bigint PRIMARY KEY, n bigint NOT NULL)".to_owned()]
     }
 
@@ -74,7 +74,7 @@ impl Checker for Schemas {
         }
     }
 
-    fn verdict(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
+    fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let mut anomalies = locked(&self.anomalies).clone();
         anomalies.retain(|_| level >= Level::RepeatableRead);
         client.simple("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;

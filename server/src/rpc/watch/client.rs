@@ -1,4 +1,4 @@
-//! The watch client, used by the command line.
+//! The client that follows changes of the cluster's metadata, for the command line.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The messages of `proto/watch.proto`, and their encoding.
+//! The messages of `proto/watch.proto`, and their encoding. A watch streams changes of the cluster's metadata;
+//! a topic is one kind of its rows, such as `nodes` or `ranges`.
 
 use std::marker::PhantomData;
 
@@ -15,7 +16,7 @@ use crate::rpc::protobuf::{Malformed, put_message, put_number, put_text, take_fi
 pub(crate) struct Request {
     /// Names of topics; none: all.
     pub(crate) topics: Vec<String>,
-    /// The revision to resume after.
+    /// The revision to resume after; 0 begins with the current rows.
     pub(crate) since: u64,
 }
 
@@ -24,7 +25,7 @@ pub(crate) struct Request {
 pub(crate) struct Response {
     /// All changes up to this revision have been delivered.
     pub(crate) revision: u64,
-    /// Whether the events are changes or a full snapshot.
+    /// Whether the events are changes or all current rows; `Compacted` if `since` is no longer in the history.
     pub(crate) kind: WatchedKind,
     /// The events.
     pub(crate) events: Vec<Event>,

@@ -121,7 +121,7 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
 
 pub(super) const SCALARS: &[Scalar] = &[("acldefault_sql", acldefault)];
 
-pub(super) const SETS: &[Set] = &[(
+pub(super) const SET_FUNCTIONS: &[Set] = &[(
     "aclexplode",
     aclexplode,
     &[

@@ -84,7 +84,7 @@ fn timezone_names(cx: &dyn EvalContext, _: &[Datum]) -> Rows {
     Ok(Zone::catalog_rows(cx.transaction_time()))
 }
 
-pub(super) const SETS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[Set] = &[
     ("array_unnest", unnest, &[]),
     ("generate_subscripts", subscripts, &[]),
     ("generate_subscripts_nodir", subscripts, &[]),

@@ -51,7 +51,13 @@ pub(super) fn scalars() -> Vec<Scalar> {
 
 /// All set-returning bodies of this module.
 pub(super) fn sets() -> Vec<Set> {
-    [access::SETS, sequence::SETS, series::SETS, array_sets::SETS].concat()
+    [
+        access::SET_FUNCTIONS,
+        sequence::SET_FUNCTIONS,
+        series::SET_FUNCTIONS,
+        array_sets::SET_FUNCTIONS,
+    ]
+    .concat()
 }
 
 /// DataFusion's name for a window function.

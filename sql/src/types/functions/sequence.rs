@@ -35,4 +35,4 @@ pub(crate) const SEQUENCE_COLUMNS: &[(&str, Oid)] = &[
 
 pub(super) const SCALARS: &[Scalar] = &[("pg_sequence_last_value", last_value)];
 
-pub(super) const SETS: &[Set] = &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];
+pub(super) const SET_FUNCTIONS: &[Set] = &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];

@@ -131,7 +131,7 @@ fn timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     })
 }
 
-pub(super) const SETS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[Set] = &[
     ("generate_series_int4", int4, &[]),
     ("generate_series_step_int4", int4, &[]),
     ("generate_series_int8", int8, &[]),

@@ -129,25 +129,25 @@ fn walk<'a>(mut value: &'a Json, path: &[String]) -> Option<&'a Json> {
     Some(value)
 }
 
-fn json_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_extract_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(raw_walk(&parse_raw(a.text(0)?)?, &path).map_or(Datum::Null, raw_json))
 }
-fn json_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(raw_walk(&parse_raw(a.text(0)?)?, &path).map_or(Datum::Null, raw_text))
 }
-fn jsonb_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_extract_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(walk(&parsed(a, 0)?, &path).map_or(Datum::Null, |v| jsonb(v.clone())))
 }
-fn jsonb_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
@@ -595,10 +595,10 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("jsonb_object_field_text", jsonb_field_text),
     ("jsonb_array_element", jsonb_element),
     ("jsonb_array_element_text", jsonb_element_text),
-    ("json_extract_path", json_path),
-    ("json_extract_path_text", json_path_text),
-    ("jsonb_extract_path", jsonb_path),
-    ("jsonb_extract_path_text", jsonb_path_text),
+    ("json_extract_path", json_extract_path),
+    ("json_extract_path_text", json_extract_path_text),
+    ("jsonb_extract_path", jsonb_extract_path),
+    ("jsonb_extract_path_text", jsonb_extract_path_text),
     ("jsonb_contains", contains),
     ("jsonb_contained", contained),
     ("jsonb_exists", exists),
@@ -621,7 +621,7 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("json_strip_nulls", json_strip_nulls),
 ];
 
-pub(in crate::types) const SETS: &[Set] = &[
+pub(in crate::types) const SET_FUNCTIONS: &[Set] = &[
     ("json_array_elements", elements, &[("value", Oid::JSON)]),
     ("jsonb_array_elements", elements, &[("value", Oid::JSONB)]),
     (

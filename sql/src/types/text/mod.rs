@@ -33,5 +33,5 @@ pub(super) fn scalars() -> Vec<Scalar> {
 
 /// The implementations of this module's set-returning functions.
 pub(super) fn sets() -> Vec<Set> {
-    [regexp_find::SETS, split::SETS].concat()
+    [regexp_find::SET_FUNCTIONS, split::SET_FUNCTIONS].concat()
 }

@@ -156,7 +156,7 @@ fn escape_error() -> SqlError {
 }
 
 /// The regular expression of a SIMILAR TO pattern.
-fn similar(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
+fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut out = String::from("^(?:");
     let mut in_brackets = false;
     let mut escaped = false;
@@ -228,7 +228,7 @@ pub(super) fn similar_to_escape(_: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
-    similar(a.text(0)?, escape).map(Datum::text)
+    similar_to_regex(a.text(0)?, escape).map(Datum::text)
 }
 /// The old form: a NULL escape means the default.
 fn similar_escape(cx: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -333,7 +333,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("regexp_instr_no_subexpr", regexp_instr),
 ];
 
-pub(super) const SETS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[Set] = &[
     ("regexp_matches", regexp_matches, &[]),
     ("regexp_matches_no_flags", regexp_matches, &[]),
     ("regexp_split_to_table", split_to_table, &[]),

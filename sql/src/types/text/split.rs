@@ -116,7 +116,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("array_to_text_null", array_to_string),
 ];
 
-pub(super) const SETS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[Set] = &[
     ("text_to_table", string_to_table, &[]),
     ("text_to_table_null", string_to_table, &[]),
 ];

@@ -46,7 +46,7 @@ pub(super) struct Task {
 
 /// Scratch space for computing reachable states.
 #[derive(Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct VisitedStates {
     /// For each NFA state, the last `round` that reached it.
     seen: Vec<u32>,
     /// Counts the computations, so that `seen` needs no clearing between them.
@@ -123,13 +123,13 @@ impl Automaton {
     pub(super) fn step(
         &mut self,
         program: &Program,
-        marks: &mut Marks,
+        visited_states: &mut VisitedStates,
         state: Id,
         color: usize,
         mask: Mask,
     ) -> Id {
         match self.cached_transition(state, color, mask) {
-            UNKNOWN => self.explore(program, marks, state, Some(color), mask),
+            UNKNOWN => self.explore(program, visited_states, state, Some(color), mask),
             next => next,
         }
     }
@@ -138,12 +138,12 @@ impl Automaton {
     pub(super) fn begin(
         &mut self,
         program: &Program,
-        marks: &mut Marks,
+        visited_states: &mut VisitedStates,
         state: Id,
         mask: Mask,
     ) -> Id {
         match self.cached_transition(state, self.columns - 1, mask) {
-            UNKNOWN => self.explore(program, marks, state, None, mask),
+            UNKNOWN => self.explore(program, visited_states, state, None, mask),
             next => next,
         }
     }
@@ -165,7 +165,7 @@ impl Automaton {
     fn explore(
         &mut self,
         program: &Program,
-        marks: &mut Marks,
+        visited_states: &mut VisitedStates,
         state: Id,
         color: Option<usize>,
         mask: Mask,
@@ -175,49 +175,49 @@ impl Automaton {
             Direction::Forward => (&program.forward, fragment.entry, fragment.exit),
             Direction::Backward => (&program.backward, fragment.exit, fragment.entry),
         };
-        marks.start(program.states);
+        visited_states.start(program.states);
         let from = self.sets.get(state as usize).cloned().unwrap_or_default();
         for at in from.iter().copied() {
             match color {
-                None => marks.reach(at),
+                None => visited_states.reach(at),
                 Some(_) if at == exit => {}
                 Some(color) => {
                     for (label, to) in edges.of(at) {
                         if matches!(label, Label::Set(set) if program.alphabet.has(*set, color)) {
-                            marks.reach(*to);
+                            visited_states.reach(*to);
                         }
                     }
                 }
             }
         }
         if color.is_none() || self.task.is_unanchored {
-            marks.reach(entry);
+            visited_states.reach(entry);
         }
-        while let Some(at) = marks.pending.pop() {
-            marks.visits += 1;
+        while let Some(at) = visited_states.pending.pop() {
+            visited_states.visits += 1;
             if at == exit {
-                marks.found.push(at);
+                visited_states.found.push(at);
                 continue;
             }
             let mut reads = false;
             for (label, to) in edges.of(at) {
                 match label {
-                    Label::Epsilon => marks.reach(*to),
-                    Label::Condition(bit) if mask >> bit & 1 == 1 => marks.reach(*to),
+                    Label::Epsilon => visited_states.reach(*to),
+                    Label::Condition(bit) if mask >> bit & 1 == 1 => visited_states.reach(*to),
                     Label::Condition(_) => {}
                     Label::Set(_) => reads = true,
                 }
             }
             if reads {
-                marks.found.push(at);
+                visited_states.found.push(at);
             }
         }
-        marks.found.sort_unstable();
+        visited_states.found.sort_unstable();
         if self.bytes > BYTES_MAX {
             self.forget();
-            return self.intern(&marks.found);
+            return self.intern(&visited_states.found);
         }
-        let next = self.intern(&marks.found);
+        let next = self.intern(&visited_states.found);
         let column = color.unwrap_or(self.columns - 1);
         if self.row_len > 0 {
             let slot = self.slot(state, column, mask);
@@ -251,7 +251,7 @@ impl Automaton {
     }
 }
 
-impl Marks {
+impl VisitedStates {
     fn start(&mut self, states: usize) {
         self.seen.resize(states, 0);
         self.round = self.round.wrapping_add(1);

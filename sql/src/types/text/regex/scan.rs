@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use super::automaton::{Automaton, DEAD, Direction, Marks, Mask, Task};
+use super::automaton::{Automaton, DEAD, Direction, Mask, Task, VisitedStates};
 use super::class::named_class;
 use super::parser::Condition;
 use super::positions::Positions;
@@ -25,7 +25,7 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     automata: HashMap<Task, Automaton>,
-    marks: Marks,
+    visited_states: VisitedStates,
 }
 
 impl Cache {
@@ -132,7 +132,10 @@ impl<'a> Scanner<'a> {
             is_unanchored: matches!(starts, Starts::Everywhere),
         };
         let program = self.program;
-        let Cache { automata, marks } = &mut self.cache;
+        let Cache {
+            automata,
+            visited_states,
+        } = &mut self.cache;
         let automaton = automata
             .entry(task)
             .or_insert_with(|| Automaton::new(task, program));
@@ -146,14 +149,14 @@ impl<'a> Scanner<'a> {
         let mut state = DEAD;
         let mut mask = if conditional { context.mask(at) } else { 0 };
         loop {
-            marks.visits += 1;
-            if marks.visits >= STEPS_PER_CHECK {
-                marks.visits = 0;
+            visited_states.visits += 1;
+            if visited_states.visits >= STEPS_PER_CHECK {
+                visited_states.visits = 0;
                 self.cancel_checks += 1;
                 checkpoint(self.cancel_checks, self.backtracks)?;
             }
-            if starts.contain(at, at == from, automaton.accepts(state)) {
-                state = automaton.begin(program, marks, state, mask);
+            if starts.record_end_and_check_start(at, at == from, automaton.accepts(state)) {
+                state = automaton.begin(program, visited_states, state, mask);
             }
             let is_finished = at == to || state == DEAD && matches!(starts, Starts::Here);
             if automaton.accepts(state) && on_match_end(at) || is_finished {
@@ -170,7 +173,7 @@ impl<'a> Scanner<'a> {
                 mask = context.mask(at);
             }
             let color = program.alphabet.color(u32::from(c));
-            state = automaton.step(program, marks, state, color, mask);
+            state = automaton.step(program, visited_states, state, color, mask);
         }
     }
 }
@@ -178,7 +181,7 @@ impl<'a> Scanner<'a> {
 impl Starts<'_> {
     /// Whether to start a match at `at`. `first` marks the start of the run, `ended` the end of another
     /// match.
-    fn contain(&mut self, at: usize, first: bool, ended: bool) -> bool {
+    fn record_end_and_check_start(&mut self, at: usize, first: bool, ended: bool) -> bool {
         match self {
             // the automaton itself begins matches at later positions, if it has to
             Starts::Here | Starts::Everywhere => first,
