@@ -13,7 +13,7 @@ use crate::cluster::Address;
 use crate::keys::Span;
 use crate::range::Replica;
 
-/// A range without a replica on this node.
+/// A range as its cached address describes it, for a node without an up-to-date replica of it.
 #[derive(Debug)]
 pub(crate) struct RemoteRange {
     address: Address,
@@ -48,7 +48,7 @@ impl RemoteRange {
         members.get(next_member).map(|peer| peer.place.node)
     }
 
-    /// The node that leads it, if one has answered as such.
+    /// The presumed leader: the node that last answered as such, or that a hint named.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         *self.leader.lock()
     }

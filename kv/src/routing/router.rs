@@ -31,6 +31,7 @@ pub struct Router {
     pub(crate) stopping: AtomicBool,
     /// The transport to other nodes; `None` on a standalone node.
     pub(crate) peers: Option<Arc<dyn Peers>>,
+    /// The replicas on this node.
     pub(crate) ranges: LocalReplicas,
     /// Addresses of remote ranges that have been looked up.
     pub(crate) range_cache: RangeCache,

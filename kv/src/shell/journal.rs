@@ -16,6 +16,7 @@
 //!       | 4 ‖ keyspace (8)
 //! mark  = seqno (8) ‖ CRC-32C of it (4)
 //! ```
+//! The first `key`, `value` and `stored value` of an item are lengths.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader};

@@ -92,7 +92,7 @@ impl Runtime {
         timeout.await.ok()
     }
 
-    /// Runs `future` as a task and waits for it; `None` when the runtime is shutting down.
+    /// Runs `future` as a task and waits for it; `None` if the runtime is shutting down or the task panics.
     pub async fn run<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,

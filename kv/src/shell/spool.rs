@@ -5,8 +5,8 @@
 //! { length (4) ‖ CRC-32C (4) ‖ piece } ... 0 (4) ‖ number of pieces (4)
 //! ```
 //!
-//! A file is synced once, when it is complete, and read once. Unreferenced files are removed when
-//! the store is opened.
+//! A *piece* is one chunk of the transfer. It must not be empty, since length 0 starts the trailer. A file is
+//! synced once, when it is complete, and read once. Unreferenced files are removed when the store is opened.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};

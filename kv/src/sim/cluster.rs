@@ -321,7 +321,7 @@ impl Cluster {
             let key = key.clone();
             tokio::spawn(async move {
                 let time_limit = Duration::from_secs(2);
-                // Most are not the leader.
+                // A split may fail or time out under faults.
                 let _ = tokio::time::timeout(time_limit, db.split_at(&key)).await;
             });
         }
@@ -484,7 +484,7 @@ impl Cluster {
         (!self.inner.partitions.lock().contains(&pair)).then_some(())
     }
 
-    /// The store of a node, if it runs.
+    /// The database of a node, if it runs.
     pub(super) fn db(&self, node: usize) -> Option<Db> {
         self.inner.slots.lock().get(node)?.db.clone()
     }
@@ -500,7 +500,7 @@ impl Cluster {
     }
 
     /// Starts a node that is down.
-    pub(super) async fn start(&self, node: usize, is_initial_member: bool) {
+    pub(super) async fn start(&self, node: usize, creates_cluster: bool) {
         let (disk, engine, incarnation, empty) = {
             let mut slots = self.inner.slots.lock();
             let Some(slot) = slots.get_mut(node) else {
@@ -513,7 +513,7 @@ impl Cluster {
             let engine = Arc::clone(&slot.engine);
             (slot.disk.clone(), engine, slot.incarnation, slot.empty)
         };
-        let bootstrap = self.bootstrap(node, is_initial_member, empty);
+        let bootstrap = self.bootstrap(node, creates_cluster, empty);
         if let Err(error) = self
             .try_start(node, disk, engine, incarnation, bootstrap)
             .await
@@ -526,9 +526,9 @@ impl Cluster {
     }
 
     /// A node's role in the cluster bootstrap.
-    fn bootstrap(&self, node: usize, is_initial_member: bool, empty: bool) -> Bootstrap {
+    fn bootstrap(&self, node: usize, creates_cluster: bool, empty: bool) -> Bootstrap {
         let initial_members = self.inner.shape.initial_members();
-        if is_initial_member {
+        if creates_cluster {
             Bootstrap::NewCluster((0..initial_members).map(peer).collect())
         } else if node < initial_members && !empty {
             Bootstrap::Member

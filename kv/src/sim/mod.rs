@@ -19,11 +19,11 @@
 //!
 //! All clients pause together periodically, so that ranges become quiescent and are woken again.
 //!
-//! `PONTOON_SIM_SEED=n` replays one seed. `PONTOON_SIM_SEEDS=n` sets how many seeds run with three
-//! nodes; every second one starts with six ranges, which are split and merged during the workload.
-//! A quarter as many run likewise with one node, a quarter with four nodes and moving replicas, an
-//! eighth with frequent leader changes, and an eighth with constant message delay and loss. The
-//! seeds are sharded over several test cases, so that the test runner uses every core.
+//! `PONTOON_SIM_SEED=n` replays one seed. `PONTOON_SIM_SEEDS=n` sets how many seeds run with three nodes;
+//! every second one starts with six ranges, which are split and merged during the workload. A quarter as many
+//! run likewise with one node, a quarter with four nodes and moving replicas, an eighth with frequent leader
+//! changes, an eighth with constant message delay and loss, and one in 32 with large transactions. The seeds
+//! are sharded over several test cases, so that the test runner uses every core.
 //!
 //! Each test named `..._found` injects a bug and asserts that the checks detect it.
 

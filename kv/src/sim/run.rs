@@ -28,7 +28,7 @@ pub(super) struct Report {
     pub(super) lines: Vec<String>,
     /// Acknowledged operations.
     pub(super) operations: usize,
-    /// The final number of ranges.
+    /// The final number of replicas on the first node.
     pub(super) ranges: usize,
     /// Quiescent replicas, summed over all samples.
     pub(super) quiescent_samples: usize,
@@ -298,7 +298,7 @@ async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<
     Ok(())
 }
 
-/// Waits until all members of each range have applied the same entries, then compares their rows.
+/// Waits until all voters of each range have applied the same entries, then compares their rows.
 async fn agree(cluster: &Cluster) -> Result<(), String> {
     let nodes: Vec<Db> = (0..cluster.nodes())
         .filter_map(|node| cluster.db(node))
@@ -360,10 +360,10 @@ fn dump(cluster: &Cluster) -> String {
     text
 }
 
-/// The members of a range, on their nodes.
+/// The node of each voter of a range, with the range's span.
 type Members = Vec<(Db, Span)>;
 
-/// The members of all ranges if they have applied the same entries; otherwise the first mismatch.
+/// The voters of all ranges if they have applied the same entries; otherwise the first mismatch.
 fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
     let mut found = Vec::new();
     let mut covered = BTreeMap::new();
@@ -409,7 +409,7 @@ fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
     Ok(found)
 }
 
-/// Compares the rows of the members of each range.
+/// Compares the rows of the voters of each range.
 fn compare(ranges: &[Members]) -> Result<(), String> {
     for members in ranges {
         let rows: Vec<_> = members

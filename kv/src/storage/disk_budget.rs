@@ -124,7 +124,7 @@ pub struct DiskStats {
     pub ballast_bytes: u64,
     /// Commits are refused.
     pub refuses: bool,
-    /// Commits are rejected, or a rejected one would still barely fit.
+    /// Commits are rejected, or a rejected one does not fit with a margin yet.
     pub is_low_on_space: bool,
     /// The reserve is used up too.
     pub is_exhausted: bool,
@@ -307,8 +307,8 @@ impl DiskBudget {
         self.ballast_move(&sample, reopens_at)
     }
 
-    /// The reserve is exhausted once less remains than deletes must leave, until its soft part is
-    /// free again.
+    /// The reserve is exhausted once free space and ballast stay below the headroom plus a quarter of the
+    /// soft reserve, until they cover the headroom and all of the soft reserve again.
     fn note_exhaustion(&self, sample: &Sample, closed: bool) {
         let order = Ordering::Relaxed;
         let overrun = self.overrun.load(order) || sample.free < EXHAUSTED_BYTES;
@@ -351,14 +351,16 @@ impl DiskBudget {
         BallastMove::Keep
     }
 
-    /// Whether commits are rejected, or the remaining budget is no larger than the reserve.
+    /// Whether the budget of the last sample is no larger than the reserve, or a rejected commit does not fit
+    /// with a margin yet.
     pub fn is_low(&self) -> bool {
         self.limit.load(Ordering::Relaxed) <= self.reserve.bytes
             || self.wanted.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether background writes must wait: half of the soft reserve is gone, or the flushes and
-    /// compactions that they may trigger do not fit. A failure of either poisons the engine.
+    /// Whether background writes must wait: another process is filling the disk, half of the soft reserve is
+    /// gone, or the flushes and compactions that they may trigger do not fit. A failed flush or compaction
+    /// poisons the engine.
     pub fn is_tight(&self) -> bool {
         self.is_contested() || self.free.load(Ordering::Relaxed) < self.needed_bytes()
     }
@@ -547,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_short_until_a_refused_commit_fits_well() {
+    fn space_is_low_until_a_rejected_commit_fits_with_a_margin() {
         let disk_budget = disk_budget();
         disk_budget.observe(sample(40 * MIB));
         assert!(!disk_budget.stats().is_low_on_space);
@@ -559,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_low_before_a_commit_is_refused() {
+    fn the_budget_is_low_before_any_commit_is_rejected() {
         let disk_budget = disk_budget();
         for (free, is_low) in [(97, false), (96, true), (0, true), (97, false)] {
             disk_budget.observe(sample(free * MIB));

@@ -51,7 +51,7 @@ struct State {
 pub struct MemoryEngine {
     state: Mutex<State>,
     tracks_crashes: bool,
-    /// The value that [`Engine::may_stall`] returns.
+    /// The value that [`Engine::may_stall`] and [`Engine::is_behind`] return.
     #[cfg(test)]
     pub(crate) stalls: std::sync::atomic::AtomicBool,
 }

@@ -1,6 +1,6 @@
 //! Executes changes of a range's membership, leader and bounds on its leader.
 //!
-//! Invariant: a change applies only to the membership that it was planned for.
+//! Invariant: a change of members or a merge applies only to the membership that it names, if it names one.
 //! Invariant: a new replica's id has never been used before, in any range.
 
 use std::collections::BTreeSet;

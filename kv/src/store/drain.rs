@@ -46,9 +46,9 @@ impl Store {
         }
     }
 
-    /// Transfers a range's leadership and row locks to another replica. Locks acquired during the
-    /// transfer are lost, as when a leader dies; locks released during it are released on the new
-    /// leader too.
+    /// Transfers a range's leadership and row locks to another replica. Locks acquired during the transfer
+    /// are lost, as when a leader dies; a transaction that releases all its locks during it has them released
+    /// on the new leader too.
     pub(crate) async fn transfer_leadership(
         &self,
         replica: &Arc<Replica>,

@@ -1,4 +1,4 @@
-//! Size-based and load-based range splitting.
+//! Size-based and load-based range splitting, in clusters with more than one data node.
 //!
 //! Sizes are not tracked exactly, because versions are overwritten and garbage-collected. Instead a
 //! range is scanned once enough has been written since its last measurement, which keeps the bytes
@@ -200,7 +200,7 @@ mod tests {
     use crate::storage::{Engine, MemoryEngine, WriteBatch};
 
     #[test]
-    fn a_size_is_known_from_the_beginning_or_when_it_was_measured() {
+    fn the_size_of_a_reopened_range_is_unknown_until_it_is_measured() {
         let engine = Arc::new(MemoryEngine::default());
         let open = || {
             let descriptor = Descriptor {

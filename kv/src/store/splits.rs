@@ -1,4 +1,5 @@
-//! Range splits: requests the split, allocates the new range id, and opens the new range on every node.
+//! Range splits: requests the split, allocates the new range id, and opens the new range on every node. The
+//! task that opens it also handles installed snapshots and applied merges.
 //!
 //! The *parent* is the range that splits and keeps the lower keys; the *child* is the new range.
 

@@ -12,7 +12,7 @@ pub struct LeaderSpan {
     pub span: Span,
     /// The range, where it is known.
     pub range: Option<u64>,
-    /// The node that leads it, where that is known.
+    /// The node to read it from, if known: the leader or, for a follower read, this node.
     pub leader: Option<NodeId>,
 }
 

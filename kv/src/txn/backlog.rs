@@ -32,7 +32,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     #[expect(clippy::disallowed_methods, reason = "the paused clock of the runtime")]
-    async fn a_bulk_writer_waits_for_the_store() {
+    async fn a_bulk_writer_waits_for_compaction_until_the_timeout() {
         let (engine, runtime) = (MemoryEngine::new(), Runtime::current().unwrap());
         let since = tokio::time::Instant::now();
         wait_for_compaction(&engine, &runtime).await;

@@ -26,7 +26,7 @@ pub(crate) struct WriteView {
     runs: Vec<Arc<Run>>,
     /// From old to new.
     layers: Vec<Arc<Writes>>,
-    /// Bytes of keys and values in the layers.
+    /// Bytes of the writes in memory, with overhead. Inside a [`WriteBuffer`], its top layer counts too.
     bytes: usize,
 }
 
@@ -147,7 +147,7 @@ impl WriteView {
         Ok(best)
     }
 
-    /// Bytes of keys and values in memory, and the layers that hold them.
+    /// Bytes of the writes in memory, and the layers that hold them.
     pub(crate) fn layers(&self) -> (usize, &[Arc<Writes>]) {
         (self.bytes, &self.layers)
     }
@@ -164,7 +164,7 @@ impl WriteBuffer {
         self.top.is_empty() && self.frozen.is_empty()
     }
 
-    /// Bytes of keys and values in memory, overwritten ones included.
+    /// Bytes of the writes in memory, including overwritten ones and the overhead of each.
     pub(crate) fn bytes(&self) -> usize {
         self.frozen.bytes
     }

@@ -1,7 +1,8 @@
 //! [`CatalogDependencies`]: the catalog rows that a transaction depends on, with their read timestamps.
 //!
 //! At every isolation level, a writing transaction fails if the definition of a table it uses changes before
-//! it commits. Changes to other tables do not conflict.
+//! it commits. Changes to other tables do not conflict, provided that each statement declares its catalog
+//! rows and they are few.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -23,7 +24,7 @@ pub(super) struct CatalogDependencies {
     rows: SmallVec<[(Key, Timestamp); 2]>,
     /// The read timestamp of the current statement.
     statement_at: Timestamp,
-    /// It depends on the whole catalog.
+    /// The transaction depends on the whole catalog.
     all: bool,
     /// The current statement has not declared its rows; until then it depends on all.
     is_undeclared: bool,

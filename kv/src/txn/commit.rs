@@ -19,10 +19,11 @@ use crate::txn::transaction::Txn;
 
 /// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
 const SINGLE_COMMAND_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
-/// The same while small transactions commit on the node. They wait while the store applies a command.
-const SHARED_BYTES_MAX: usize = 16 << 20;
-/// The key limit in that case: tens of milliseconds of apply time.
-const SHARED_KEYS_MAX: usize = 16_384;
+/// Maximum bytes committed with one command per range while small transactions commit on this node, since
+/// they wait while the store applies a command.
+const BUSY_NODE_BYTES_MAX: usize = 16 << 20;
+/// Maximum keys committed that way on such a node: tens of milliseconds of apply time.
+const BUSY_NODE_KEYS_MAX: usize = 16_384;
 
 impl State {
     /// Takes the reads to validate and the catalog dependencies. `base` returns the timestamp from which a
@@ -81,7 +82,7 @@ impl Drop for CommitTimer<'_> {
 
 impl Txn {
     /// Makes all writes visible at one timestamp, durably, or none. After a conflict the locks stay, for
-    /// [`Self::begin_retry`], until this is dropped or rolled back.
+    /// [`Self::begin_retry`], until the transaction is dropped or rolled back.
     pub async fn commit(&self) -> Result<CommitInfo, Error> {
         let mut locks = HeldLocks::none(&self.inner);
         let committed = self.commit_with_locks(&mut locks).await;
@@ -157,7 +158,7 @@ impl Txn {
             let writes = &self.inner.state.lock().writes;
             let count: usize = writes.layers().map(Writes::len).sum();
             let mut keys = writes.layers().flat_map(Writes::keys);
-            (count > SHARED_KEYS_MAX || writes.bytes() > SHARED_BYTES_MAX)
+            (count > BUSY_NODE_KEYS_MAX || writes.bytes() > BUSY_NODE_BYTES_MAX)
                 && keys.all(|key| keys::is_within_limit(key))
         };
         is_large

@@ -30,7 +30,8 @@ pub struct Gateway {
     /// The newest catalog change that the oracle has announced to a local transaction.
     pub(crate) catalog_changed_at: AtomicU64,
     pub(crate) active: ActiveTxns,
-    /// Open transactions that only hold locks.
+    /// Lock owners that do not hold back garbage collection: lock-only transactions, and the first attempts
+    /// of retried ones.
     pub(crate) lock_only_txns: ActiveTxns,
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
@@ -42,7 +43,7 @@ pub struct Gateway {
     pub(crate) commit_times: Histogram,
     /// Temporary files for writes that spill from memory.
     pub(crate) scratch: Arc<dyn Scratch>,
-    /// Large transactions wait for its compaction.
+    /// The storage engine, whose compaction backlog throttles large transactions.
     pub(crate) engine: Arc<dyn Engine>,
 }
 

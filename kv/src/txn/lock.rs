@@ -148,9 +148,10 @@ impl Txn {
     /// Locks keys until the end of the transaction; returns the keys that were locked, in key order
     /// (fewer than asked only under [`LockWait::SkipLocked`]).
     ///
-    /// If a key has a version newer than the read timestamp, the transaction refreshes its read timestamp,
-    /// provided that the reads of earlier statements are unchanged; otherwise [`Error::Conflict`]. The caller
-    /// detects a refresh through [`Self::read_timestamp`] and must rerun its statement.
+    /// If a key has a version newer than the read timestamp, the transaction refreshes its read timestamp, or
+    /// fails with [`Error::Conflict`]: at REPEATABLE READ, on an imported snapshot, and at SERIALIZABLE if a
+    /// read of an earlier statement has changed. The caller detects a refresh through
+    /// [`Self::read_timestamp`] and must rerun its statement.
     ///
     /// # Errors
     /// [`Error::Deadlock`] when it is the youngest transaction in a wait cycle.
@@ -460,7 +461,8 @@ impl Txn {
         Ok(count)
     }
 
-    /// Moves the read timestamp to now, if nothing that earlier statements have read has changed.
+    /// Moves the read timestamp to now. SERIALIZABLE first validates the reads of earlier statements;
+    /// REPEATABLE READ and an imported snapshot always get a conflict.
     pub(super) async fn refresh(&self) -> Result<(), Error> {
         let reading = self.inner.gateway.router.timestamps.next().await?;
         let now = reading.at;

@@ -8,9 +8,9 @@
 //!  5 resolve    the other intents, after the acknowledgement; then remove the record
 //! ```
 //!
-//! With nothing to validate, the client waits only for step 1 (*async commit*): each range takes a timestamp
-//! under its prewrite latches, the largest is c, and the record is written after the acknowledgement. Spilled
-//! writes are prewritten in batches ([`super::large`]).
+//! With few keys and nothing to validate, the client waits only for step 1 (*async commit*): each range takes
+//! a timestamp under its prewrite latches, the largest is c, and the record is written after the
+//! acknowledgement. Spilled writes are prewritten in batches ([`super::large`]).
 //!
 //! Invariant: c is taken when all intents are applied or latched. So of two transactions, the one with the
 //! larger timestamp sees the other's intents or versions when it validates.
@@ -127,7 +127,8 @@ pub(super) struct Commit {
     unrecorded: bool,
 }
 
-/// Commits a transaction whose reads and writes span several ranges, and returns its commit timestamp.
+/// Commits a transaction whose reads and writes span several ranges, or whose writes have spilled, and
+/// returns its commit timestamp.
 ///
 /// # Errors
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
@@ -407,7 +408,8 @@ impl Commit {
         }
     }
 
-    /// Determines the outcome of an ambiguous commit; returns `error` if it did not commit.
+    /// Determines the outcome of a commit that failed with `error`. If it did not commit, returns `error`, or
+    /// a conflict in place of [`Error::Ambiguous`].
     async fn resolve_outcome(&mut self, error: Error) -> Result<Timestamp, Error> {
         match self
             .gateway

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_equal_keys_the_newest_counts_and_errors_end_it() {
+    fn the_newest_entry_of_a_key_wins_and_an_error_ends_the_merge() {
         let sources = [vec![(1, 'a'), (3, 'a')], vec![], vec![(1, 'b'), (2, 'b')]];
         let sources = sources.map(|source| source.into_iter().map(Ok)).into();
         let all: Vec<_> = MergeNewest::of(sources).map(Result::unwrap).collect();

@@ -70,8 +70,8 @@ impl Prefetched {
 
 impl Txn {
     /// Prefetches and optionally locks the rows of the current and following statements, in order. Returns
-    /// `None` if the first row is already known or has a local leader. Covers only the range of the first
-    /// row.
+    /// `None` for a follower read, or if the first row is already known or has a local leader. Covers only
+    /// the range of the first row.
     pub fn prefetch(
         &self,
         rows: impl IntoIterator<Item = PrefetchRow>,

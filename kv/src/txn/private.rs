@@ -44,7 +44,7 @@ pub(super) fn private_write(value: Option<Value>) -> WriteEntry {
 pub struct PrivateRows(pub(super) BTreeMap<PrivateIndex, WriteView>);
 
 impl PrivateRows {
-    /// Whether there is no private table.
+    /// Whether no private table has a write, counting deletions.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -104,7 +104,7 @@ impl Txn {
         self.inner.state.lock().private.view()
     }
 
-    /// Whether there is a private table.
+    /// Whether a private table has a write, counting deletions.
     pub fn has_private_rows(&self) -> bool {
         !self.inner.state.lock().private.0.is_empty()
     }

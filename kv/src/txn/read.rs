@@ -110,8 +110,8 @@ impl Txn {
         self.inner.request_stats.take()
     }
 
-    /// Counts a request to the range of `key`. `received` takes whether the range is remote and returns the
-    /// rows.
+    /// Adds a request to the statistics of the range of `key`; the read set is not affected. `received` takes
+    /// whether another node served the request, and returns the rows that came over the network.
     fn note_request<'a>(
         &self,
         key: &[u8],
@@ -221,8 +221,8 @@ impl Txn {
         Some(route.span().end)
     }
 
-    /// Divides `span` by range, in order, each part with the best node to read it from. Only a hint: that
-    /// node may have to read remotely.
+    /// Divides `span` by range, in order, each part with the best node to read it from: its leader or, for a
+    /// follower read, this node. Only a hint: that node may have to read remotely.
     pub fn leaders(&self, span: &Span) -> Vec<LeaderSpan> {
         let gateway = &self.inner.gateway;
         let mut parts = Vec::new();
@@ -247,7 +247,8 @@ impl Txn {
     }
 
     /// Starts tracking writes to `span`, for a cache filled by a subsequent [`Self::scan`]. `None` if the
-    /// scan would see this transaction's writes, or no single local leader holds the span.
+    /// scan would see this transaction's writes, the span is of a temporary table, or no single local leader
+    /// holds it.
     pub fn watch(&self, span: &Span) -> Option<Watch> {
         let mut state = self.inner.state.lock();
         let is_temporary_table = private_index(&span.start).is_some();

@@ -17,7 +17,7 @@ const RANGES_MAX: usize = 4_096;
 pub struct RequestStats {
     /// The range.
     pub range: u64,
-    /// The presumed leader at the time of the response.
+    /// The presumed leader at the time of the response; this node for a follower read.
     pub leader: Option<NodeId>,
     /// Number of requests.
     pub requests: u64,
@@ -30,25 +30,25 @@ pub struct RequestStats {
 /// Collects a transaction's request statistics while enabled.
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounters {
-    wanted: AtomicBool,
+    is_enabled: AtomicBool,
     ranges: Mutex<BTreeMap<(u64, Option<NodeId>), RequestStats>>,
 }
 
 impl RequestCounters {
     /// Whether collection is enabled.
     pub(crate) fn is_enabled(&self) -> bool {
-        self.wanted.load(Ordering::Relaxed)
+        self.is_enabled.load(Ordering::Relaxed)
     }
 
     /// Resets the statistics and enables collection.
     pub(crate) fn begin(&self) {
         self.ranges.lock().clear();
-        self.wanted.store(true, Ordering::Relaxed);
+        self.is_enabled.store(true, Ordering::Relaxed);
     }
 
     /// Disables collection and returns the statistics, by range id.
     pub(crate) fn take(&self) -> Vec<RequestStats> {
-        self.wanted.store(false, Ordering::Relaxed);
+        self.is_enabled.store(false, Ordering::Relaxed);
         let ranges = std::mem::take(&mut *self.ranges.lock());
         ranges.into_values().collect()
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! block = checksum (4) ‖ { flags (1) ‖ base (8) ‖ length (4) ‖ key ‖ length (4) ‖ value }
 //! ```
-//! `base` is the transaction's read timestamp at the time of the write.
+//! `base` is the transaction's read timestamp at its first write of the key; a newer version conflicts.
 //!
 //! The first key of each block and a Bloom filter of all keys stay in memory. Only about 1% of lookups of
 //! absent keys read the file.

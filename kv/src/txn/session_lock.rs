@@ -93,7 +93,7 @@ impl SessionLock {
         })
     }
 
-    /// [`Txn::observe_waits`].
+    /// Sets the observer of long waits for this lock.
     pub fn observe_waits(&self, observer: Arc<dyn WaitObserver>) {
         self.txn.observe_waits(observer);
     }
@@ -165,7 +165,8 @@ impl SessionLock {
             .is_some_and(|held| lease_epoch == Some(held.lease_epoch))
     }
 
-    /// Releases the lock. If `self` is the last handle, the lock is free when this returns.
+    /// Releases the row lock at a remote leader and drops this handle. The session lock is free on return
+    /// only if `self` was the last handle.
     pub async fn unlock(self: Arc<Self>) {
         let (gateway, txn) = (self.txn.gateway(), self.txn.start_timestamp());
         for route in self.txn.remote_ranges() {

@@ -141,7 +141,7 @@ pub(super) struct Inner {
     pub(super) options: TxnOptions,
     /// The start timestamp, which is its id.
     pub(super) start: Timestamp,
-    /// The owner id of its locks: `start` or, after a restart, that of the first attempt.
+    /// The owner id of its locks: `start` or, in a retry, that of the first attempt.
     pub(super) holder: Timestamp,
     /// The timestamp registered among the node's active transactions.
     pub(super) registered_at: Timestamp,
@@ -207,7 +207,7 @@ impl<'a> HeldLocks<'a> {
 
     /// Records that the leader of `range` released its locks with the commit.
     pub(super) fn note_released_in(&mut self, range: u64) {
-        // The leader releases by start timestamp, which misses the locks of a restarted transaction.
+        // The leader releases by start timestamp, which misses the locks of a retried transaction.
         if self.inner.holder == self.inner.start {
             self.remote.retain(|remote| remote.range() != range);
         }

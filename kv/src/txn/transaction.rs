@@ -272,9 +272,9 @@ impl Txn {
         Ok(())
     }
 
-    /// Refreshes the read timestamp if the reads are unchanged; returns whether it did. Lets a caller that
-    /// waited for something other than a row lock see the commits made meanwhile. Call it after
-    /// [`Self::begin_statement`].
+    /// Refreshes the read timestamp of a read-write SERIALIZABLE transaction if its reads are unchanged;
+    /// returns whether it did. Lets a caller that waited for something other than a row lock see the commits
+    /// made meanwhile. Call it after [`Self::begin_statement`].
     pub async fn catch_up(&self) -> Result<bool, Error> {
         // A refresh needs a read set to validate.
         if !self.inner.validates {
