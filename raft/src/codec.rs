@@ -1,5 +1,5 @@
-//! Reading and writing of this crate's binary formats (log records, memberships): big-endian
-//! integers and length-prefixed bytes.
+//! Reading and writing of this crate's binary formats (log records, memberships): big-endian integers and
+//! item counts.
 //!
 //! Decoding never panics and never trusts a length: whatever it reads came from a disk or a
 //! network.

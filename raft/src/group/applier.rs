@@ -26,7 +26,7 @@ pub(crate) type MachineFactory =
 
 /// Most entries in one batch.
 pub(super) const BATCH_ENTRIES_MAX: usize = 256;
-/// Most bytes of commands in one batch.
+/// Bytes of commands at which a batch is full; its last entry may exceed them.
 pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The state machine of a replica. Clones share state.

@@ -110,7 +110,7 @@ impl Core {
         *self.last_contact.lock() = Instant::now();
     }
 
-    /// Whether a message from a leader arrived within the last `time`.
+    /// Whether a message from a leader arrived, or the core started, within the last `time`.
     pub(super) fn had_contact_within(&self, time: Duration) -> bool {
         Instant::now() < *self.last_contact.lock() + time
     }

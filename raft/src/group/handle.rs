@@ -238,8 +238,8 @@ impl Group {
         self.inner.me.replica
     }
 
-    /// Sets the initial members of a new group. Call it once, on one member; the others are only opened and
-    /// learn the membership from the leader.
+    /// Sets the initial members of a new group. One member suffices: the others learn the membership from the
+    /// leader. Several may call it with the same `members`; a replica that is initialized already refuses.
     pub async fn initialize(&self, members: Vec<Peer>) -> Result<(), MembershipError> {
         match self.inner.running() {
             None => Err(MembershipError::Stopped),
