@@ -35,7 +35,7 @@ pub(crate) struct TypeOps {
 }
 
 impl TypeOps {
-    /// `None` for a type with its own variant.
+    /// `None` for an enum, and for a type with its own [`Datum`] variant.
     pub(crate) fn of(ty: Oid) -> Option<&'static Self> {
         TYPES.iter().copied().find(|ops| ops.oid == ty)
     }

@@ -20,8 +20,8 @@ pub fn needs_key(ty: Oid) -> bool {
     }
 }
 
-/// Appends the key of a value. NULL is greater than everything, as within arrays; an executor
-/// that wants NULLs elsewhere marks them itself.
+/// Appends the key of a value. NULL is the byte 0xFF, with which other keys may begin too, so a caller that
+/// orders NULLs must mark them itself. Within arrays and records NULL is greater than everything.
 pub fn append(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
     match value {
         Datum::Null => out.push(0xFF),

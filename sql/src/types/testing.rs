@@ -1,4 +1,4 @@
-//! The context of all tests that need no session: a fixed clock, a zone, a catalog of at most one
+//! The evaluation context of tests that need no session: a fixed clock, a time zone, a catalog of at most one
 //! relation.
 
 use super::datetime::Zone;

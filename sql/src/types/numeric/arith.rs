@@ -1,4 +1,4 @@
-//! `+ - * / %`, div, and the choice of the result's scale.
+//! `+ - * / %`, div, rounding, gcd, lcm and factorial of numerics, with PostgreSQL's result scales.
 
 use num_bigint::BigInt;
 use num_traits::{One, Signed, Zero};
@@ -289,7 +289,7 @@ impl Numeric {
         Ok(self.div_trunc(&gcd)?.mul(other)?.abs().rescale(scale))
     }
 
-    /// `n!`
+    /// `n!`; the caller rejects a negative `n`.
     pub fn factorial(n: i64) -> Result<Self, SqlError> {
         if n > 32_177 {
             return Err(overflow());

@@ -1,4 +1,4 @@
-//! Text in, text out, and PostgreSQL's binary form (base-10000 digits).
+//! Input and output of numerics, as text and in PostgreSQL's binary form (base-10000 digits).
 
 use std::fmt;
 

@@ -48,7 +48,7 @@ fn checkpoint(number: &BigInt) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// e^x for |x| small, in units of 10^-scale, by halving the argument and the Taylor series.
+/// e^x, in units of 10^-scale, by halving the argument and the Taylor series.
 fn exp_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
     let unit = pow10(scale);
     // argument reduction: halve until small, then square the result as often
@@ -159,7 +159,7 @@ impl Numeric {
         Self::from_big(div_round(&root, &BigInt::from(10)), scale)
     }
 
-    /// The square root of a quotient, with as many digits as the quotient has.
+    /// The square root of a quotient, at the scale of the quotient.
     pub fn root_of_quotient(&self, other: &Self) -> Result<Self, SqlError> {
         let quotient = self.div(other)?;
         Ok(quotient.sqrt_to(quotient.scale()))

@@ -96,7 +96,7 @@ impl Numeric {
         }
     }
 
-    /// Like [`Self::from_big`], but rejects values beyond the limits of PostgreSQL's format.
+    /// Like [`Self::from_big`], but rounds to [`MAX_SCALE`] and rejects too many digits before the point.
     pub(super) fn checked(unscaled: BigInt, scale: u32) -> Result<Self, SqlError> {
         let (unscaled, scale) = if scale > MAX_SCALE {
             (div_round(&unscaled, &pow10(scale - MAX_SCALE)), MAX_SCALE)
@@ -365,7 +365,7 @@ impl Numeric {
         }
     }
 
-    /// The value times 10^`by`.
+    /// The value times 10^`by`; the result is wrong if its scale would exceed [`MAX_SCALE`].
     pub fn scaled_by_ten(&self, by: i32) -> Self {
         if !self.is_finite() {
             return self.clone();

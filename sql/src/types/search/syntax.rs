@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 
-/// Bytes of a lexeme, as in PostgreSQL.
+/// Maximum bytes of a lexeme, as in PostgreSQL.
 pub(super) const LEXEME_BYTES_MAX: usize = 2_046;
 /// The letters of the weights 0 to 3.
 pub(super) const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];

@@ -1,4 +1,4 @@
-//! Length, position, substring, concatenation.
+//! Basic SQL functions on text: length, position, substring, concatenation, replacement, character codes.
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;

@@ -1,4 +1,4 @@
-//! Trimming and padding.
+//! The SQL functions that trim and pad text.
 
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit::Buffer;

@@ -1,4 +1,4 @@
-//! Character equivalence classes ("colors") of a pattern.
+//! Character equivalence classes ("colors") of a regular expression.
 //!
 //! Two characters have the same color if every set of the pattern contains both or neither.
 

@@ -1,4 +1,4 @@
-//! A lazily built DFA for a fragment of the NFA.
+//! A lazily built DFA for a fragment of a regular expression's NFA.
 //!
 //! A DFA state is the set of NFA states reached at a position, closed under the conditions that hold there. A
 //! transition is therefore keyed by the state, the color of the character read, and the conditions at the

@@ -5,7 +5,7 @@ use crate::error::{SqlError, SqlState};
 /// An error in the text of a regular expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PatternError {
-    /// `***` is not followed by `=` or `:`.
+    /// The pattern begins with `***?`.
     Director,
     /// `[.x.]` or `[=x=]` names no character.
     CollatingElement,
@@ -13,7 +13,7 @@ pub(super) enum PatternError {
     Class,
     /// A backslash is followed by nothing, or by a letter without a meaning.
     Escape,
-    /// `\n` refers to a group that does not exist, or is not closed yet.
+    /// A back reference is within a lookaround, or its group does not exist or is not closed yet.
     Backref,
     /// `[` without `]`.
     Brackets,

@@ -1,4 +1,4 @@
-//! The syntax tree of a regular expression.
+//! Parses a regular expression into its syntax tree.
 
 use super::char_set::CharSet;
 use super::error::PatternError;

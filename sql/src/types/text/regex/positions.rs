@@ -16,7 +16,7 @@ impl Positions {
         }
     }
 
-    /// Adds a position; one outside the bounds is left out.
+    /// Adds a position, which must be within the bounds.
     pub(super) fn insert(&mut self, position: usize) {
         if let Some(at) = position.checked_sub(self.first)
             && let Some(word) = self.bits.get_mut(at / 64)

@@ -1,4 +1,4 @@
-//! The nondeterministic automaton of a pattern.
+//! The nondeterministic automaton (NFA) of a regular expression.
 //!
 //! Every part of a pattern whose start and end positions matter later is a fragment of one graph, with an
 //! entry and an exit of its own.

@@ -83,6 +83,6 @@ fn write_set(set: &CharSet, out: &mut String) -> Option<()> {
         write!(out, r"\x{{{from:x}}}-\x{{{to:x}}}").ok()?;
     }
     out.push(']');
-    // a set without characters matches nothing
+    // the crate has no syntax `[]` for an empty set
     (!set.ranges().is_empty()).then_some(())
 }

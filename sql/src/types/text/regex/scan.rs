@@ -1,4 +1,4 @@
-//! Runs automata over a text.
+//! Runs the automata of a regular expression over a text.
 //!
 //! Every run is linear in the text and checks for cancellation.
 
@@ -56,7 +56,7 @@ pub(super) enum Starts<'a> {
 pub(super) struct Scanner<'a> {
     program: &'a Program,
     text: &'a str,
-    /// Where the look-around constraints hold.
+    /// Where the pattern of each look-around constraint matches; a negative one holds everywhere else.
     lookarounds: Vec<Positions>,
     pub(super) cache: Cache,
     /// Whether the search backtracks and therefore has a work limit.
