@@ -1,4 +1,4 @@
-//! Counts failures by cause, the most frequent first.
+//! The results of a test suite: passed records by file, and failures by cause, the most frequent first.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -27,7 +27,7 @@ pub enum TargetFailure {
     /// No server could be started.
     #[error(transparent)]
     Server(#[from] ServerFailure),
-    /// A server that we did not start does not answer.
+    /// Connecting, or a statement that prepares the database, failed.
     #[error("{0}")]
     Wire(#[from] WireError),
     /// The objects of the previous file cannot be removed.
@@ -84,7 +84,7 @@ impl Target {
         self.address.clone()
     }
 
-    /// A session on an empty database.
+    /// A session on an empty database. On Pontoon the first call assumes that it is empty.
     ///
     /// # Errors
     /// When there is no way to an empty database.
@@ -108,7 +108,7 @@ impl Target {
         }
     }
 
-    /// A further session on the same database, after one was lost; `None` when the server died.
+    /// A further session on the same database, after one was lost; `None` if the server is unreachable.
     pub fn reconnect(&mut self) -> Option<Client> {
         if !self.alive() {
             return None;

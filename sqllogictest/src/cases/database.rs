@@ -38,7 +38,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Opens one.
+    /// Connects to the server.
     pub(super) fn open(address: &Address, engine: Engine) -> Result<Self, WireError> {
         Ok(Self {
             client: Client::connect(address)?,

@@ -1,4 +1,4 @@
-//! The records of a suite's file.
+//! The records of a sqllogictest file: statements and queries with their expected results.
 
 use std::sync::Arc;
 

@@ -8,8 +8,8 @@ const NOT_SUPPORTED: &str = "0A000";
 /// SQLSTATE of a statement that ran out of its time.
 pub(super) const CANCELED: &str = "57014";
 
-/// How an answer of Pontoon differs from PostgreSQL's. Two of one kind are taken for one fault while
-/// a statement shrinks.
+/// How an answer of Pontoon differs from PostgreSQL's. A statement shrinks only as long as its kind of
+/// difference stays the same.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
     /// Other rows.

@@ -6,7 +6,7 @@ use super::table::Table;
 use super::tree::{Role, Tree};
 use super::types::{Expression, Type};
 
-/// Relations of more rows are joined by their keys more often than otherwise.
+/// A left side of more rows is joined by its key in half of the cases, a smaller one rarely.
 const SMALL_ROWS: u64 = 100;
 
 impl Generator<'_> {
@@ -82,7 +82,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Joins a table of any size by its key, which adds no rows to those of either side.
+    /// Joins a table of any size by its key, which yields at most the sum of both sides' rows.
     fn join_by_key(&mut self, left: Relation, key: Tree) -> Relation {
         let tables = self.tables;
         let Some(table) = self.random.pick(tables) else {

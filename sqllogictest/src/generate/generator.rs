@@ -48,7 +48,7 @@ pub(super) struct Relation {
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) expression: Expression,
-    /// Merged with a column of the other side by USING: has its qualified name only.
+    /// USING and NATURAL cannot match it: an earlier join has merged it, or it stands for the whole row.
     pub(super) is_hidden: bool,
     /// Its name means this column alone.
     pub(super) is_nameable: bool,

@@ -303,7 +303,7 @@ impl Generator<'_> {
             .with_magnitude_bits(aggregate_bits(form, ty))
     }
 
-    /// A function that equal rows share, or an aggregate over a frame of equal rows.
+    /// A window function that gives peers the same value: a rank, or an aggregate over whole peer groups.
     fn peer_window(&mut self, depth: usize) -> Expression {
         let partition = self.partition();
         if self.random.chance(40) {

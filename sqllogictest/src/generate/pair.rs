@@ -87,7 +87,7 @@ impl Pair {
         self.with_restart(|session| session.set_zone(&set))
     }
 
-    /// Replaces the tables on both sides. `Err` holds the error of either server.
+    /// Replaces the tables on both sides. The inner `Err` holds the error of either server.
     pub(super) fn recreate_tables(
         &mut self,
         tables: &[Table],

@@ -8,7 +8,7 @@ use super::statement::Statement;
 use super::table::{NAMES, Table};
 use super::tree::{Part, Role, Tree};
 
-/// Statements that one case may take.
+/// Smaller candidates that are tried for one case.
 const TRIALS_MAX: usize = 1_500;
 /// Time that one case may take: each of its statements can run for seconds.
 const TIME_MAX: Duration = Duration::from_secs(60);
@@ -52,7 +52,7 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// A smallest case: nothing more can be taken from it.
+    /// Shrinks the case until no step makes it shorter, or its trials or time run out.
     pub(super) fn shrink(&mut self, mut case: Case) -> Result<Case, ComparisonFailure> {
         self.needs_new_tables = case.statement.is_script()
             || self.kind == Kind::SessionLost
@@ -189,7 +189,7 @@ impl<'a> Shrinker<'a> {
     }
 }
 
-/// The possible replacements of a node, the smallest first.
+/// The possible replacements of a node, in the order in which they are tried.
 fn smaller(node: &Tree) -> Vec<Tree> {
     let mut found = Vec::new();
     match &node.role {

@@ -37,7 +37,7 @@ impl Statement {
         }
     }
 
-    /// Changes tables or the session.
+    /// Whether it has several steps, which may change tables or the session.
     pub(super) fn is_script(&self) -> bool {
         self.tree.role == Role::Script
     }
@@ -105,7 +105,7 @@ impl Statement {
         Self::new(tree)
     }
 
-    /// The protocol messages of one step.
+    /// The request for one step, with its parameter values encoded.
     pub(super) fn request(&self, step: &Tree, encodings: &Encodings) -> Request {
         let calls = self.prepared.as_ref().map(|prepared| {
             let argument = |(ty, value): (&Type, &Argument)| {

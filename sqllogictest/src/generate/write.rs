@@ -322,7 +322,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Some columns beside the key; all that are NOT NULL and have no default.
+    /// Random columns other than the key, including all that are NOT NULL and have no default.
     fn chosen_columns<'t>(&mut self, table: &'t Table) -> Vec<&'t Column> {
         let others = table.columns.iter().skip(1);
         others

@@ -84,7 +84,7 @@ pub enum ServerFailure {
         /// The end of its log.
         output: String,
     },
-    /// The process runs but does not answer.
+    /// The process does not answer, or does not exit, in time.
     #[error("the server did not answer within {0:?}")]
     Timeout(Duration),
 }

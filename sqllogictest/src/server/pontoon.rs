@@ -167,7 +167,7 @@ impl PontoonNode {
     }
 
     /// Runs `pontoon start` on the directory and waits for it to end by itself: for directories
-    /// that must be refused. Returns the exit code and everything it printed.
+    /// that must be refused. Returns the exit code and the end of its output.
     ///
     /// # Errors
     /// When the binary is missing, or the node starts after all.

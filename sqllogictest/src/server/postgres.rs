@@ -22,7 +22,7 @@ pub struct PostgresCluster {
 }
 
 impl PostgresCluster {
-    /// Makes and starts an empty cluster: UTF8, collation C, trust.
+    /// Makes and starts an empty cluster: UTF8, locale C.UTF-8, trust authentication.
     ///
     /// # Errors
     /// When PostgreSQL's programs are missing or fail.

@@ -1,4 +1,4 @@
-//! A bank: money moves between accounts, and its sum never changes.
+//! Checks transfers between bank accounts: every snapshot shows the same total balance.
 
 use std::sync::Mutex;
 

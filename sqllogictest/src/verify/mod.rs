@@ -82,7 +82,7 @@ pub struct Options {
 pub struct Verdict {
     /// Its name.
     pub checker: &'static str,
-    /// The anomalies that it detects.
+    /// The guarantee that it checks.
     pub about: &'static str,
     /// Transactions that were committed.
     pub committed: u64,
@@ -142,7 +142,7 @@ pub(crate) enum TxnOutcome {
 trait Checker: Sync {
     /// Its name.
     fn name(&self) -> &'static str;
-    /// The anomalies that it detects.
+    /// The guarantee that it checks.
     fn about(&self) -> &'static str;
     /// Statements that create its tables in the shared schema.
     fn create_statements(&self) -> Vec<String>;
@@ -175,7 +175,7 @@ pub fn names() -> Vec<&'static str> {
     checkers().iter().map(|checker| checker.name()).collect()
 }
 
-/// The state that the clients of one checker share.
+/// Counts the outcomes and errors of one checker's clients.
 #[derive(Default)]
 struct Tally {
     committed: AtomicU64,
@@ -184,7 +184,7 @@ struct Tally {
     errors: Mutex<BTreeMap<String, u64>>,
 }
 
-/// Ignores poisoning: the guarded data is append-only.
+/// Ignores poisoning: a client's panic fails the run when its thread is joined.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! Checks registers that count their writes: a later read or write must find a later value.
+//! Checks registers that count their writes: no update is lost, and no access finds a stale version.
 
 use std::sync::Mutex;
 

@@ -1,5 +1,5 @@
-//! Checks a table whose indexes and columns are added and dropped under load: an index finds exactly the
-//! table's rows.
+//! Checks a table whose indexes and columns are added and dropped under load: an index scan counts as many
+//! rows as a table scan.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

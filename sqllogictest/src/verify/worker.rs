@@ -77,7 +77,7 @@ impl<'a> Worker<'a> {
         Ok(client)
     }
 
-    /// Runs an operation on the connection, which is opened on demand and dropped on failure.
+    /// Runs an operation on the connection, which is opened on demand and dropped once it is dead.
     fn with_connection<T>(
         &mut self,
         operation: impl FnOnce(&mut Client) -> Result<T, WireError>,

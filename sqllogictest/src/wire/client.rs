@@ -72,7 +72,7 @@ pub struct Column {
 /// The answer to one statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// `None` for a statement that returns no rows at all.
+    /// `None` for a statement without a result set; an empty result has its columns.
     pub columns: Option<Vec<Column>>,
     /// Rows in text form; `None` is NULL.
     pub rows: Vec<Vec<Option<String>>>,
@@ -194,7 +194,7 @@ impl Client {
         self.collect(data)
     }
 
-    /// Runs one statement and returns its single outcome.
+    /// As [`Client::simple`], but returns only the last outcome.
     ///
     /// # Errors
     /// As [`Client::simple`].
