@@ -1,7 +1,7 @@
 //! Throw-away servers on random loopback ports: PostgreSQL 15 clusters and Pontoon nodes.
 //!
-//! Dropping a server's handle kills it and removes its directory, unless the caller supplied that. This module
-//! touches only servers that it started.
+//! Dropping a server's handle kills it and removes its directory, unless the caller supplied that.
+//! This module touches only servers that it started.
 
 mod disk;
 mod engine;
