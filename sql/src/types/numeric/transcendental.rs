@@ -14,6 +14,8 @@ const SIGNIFICANT: i64 = 16;
 const GUARD: u32 = 12;
 /// Bounds the estimated decimal weight of a result. `exp` overflows at an argument of three times this.
 const RESULT_WEIGHT_MAX: f64 = 2000.0;
+/// A large integer power of up to this many digits is computed exactly, however many are rounded away.
+const EXACT_DIGITS_MAX: u64 = 200_000;
 
 fn log_error(negative: bool) -> SqlError {
     SqlError::new(
@@ -345,7 +347,9 @@ impl Numeric {
         // digits beyond this cannot matter for the result
         let needed = (f64::from(scale) + weight.abs() + 40.0) as u64;
         let exact_digits = (self.digits().len() as u64) * u64::from(magnitude);
-        if exact_digits <= 4 * needed + 2000 {
+        // `exp_to` overflows long before the type does
+        let is_large = weight > RESULT_WEIGHT_MAX && exact_digits <= EXACT_DIGITS_MAX;
+        if is_large || exact_digits <= 4 * needed + 2000 {
             let power = self.unscaled().pow(magnitude);
             let exact_scale = u64::from(self.scale()) * u64::from(magnitude);
             let exact_scale = exact_scale.to_u32().ok_or_else(overflow)?;

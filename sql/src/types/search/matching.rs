@@ -36,7 +36,7 @@ impl Vector {
         })
     }
 
-    /// The start positions of a subphrase in the document, and its width.
+    /// The start positions of a subphrase in the document, and its width, which is 0 without a match.
     fn starts(&self, part: &QueryTree) -> Result<(BTreeSet<usize>, usize), SqlError> {
         interrupt::check()?;
         let (connective, left, right) = match part {
@@ -63,6 +63,7 @@ impl Vector {
                 };
                 (left, width)
             }
+            Connective::And if left.is_disjoint(&right) => (BTreeSet::new(), 0),
             Connective::And => (&left & &right, left_width.max(right_width)),
             Connective::Or => (&left | &right, left_width.max(right_width)),
         })

@@ -239,6 +239,9 @@ fn unistr(_: &dyn EvalContext, a: &[Datum]) -> Value {
             _ => (0, 4),
         };
         let hex = rest.get(skip..skip + digits).ok_or_else(bad)?;
+        if hex.starts_with('+') {
+            return Err(bad());
+        }
         let code = u32::from_str_radix(hex, 16).map_err(|_| bad())?;
         push_code_point(code, &mut out)
             .ok_or_else(|| invalid_parameter(format!("invalid Unicode code point: {code:04X}")))?;

@@ -158,13 +158,15 @@ fn escape_error() -> SqlError {
 /// The regular expression of a SIMILAR TO pattern.
 fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut out = String::from("^(?:");
-    let mut in_brackets = false;
+    let mut bracket_depth = 0_usize;
+    // 1 after the opening `[`, 2 after `[^`, else more: a `]` is literal at 1 and 2.
+    let mut bracket_position = 0_usize;
     let mut escaped = false;
     let mut quotes = 0;
     for c in pattern.chars() {
         if escaped {
             // the parts of substring(... similar ...) between escape-double-quotes
-            if c == '"' && !in_brackets {
+            if c == '"' && bracket_depth == 0 {
                 out.push_str(match quotes {
                     0 => "){1,1}?(",
                     1 => "){1,1}(?:",
@@ -182,18 +184,24 @@ fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
                 out.push(c);
             }
             escaped = false;
+            bracket_position = 3;
         } else if Some(c) == escape {
             escaped = true;
-        } else if in_brackets {
+        } else if bracket_depth > 0 {
             if c == '\\' {
                 out.push('\\');
             }
             out.push(c);
-            in_brackets = c != ']';
+            match c {
+                ']' if bracket_position > 2 => bracket_depth -= 1,
+                '[' => bracket_depth += 1,
+                _ => {}
+            }
+            bracket_position = if c == '^' { bracket_position + 1 } else { 3 };
         } else {
             match c {
                 '[' => {
-                    in_brackets = true;
+                    (bracket_depth, bracket_position) = (1, 1);
                     out.push('[');
                 }
                 '%' => out.push_str(".*"),

@@ -62,6 +62,9 @@ impl Lexer<'_> {
                 if c != '0' && (self.at == start + 1 || group <= self.groups) {
                     return Ok(Escaped::Backref(group));
                 }
+                if matches!(c, '8' | '9') {
+                    return Err(PatternError::Escape);
+                }
                 self.at = start;
                 self.octal()
             }
