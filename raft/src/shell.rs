@@ -1,5 +1,5 @@
-//! The interface to the operating system: the only module that reads the clock, draws entropy or starts
-//! threads.
+//! The interface to the operating system: its clocks, entropy and threads. Other modules use only tokio's
+//! clock, which a simulation can pause.
 
 #![expect(
     clippy::disallowed_methods,

@@ -36,7 +36,7 @@ impl EntryPayload {
     }
 }
 
-/// One committed log entry.
+/// One log entry. A state machine receives only committed ones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
     /// Its position in the log.
@@ -62,8 +62,8 @@ pub fn takes_long(entries: usize, bytes: usize) -> bool {
 
 /// The data of one replica.
 ///
-/// Calls come from one task of the group, never two at once, and may block on disk: the group
-/// calls them where blocking is allowed.
+/// The group makes one call at a time, from varying threads. [`Self::apply`] runs on a runtime worker unless
+/// [`Self::apply_may_block`] returns true.
 pub trait StateMachine: Send + 'static {
     /// The applied state, at or after the last durable position.
     fn applied(&self) -> Result<AppliedState, StorageError>;
@@ -125,7 +125,7 @@ pub trait SnapshotSource: Send + 'static {
     /// The position and membership of the view.
     fn state(&self) -> AppliedState;
 
-    /// Writes the view to `sink` in chunks of about 1 MiB. Runs where blocking is allowed.
+    /// Writes the view to `sink` in non-empty chunks of about 1 MiB. Runs where blocking is allowed.
     fn write(
         self: Box<Self>,
         sink: &mut dyn FnMut(Bytes) -> Result<(), StorageError>,
@@ -152,7 +152,7 @@ impl SnapshotSource for CopiedSnapshot {
 
 /// The chunks of a snapshot. Dropping an unsealed snapshot deletes it.
 pub trait SpooledSnapshot: Send + 'static {
-    /// Appends a chunk. May block on the disk.
+    /// Appends a chunk, which must not be empty. May block on the disk.
     fn append(&mut self, chunk: Bytes) -> Result<(), StorageError>;
 
     /// Makes the snapshot durable and returns the non-zero number that identifies it.

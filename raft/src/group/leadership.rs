@@ -42,8 +42,8 @@ pub(crate) struct LeaderCell {
     sole_voter: AtomicBool,
     /// A transfer has begun in the led term, or this replica is being removed.
     leaving: AtomicBool,
-    /// The newest membership entry in the log, applied or not: only it may make this replica the
-    /// sole voter.
+    /// The index of the membership entry appended last, applied or not: no older one may make this replica
+    /// the sole voter.
     newest_membership: Mutex<u64>,
 }
 

@@ -151,7 +151,7 @@ impl GroupInner {
         Ok(())
     }
 
-    /// Starts the replica in single-replica mode. The cell must already hold the applied position.
+    /// Starts the replica in single-replica mode; `initial_membership` founds a new group.
     async fn start_single(
         &self,
         log: Arc<dyn GroupLog>,
@@ -242,7 +242,7 @@ impl GroupInner {
         }
     }
 
-    /// Starts openraft. The cell must already hold the applied position.
+    /// Starts openraft. The [`LeaderCell`] must already hold the applied position.
     async fn start_core(
         &self,
         log: Arc<dyn GroupLog>,

@@ -1,7 +1,8 @@
 //! openraft's log storage on top of a [`GroupLog`].
 //!
-//! `append` returns when the entries are readable and reports durability through the callback. Only
-//! `save_vote` waits for the sync, since openraft may act on a vote immediately afterwards.
+//! `append` returns when the entries are readable and reports durability through the callback. On a follower
+//! with a fast disk it also writes them inline. `save_vote` always waits for the sync, since openraft may act
+//! on a vote immediately afterwards.
 
 use std::fmt::Debug;
 use std::io;

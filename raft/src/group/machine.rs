@@ -1,4 +1,4 @@
-//! openraft's state machine on top of an [`Applier`].
+//! openraft's state machine on top of an [`Applier`], which runs the replica's [`crate::StateMachine`].
 //!
 //! Committed entries are applied in batches of bounded size.
 //!

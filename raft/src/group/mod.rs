@@ -1,6 +1,7 @@
 //! One replica of one consensus group: propose, read barrier, leadership, membership.
 //!
-//! Only this module and the host use openraft's types; all other code sees [`Group`] and plain values.
+//! Only this module, the host and its configuration use openraft's types; other code sees [`Group`] and plain
+//! values.
 //!
 //! ```text
 //!  propose --> openraft core --append--> GroupLog (shared log) --synced--> core

@@ -159,7 +159,7 @@ impl Connection {
         RPCError::Unreachable(Unreachable::from_string(reason))
     }
 
-    /// Handles an append conflict: the peer lacks the entry that precedes those sent.
+    /// Handles an append conflict: records and logs a loss if the peer has acknowledged the `missing` entry.
     fn note_missing(&self, term: u64, missing: Option<LogPosition>) {
         let peer = self.to.replica;
         if missing.is_some_and(|missing| self.acknowledged.contradicts(term, peer, missing)) {

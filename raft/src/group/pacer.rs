@@ -28,7 +28,7 @@ use crate::membership::Membership;
 
 /// How long a commit-only request waits to be superseded.
 const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(10);
-/// Delay between a response and the next request for a peer outside the quorum.
+/// Delay between a response and the next request for a peer that the quorum does not need.
 const BATCH_DELAY: Duration = Duration::from_millis(4);
 /// A request with this many entries indicates a backlog, so the next one is not delayed.
 const MANY_ENTRIES: usize = 64;

@@ -51,7 +51,7 @@ pub(crate) struct Quiescence {
     quiescent: AtomicBool,
     /// The replica was used since the last supervisor round.
     used: AtomicBool,
-    /// Supervisor rounds since the last use, or since the replica became quiescent.
+    /// Supervisor rounds since the last use, probe, or change of `quiescent`.
     rounds: AtomicU32,
     /// A follower is asking its leader to wake.
     waking: AtomicBool,

@@ -1,8 +1,8 @@
 //! Passes the messages of other replicas to openraft.
 //!
-//! Votes are refused for one lease after a replica was opened: before it stopped it may have
-//! acknowledged a leader, whose lease counts on this replica's refusal, and openraft does not
-//! remember that over a restart.
+//! Except in a leadership transfer, votes are refused for one lease after a replica restarts: before it
+//! stopped it may have acknowledged a leader, whose lease counts on this replica's refusal, and openraft does
+//! not remember that over a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -84,7 +84,7 @@ mod tests {
     use crate::clock::SimClock;
 
     #[tokio::test(start_paused = true)]
-    async fn contact_before_a_suspension_is_ignored() {
+    async fn a_suspension_beyond_the_tolerance_is_detected_once() {
         let clock = SimClock::new(0);
         let suspensions = Suspensions::new(Arc::clone(&clock) as Arc<dyn Clock>);
         tokio::time::advance(Duration::from_secs(5)).await;

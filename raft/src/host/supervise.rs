@@ -24,7 +24,7 @@ pub trait HostEvents: Send + Sync + 'static {
     /// The disk failed. Nothing more will be made durable; the process should end.
     fn fatal(&self, error: StorageError);
 
-    /// A group has failed and will be reopened from disk.
+    /// A replica has failed. It is reopened from disk, unless [`Self::fatal`] follows.
     fn group_down(&self, group: GroupId, reason: String) {
         let _ = (group, reason);
     }

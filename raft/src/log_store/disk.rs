@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// A directory of files.
 pub(crate) trait Disk: Send + Sync + 'static {
-    /// Opens a file; `None` if it does not exist. Data read from it is durable, at the latest after
+    /// Opens a file; `None` if it does not exist. Data read from it is known to be durable only after
     /// [`DiskFile::sync`].
     fn open(&self, name: &str) -> io::Result<Option<Arc<dyn DiskFile>>>;
 

@@ -81,9 +81,8 @@ pub trait GroupLog: Send + Sync + 'static {
     /// there again after a restart.
     fn purge(&self, upto: LogPosition);
 
-    /// Reads entries `from..to` (indexes, `to` exclusive), stopping early once they exceed
-    /// `bytes_max` bytes, but never before the first. Entries outside of the log are left out.
-    /// May read from disk.
+    /// Reads entries `from..to` (indexes, `to` exclusive), as many as fit in `bytes_max` bytes, but at least
+    /// one. Entries outside of the log are left out. May read from disk.
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError>;
 
     /// Bytes of the entries the log holds.
@@ -92,7 +91,7 @@ pub trait GroupLog: Send + Sync + 'static {
     /// The first index of the longest log suffix that fits in `bytes`.
     fn newest(&self, bytes: u64) -> u64;
 
-    /// The position of the entry at `index`, when the log holds it.
+    /// The position of the entry at `index`, if the log holds it or it is the last one purged.
     fn position(&self, index: u64) -> Option<LogPosition>;
 
     /// Verifies the invariants of the log's index, if it has one.

@@ -294,7 +294,7 @@ impl GroupIndex {
         }
     }
 
-    /// Entries `from..to` as far as the log holds them, stopping early after `bytes_max`.
+    /// Entries `from..to` as far as the log holds them, and as fit in `bytes_max`, but at least one.
     pub(super) fn find(&self, from: u64, to: u64, bytes_max: usize) -> Vec<EntrySource> {
         let mut found = Vec::new();
         let mut bytes = 0_usize;

@@ -1,5 +1,5 @@
-//! The shared durable log of a store: one write-ahead log for the entries and votes of every group, synced by
-//! one thread.
+//! The shared durable log of a store: one write-ahead log for the entries and votes of every group, written
+//! by one thread at a time: the log thread or, while the disk is fast, a caller.
 //!
 //! ```text
 //! group A --append--+                               +--> segment files (preallocated, recycled)

@@ -64,7 +64,7 @@ pub(super) struct Recovered {
     pub(super) lsn: u64,
 }
 
-/// A file that was read.
+/// A segment file, in use or spare, whose header has been read.
 struct SegmentFile {
     file: Arc<dyn DiskFile>,
     length: u64,

@@ -64,7 +64,7 @@ pub(super) struct Stats {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) commands: Vec<Command>,
-    /// A caller is waiting for one of the commands.
+    /// A write is due now: a caller waits for one, or a shrink is requested.
     pub(super) urgent: bool,
     /// The log thread sleeps.
     pub(super) asleep: bool,

@@ -37,7 +37,7 @@ pub struct SimDisk {
 struct State {
     rng: SmallRng,
     bug: PlantedBug,
-    /// Counts crashes: handles from an earlier epoch are invalid.
+    /// Counts crashes and kills: handles from an earlier epoch are invalid.
     epoch: u64,
     files: BTreeMap<String, FileState>,
     syncs: u64,
@@ -96,7 +96,7 @@ impl SimDisk {
         state.epoch += 1;
     }
 
-    /// Simulates a process kill: all writes survive, and open handles become invalid.
+    /// Simulates a process kill: unsynced writes stay readable and pending; open handles become invalid.
     pub fn kill(&self) {
         self.state.lock().epoch += 1;
     }

@@ -107,7 +107,7 @@ pub(super) struct Store {
     has_end_marker: bool,
     /// A segment was started since the last compaction.
     compaction_due: bool,
-    /// Whether writes are timed, which decides if callers write inline.
+    /// Whether write latency is measured; callers write inline only while it is low.
     times_writes: bool,
 }
 

@@ -1,8 +1,8 @@
 //! Reassembles the chunks of a snapshot at the receiver.
 //!
 //! One transfer at a time: chunk 0 of a new transfer discards the current one. Any other chunk must continue
-//! the current transfer, or the sender is told to restart. Duplicate chunks are ignored. During installation
-//! the sender polls by resending the last chunk.
+//! the current transfer, or the sender is told to restart. Duplicates of its chunks are ignored. During
+//! installation the sender polls by resending the last chunk.
 
 use std::sync::Arc;
 use std::time::Duration;

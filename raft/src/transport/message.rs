@@ -39,7 +39,7 @@ pub enum Request {
     Append(AppendRequest),
     /// A candidate asks for a vote.
     Vote(VoteRequest),
-    /// A would-be candidate asks whether it would get a vote. Changes nothing at the receiver.
+    /// A would-be candidate asks whether it would get a vote. Changes no term or vote at the receiver.
     PreVote(VoteRequest),
     /// A leader gives up its lease in favour of a successor. Sent to every peer: all forget the
     /// lease, the successor campaigns.
@@ -120,7 +120,7 @@ pub struct SnapshotChunk {
     pub data: Bytes,
     /// CRC-32C of `data`.
     pub checksum: u32,
-    /// This is the last chunk: the receiver installs the snapshot.
+    /// This is the last chunk, the only one with empty `data`: the receiver installs the snapshot.
     pub last: bool,
 }
 
@@ -209,7 +209,7 @@ pub enum Refusal {
     /// The message was delivered to a node or store that it is not addressed to.
     #[error("message is for another store")]
     OtherStore,
-    /// The replica has stopped.
+    /// The replica has stopped, runs in single-replica mode, or refuses data while its disk is full.
     #[error("replica is stopped")]
     Stopped,
     /// The message is invalid.

@@ -339,8 +339,8 @@ impl SingleReplica {
         }
     }
 
-    /// Purges entries that are durable in the state machine, except the newest `kept_entries` or
-    /// `kept_bytes`, whichever is less.
+    /// Purges entries that are durable in the state machine, except the newest `kept_entries`, `kept_bytes`
+    /// or [`BYTES_KEPT`], whichever is least.
     pub(crate) async fn compact(&self, kept_entries: u64, kept_bytes: u64) {
         let log = &self.shared.log;
         // The supervisor handles a panicked state machine in its next round.
