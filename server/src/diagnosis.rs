@@ -1,4 +1,5 @@
-//! Derives range availability from the unresponsive ("silent") nodes and describes it for operators.
+//! Derives range availability from the unresponsive ("silent") nodes, and describes it and full disks for
+//! operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 

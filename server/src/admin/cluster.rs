@@ -1,4 +1,4 @@
-//! Renders the cluster's state as text, for the admin pages and `pontoon node ls`.
+//! Renders the cluster's state as text tables for the admin pages and the CLI, and as Prometheus metrics.
 
 use std::fmt::Write;
 

@@ -1,6 +1,6 @@
 //! A minimal HTTP/1.1 server for the [`pages`] of a node: one request per connection.
 //!
-//! It reads at most [`REQUEST_BYTES_MAX`] within [`REQUEST_TIME_MAX`] and answers GET and HEAD only.
+//! It answers GET and HEAD only, and gives up beyond [`REQUEST_BYTES_MAX`] or [`REQUEST_TIME_MAX`].
 
 use std::time::Duration;
 

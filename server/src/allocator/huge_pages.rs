@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 /// The heap counts as having holes once memory use has fallen this far below its peak.
 const HOLES_BYTES_MAX: usize = 512 << 20;
-/// A process below this size is small. It holds the caches and memtables of a busy node.
+/// A process below this size is small. The caches and memtables of a busy node fit in it.
 const SMALL_BYTES: usize = 768 << 20;
 /// Processor time between two samples above which the process is busy: 5 % of a core.
 const BUSY: Duration = Duration::from_millis(10);

@@ -12,8 +12,7 @@
 //! node has a [`JoinToken`] instead: it verifies the CA by the token's fingerprint before sending anything,
 //! then authenticates with the token's secret.
 //!
-//! This module does no network I/O. rcgen generates certificates and rustls verifies them; neither names nor
-//! signatures are compared by hand.
+//! This module opens no connections. rcgen generates certificates and rustls verifies them.
 
 mod authority;
 mod directory;

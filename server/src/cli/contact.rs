@@ -22,7 +22,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(3);
 /// The retry interval while the node knows no coordinator.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
-/// How long a statement may take.
+/// Timeout of a split or unsplit statement, and of a range change by the coordinator.
 const STATEMENT_TIME_MAX: Duration = Duration::from_secs(600);
 /// The polling interval for long-running operations.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1_000);

@@ -1,4 +1,4 @@
-//! The two tables of `pontoon demo`, and what it prints.
+//! `pontoon demo`: its two tables, the configuration of its further nodes, and its greeting.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -54,7 +54,7 @@ const COMPONENTS: [(&str, &str); 22] = [
     ("log", "storage"),
 ];
 
-/// Sends the log to standard error; with `is_quiet` only warnings and errors.
+/// Sends the log to standard error; with `is_quiet` only warnings, errors and logged statements.
 pub(super) fn start(format: LogFormat, is_quiet: bool) {
     // Library logs are not meant for operators. The Raft host itself logs why a group stops.
     let default = match is_quiet {

@@ -14,7 +14,7 @@ use crate::certs::Credentials;
 use crate::node::Failure;
 use crate::rpc::watch::{Event, Request, Response, watch};
 
-/// How long to keep reconnecting to an unavailable node.
+/// An unavailable node is retried for this long after the last stream that advanced the revision.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay before reconnecting.
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! Startup and fatal errors of a node, with messages that tell the operator what to do.
+//! Errors that end a node or a CLI command, with messages that tell the operator what to do.
 
 use std::path::PathBuf;
 

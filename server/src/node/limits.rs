@@ -6,7 +6,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Table files that a store keeps open at most.
+/// SSTable files that a store keeps open at most.
 const STORE_FILES_MAX: usize = 900;
 /// Fewer make every read open a file.
 const STORE_FILES_MIN: usize = 64;

@@ -14,8 +14,8 @@ const VALUES_BYTES: usize = 2 << 30;
 /// The least headroom, even on a small machine.
 const VALUES_BYTES_MIN: usize = 256 << 20;
 
-/// The limit where the user has set none: what the caches and queries may have and room for values, but
-/// not more than three quarters of the machine.
+/// The limit where the user has set none: what the caches and queries may have and room for values, capped at
+/// three quarters of the machine as far as that leaves [`VALUES_BYTES_MIN`] for values.
 pub(super) fn default_limit(engine: &EngineConfig) -> usize {
     let budgeted_bytes = engine.columns_bytes.saturating_add(engine.memory_bytes);
     let machine = machine_bytes().unwrap_or(usize::MAX);

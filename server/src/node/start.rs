@@ -2,8 +2,8 @@
 //!
 //! Start: data directory, listeners (so that a taken port is known before any recovery), store,
 //! SQL engine; until then the admin pages and the errors to SQL clients name what the node waits for.
-//! Shutdown: no new connections, sessions end with
-//! `57P01`, the store makes its data durable, the directory is released.
+//! Shutdown: no new connections, sessions end with `57P01`, leaderships are transferred, the store makes its
+//! data durable, the directory is released.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -35,7 +35,7 @@ const LONG_FRAME_BYTES: usize = 16 << 10;
 /// Frames per statement (Bind, Describe, Execute, Sync). The clock is read once per this many frames.
 const STATEMENT_FRAMES: usize = 4;
 
-/// A portal as the server sees it.
+/// The execution state of a portal; the session holds its statement and parameters.
 pub(crate) enum Portal {
     /// Bound, not run. Holds the formats of the result columns.
     Bound(Vec<Format>),
@@ -306,7 +306,7 @@ impl<S: Stream> Connection<S> {
         self.session.note_end(duration, rows);
     }
 
-    /// Sends an error and reports the failure to the session.
+    /// Sends an error, reports the failure to the session, and drops the execution state of all portals.
     pub(crate) fn report(&mut self, error: SqlError) {
         self.metrics.errors.add();
         // As in PostgreSQL, the termination error replaces the statement's own.

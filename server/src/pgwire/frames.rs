@@ -1,7 +1,7 @@
 //! Framing and decoding of frontend messages after start-up.
 //!
-//! Every read is bounds-checked: a malformed frame gives `08P01`, invalid UTF-8 gives `22021`. Allocations
-//! follow the bytes received, not the lengths that a frame declares.
+//! Every read is bounds-checked: a malformed frame gives `08P01`, invalid UTF-8 gives `22021`. The length
+//! that a frame declares reserves at most 1 MiB beyond the bytes received.
 
 use bytes::{Buf, Bytes, BytesMut};
 use pontoon_sql::result::{Format, WireValue};
@@ -132,8 +132,8 @@ pub(crate) fn peek(input: &[u8]) -> Option<u8> {
     }
 }
 
-/// Pipeline lookahead: the complete, short Bind frames at the start of `input`. Stops at any frame that
-/// prepares a statement or ends a transaction.
+/// Pipeline lookahead: the complete, short Bind frames at the start of `input`. Skips Close, Describe,
+/// Execute and Flush, and stops at any other frame.
 pub(crate) fn pipelined_binds(input: &[u8]) -> Vec<Frame> {
     let (mut rest, mut found) = (input, Vec::new());
     while found.len() < LOOKAHEAD_BINDS_MAX

@@ -18,7 +18,7 @@ use super::shutdown::Shutdown;
 const OUT_BYTES_KEPT: usize = 1 << 20;
 /// Output over this is written even before Sync.
 pub(crate) const FLUSH_BYTES: usize = 64 << 10;
-/// Bytes that one read asks for.
+/// Space reserved in the input buffer for a read.
 const READ_BYTES: usize = 8 << 10;
 /// Buffers of an idle connection larger than this are given back.
 const IDLE_BUFFER_BYTES_MAX: usize = 16 << 10;
@@ -134,7 +134,7 @@ impl<S: Stream> Io<S> {
         }
     }
 
-    /// Runs `work` to its end; cancels it when the client goes away, or the node shuts down.
+    /// Runs `work` to its end, and signals `cancel` if the client disconnects or the node shuts down.
     pub(crate) async fn run_cancellable<F: Future>(
         &mut self,
         cancel: &CancelHandle,

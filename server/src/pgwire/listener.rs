@@ -16,7 +16,7 @@ use super::startup;
 use crate::metrics::Metrics;
 use crate::pgwire::session_threads::SessionThreads;
 
-/// A client that has not started a session by then is dropped.
+/// Timeout for a client's start-up packet; it begins anew when a TLS handshake starts.
 pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(60);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);

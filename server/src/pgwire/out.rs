@@ -1,6 +1,6 @@
 //! Messages to the client, appended to one buffer.
 //!
-//! Every function here appends complete frames; nothing here writes to a socket.
+//! Nothing here writes to a socket.
 
 use pontoon_sql::SqlError;
 use pontoon_sql::bind::tree::OutputColumn;
@@ -106,7 +106,7 @@ pub(crate) fn parameter_description(out: &mut Vec<u8>, types: &[Oid]) {
     });
 }
 
-/// RowDescription; columns beyond the end of `formats` are text.
+/// RowDescription. Without `formats` all columns are text; a single format applies to all.
 pub(crate) fn row_description(out: &mut Vec<u8>, columns: &[OutputColumn], formats: &[Format]) {
     frame(out, b'T', |o| {
         count(o, columns.len());

@@ -1,7 +1,7 @@
 //! The simple protocol: a string of statements in, all their results out.
 //!
-//! The string is one implicit transaction. It ends after the rows of the last statement and before
-//! its CommandComplete, so that a failed commit is never announced as success.
+//! Outside a transaction block, the string is one implicit transaction. It ends after the rows of the last
+//! statement and before its CommandComplete, so that a failed commit is never announced as success.
 
 use std::time::Instant;
 
@@ -65,7 +65,7 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Runs one statement of the string and sends its rows; the last one also commits.
+    /// Runs one statement of the string and sends its rows; the last one commits an implicit transaction.
     async fn statement(&mut self, statement: &Parsed, last: bool) -> Result<Completion, SqlError> {
         self.metrics.statements.add();
         let outcome = {
@@ -117,7 +117,7 @@ impl<S: Stream> Connection<S> {
         })
     }
 
-    /// Sends at most `rows_max` rows; gives their number, and whether there are none left.
+    /// Sends at most `rows_max` rows; returns their number, and whether the source ended before the limit.
     pub(crate) async fn send_rows(
         &mut self,
         result_stream: &mut ResultStream,
