@@ -128,8 +128,8 @@ impl Session {
         Ok(())
     }
 
-    /// Applies a statement's AS OF clause to the block it begins or to its implicit transaction. `types` are
-    /// the types of `params`.
+    /// Applies a statement's AS OF clause to the block it begins, to its implicit transaction, or to the
+    /// source of CREATE TABLE AS and UNDROP. `types` are the types of `params`.
     pub(super) async fn apply_as_of(
         &mut self,
         parsed: &Parsed,

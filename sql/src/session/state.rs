@@ -41,7 +41,7 @@ use crate::settings::values::SettingValues;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
-/// Maximum retries of a statement that has sent no results yet.
+/// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
 const RERUNS_MAX: u32 = 64;
 /// Maximum backoff before a retry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -87,7 +87,7 @@ pub struct Session {
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
     pub(crate) portals: HashMap<String, Portal>,
     pub(crate) cursors: HashMap<String, Cursor>,
-    /// The text of the statement that runs, if it came as text.
+    /// The text of the latest statement of the simple protocol.
     pub(super) text: Arc<str>,
     /// The variables of the statement being replayed.
     pub(super) replayed_settings: Option<Arc<SettingValues>>,

@@ -55,7 +55,7 @@ pub(crate) struct Transaction {
     snapshot: Option<Timestamp>,
     /// Microseconds since 1970 at its start.
     pub(crate) start_time: i64,
-    /// Number of statements that have run in it.
+    /// Number of queries, writes and schema changes that have run in it; SET, SHOW and the like do not count.
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
@@ -99,7 +99,7 @@ pub(super) fn warning(state: SqlState, message: &'static str) -> SqlError {
 }
 
 impl Transaction {
-    /// Whether it has run a statement or holds a savepoint.
+    /// Whether it has run a query, a write or a schema change, or holds a savepoint.
     pub(super) fn has_begun(&self) -> bool {
         self.statements > 0 || !self.savepoints.is_empty()
     }
@@ -585,7 +585,7 @@ impl Session {
         Ok(())
     }
 
-    /// Also refuses a statement that follows writes in the same query message or pipeline.
+    /// Refuses a statement inside a block, or after writes in the same query message or pipeline.
     pub(crate) fn require_nothing_to_commit(&self, what: &str) -> Result<(), SqlError> {
         let txn = self.transaction.as_ref().and_then(|tx| tx.txn.as_ref());
         if txn.is_some_and(Txn::has_writes)

@@ -1,6 +1,8 @@
 //! The configuration variables of PostgreSQL 15 that `SET`, `SHOW` and `pg_settings` know, with
-//! PostgreSQL's names, units, limits and defaults; only the defaults of the isolation level and of
-//! locale and zone are Pontoon's. Data, no logic: [`super::variables`] reads it.
+//! PostgreSQL's names, units and limits, and the `pontoon.*` variables. Some defaults differ, such as those
+//! of the isolation level, locale, zone, `jit` and replication.
+//!
+//! Data, no logic: [`super::variables`] reads it.
 
 use super::variables::{Changeable, Kind, Variable};
 

@@ -15,7 +15,7 @@ use crate::types::{Datum, Representation};
 use super::layout::{Field, Layout, RowView};
 use super::stored::damaged;
 
-/// Decodes the columns at `positions` of the descriptor from the values of rows.
+/// Decodes the columns at `positions` of the table's descriptor from encoded rows.
 pub fn decode(
     layout: &Layout,
     rows: &[RowView<'_>],

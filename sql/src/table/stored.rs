@@ -1,7 +1,7 @@
 //! The encoding of each type within a row: fixed-width or variable-length bytes.
 //!
 //! Little endian, because rows are decoded far more often than they are compared; keys use a separate
-//! encoding.
+//! encoding. Intervals, timetz and variable-length values have their Arrow form, which may be big endian.
 
 use std::sync::Arc;
 

@@ -14,7 +14,7 @@ use crate::error::SqlError;
 
 /// A scalar function's name in `pg_proc.prosrc` and its implementation (its *body*).
 pub(super) type Scalar = (&'static str, ScalarFn);
-/// Body of a set-returning routine, with the columns of its result.
+/// A set-returning function's `prosrc`, its body, and its named result columns, if any.
 pub(super) type Set = (&'static str, SetFn, &'static [(&'static str, Oid)]);
 /// A function's `prosrc` and its kernel: an implementation on whole Arrow columns.
 pub(super) type Vector = (&'static str, VectorFn);

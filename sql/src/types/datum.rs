@@ -49,7 +49,7 @@ pub struct Interval {
 }
 
 impl Interval {
-    /// The form in Arrow columns.
+    /// The form in Arrow columns and stored rows.
     pub fn to_bytes(self) -> [u8; 16] {
         let mut out = [0; 16];
         let parts = self

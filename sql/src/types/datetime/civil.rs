@@ -120,7 +120,7 @@ pub fn days_to_timestamp(days: i64, micros: i64) -> Result<i64, SqlError> {
         .map_or_else(|| Err(datetime_out_of_range("timestamp")), check_timestamp)
 }
 
-/// Refuses timestamps beyond PostgreSQL's limits.
+/// Refuses the infinities and timestamps outside 4714 BC to 294247 AD; PostgreSQL's reach 294276 AD.
 pub fn check_timestamp(micros: i64) -> Result<i64, SqlError> {
     let days = micros.div_euclid(DAY);
     if micros == INFINITY || micros == NEG_INFINITY || !(DATE_MIN..TIMESTAMP_END).contains(&days) {

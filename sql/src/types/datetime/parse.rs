@@ -473,7 +473,7 @@ fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
 enum Moment {
     /// Wall-clock days and microseconds, and the zone of the text.
     Local(i64, i64, Option<Zone>),
-    /// An instant (`now`).
+    /// An instant (`now`, `epoch`).
     Utc(i64),
     /// An infinity.
     Infinite(i64),

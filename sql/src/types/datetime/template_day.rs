@@ -101,7 +101,7 @@ pub(super) struct Fields {
     pub(super) zone_minutes: Slot,
 }
 
-/// Expands a year of fewer than four digits to the one nearest 2020.
+/// Expands a year of fewer than four digits into 1970 to 2069 if it is below 100, else into 1520 to 2519.
 fn near_2020(year: i64) -> i64 {
     match year {
         ..70 => year + 2000,

@@ -74,7 +74,7 @@ fn ge(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     Ok(Datum::Bool(order(cx, args)?.is_ge()))
 }
 
-/// Records are equal field by field, NULLs with each other; with `<` the types must agree.
+/// Records are equal field by field, NULLs with each other.
 fn record_eq(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     eq(cx, args)
 }

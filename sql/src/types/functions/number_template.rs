@@ -30,12 +30,12 @@ pub(super) enum NumberPattern {
     Literal(char),
 }
 
-/// The position of the sign for `S`.
+/// Where `S` prints the sign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Anchor {
-    /// Before the number.
+    /// Before the first digit.
     Front,
-    /// After the number.
+    /// After the last digit.
     Back,
 }
 
@@ -46,14 +46,16 @@ pub(super) struct Template {
     /// Digits before and after the decimal point.
     pub(super) integer_digits: usize,
     pub(super) fraction_digits: usize,
-    /// Digits after `V`: the number is multiplied by ten to this power.
+    /// The `9`s after `V`: `to_char` multiplies by ten to this power, `to_number` divides.
     pub(super) shift: usize,
     /// Digits before the first `0`, if there is one before the point.
     pub(super) zeros_from: Option<usize>,
     /// Digits up to the last `0`.
     pub(super) zeros_to: usize,
-    /// The position of `S`; the next field counts the digits before it.
+    /// `S`: `Back` if it follows the decimal point, else `Front`, even in `99S`. `to_char` turns `Front` into
+    /// `Back` if no integer digit follows the `S`.
     pub(super) sign: Option<Anchor>,
+    /// The value of `integer_digits` at the `S`.
     pub(super) digits_before_sign: usize,
     pub(super) point: bool,
     /// `D` or `G`, which follow `lc_numeric`.

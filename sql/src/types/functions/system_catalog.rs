@@ -1,4 +1,5 @@
-//! Catalog information functions. They delegate to the session's catalog by SQL function name.
+//! Catalog information functions, most of which delegate to the session's catalog by SQL function name, and
+//! the functions that signal sessions, list blocking sessions and reset statement statistics.
 
 use std::sync::Arc;
 use std::time::Duration;
