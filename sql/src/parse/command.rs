@@ -113,7 +113,7 @@ fn prepare(p: &mut Parser<'_>) -> Parse<Statement> {
     })))
 }
 
-/// Statements about transactions, variables, cursors and the session.
+/// Parses transaction, session and maintenance statements and UNDROP; consumes nothing for any other `word`.
 fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>> {
     p.advance();
     Ok(Some(match word {

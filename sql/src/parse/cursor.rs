@@ -203,7 +203,7 @@ impl<'a> Parser<'a> {
         Err(ParseError::Unexpected(self.index))
     }
 
-    /// Position of the next token.
+    /// The character position of the next token in the query string, from 1; 0 at the end.
     pub(super) fn position(&self) -> usize {
         char_position(self.peek().span.start)
     }

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP DATABASE.
+//! Parses CREATE, ALTER and DROP DATABASE.
 
 use sqlparser::tokenizer::Token;
 

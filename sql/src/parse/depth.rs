@@ -15,10 +15,10 @@ const DEPTH_MAX: usize = 1_000;
 const CHAIN_MAX: usize = 20_000;
 /// Stack for walking a tree.
 const STACK_BYTES: usize = 64 << 20;
-/// Stack that must be left before a step of a recursion.
+/// With less stack left than this, [`with_stack`] switches to a new one.
 const RED_ZONE_BYTES: usize = 256 << 10;
 
-/// Runs `f` with enough stack to recurse over a syntax tree of any allowed depth.
+/// Runs `f`, on a new stack if the current one is nearly full. A deep recursion calls it at each level.
 pub fn with_stack<R>(f: impl FnOnce() -> R) -> R {
     stacker::maybe_grow(RED_ZONE_BYTES, STACK_BYTES, f)
 }

@@ -1,4 +1,4 @@
-//! INSERT, UPDATE, DELETE.
+//! Parses INSERT, UPDATE and DELETE.
 
 use sqlparser::ast::{Expr, Ident, With};
 use sqlparser::tokenizer::Token;

@@ -111,7 +111,7 @@ pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Exp
         // The syntax tree takes a hundred times the bytes of its text.
         crate::memory_limit::track_allocation(EXPR_BYTES)?;
         let mut left = prefix(p, is_b_expr)?;
-        // Comparisons, BETWEEN, LIKE, IN and IS do not associate.
+        // Comparisons, BETWEEN, LIKE and IN do not associate.
         let mut ceiling = u8::MAX;
         loop {
             let Some(power) = next_power(p, is_b_expr) else {

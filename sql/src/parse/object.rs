@@ -1,4 +1,4 @@
-//! Sequences, views, schemas, DROP, TRUNCATE, COMMENT.
+//! Parses the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
 
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
@@ -237,7 +237,7 @@ pub(super) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
     }
 }
 
-/// The kind of object that the next word names.
+/// Consumes the keywords of an object kind, if they are next.
 pub(super) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
     if p.eat(&["materialized", "view"]) {
         return Some(ObjectKind::MaterializedView);

@@ -1,8 +1,8 @@
 //! `AS OF SYSTEM TIME expression`: historical reads, an extension of PostgreSQL's grammar.
 //!
-//! The clause applies to the whole statement. It follows the FROM clause or the command that begins a
-//! transaction, and is removed from the tokens before the rest is parsed. No PostgreSQL statement has these
-//! four words in a row.
+//! The clause applies to the whole statement. It usually follows the FROM clause or BEGIN, but is accepted
+//! anywhere outside parentheses: it is removed from the tokens before the rest is parsed. No PostgreSQL
+//! statement has these four words in a row.
 
 use sqlparser::ast::Expr;
 use sqlparser::tokenizer::Token;

@@ -538,7 +538,7 @@ pub struct DatabaseOption {
     pub name: String,
     /// `None` for DEFAULT.
     pub value: Option<String>,
-    /// Its position in the statement.
+    /// Its character position in the query string, for errors.
     pub position: usize,
 }
 

@@ -207,7 +207,7 @@ impl Statement {
 pub enum SchemaChange {
     /// CREATE TABLE.
     CreateTable(Box<CreateTable>),
-    /// CREATE TABLE AS and SELECT INTO.
+    /// CREATE TABLE AS, SELECT INTO and CREATE MATERIALIZED VIEW.
     CreateTableAs(Box<CreateTableAs>),
     /// DROP TABLE, VIEW, INDEX, SEQUENCE, SCHEMA, TYPE.
     Drop(Drop),

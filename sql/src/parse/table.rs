@@ -1,4 +1,4 @@
-//! CREATE TABLE, ALTER TABLE, CREATE INDEX.
+//! Parses CREATE TABLE, ALTER TABLE, CREATE INDEX, and top-level queries, which may be SELECT INTO.
 
 use sqlparser::ast::{DataType, Expr, Ident, ObjectNamePart};
 use sqlparser::tokenizer::Token;
@@ -616,7 +616,7 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
     }
 }
 
-/// `SELECT ... INTO`, which is CREATE TABLE AS: takes INTO out of the query.
+/// Turns `SELECT ... INTO` into CREATE TABLE AS; a query without INTO stays a query.
 pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement> {
     fn leftmost(body: &mut sqlparser::ast::SetExpr) -> Option<sqlparser::ast::SelectInto> {
         use sqlparser::ast::SetExpr;
@@ -648,7 +648,7 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
     }
 }
 
-/// A query at the start of a statement.
+/// Parses a query, SELECT INTO, INSERT, UPDATE or DELETE, with its optional WITH clause.
 pub(super) fn top_query(p: &mut Parser<'_>) -> Parse<Statement> {
     let with = with_clause(p)?;
     match p.word() {

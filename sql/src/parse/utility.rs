@@ -1,4 +1,4 @@
-//! Transactions, variables, prepared statements, cursors, COPY, EXPLAIN and maintenance.
+//! Parses utility statements: transactions, variables, EXECUTE, cursors, COPY, EXPLAIN, LOCK and maintenance.
 
 use sqlparser::tokenizer::Token;
 

@@ -3,10 +3,10 @@
 //!
 //! `columns.tsv` holds the columns of PostgreSQL 15's catalogs and views (generated from a server of that
 //! version); [`tables`] joins it with the functions that compute rows. A table without such a function is
-//! empty because Pontoon has no objects of that kind. [`describe`](describe::describe) implements the
+//! empty: Pontoon has or reports no such objects. [`describe`](describe::describe) implements the
 //! functions that print definitions (`pg_get_indexdef` etc.).
 //!
-//! This module is independent of the calling statement and reads no user data.
+//! This module reads no rows of user tables.
 
 mod activity;
 mod cluster;

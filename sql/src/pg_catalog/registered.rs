@@ -1,4 +1,5 @@
-//! pg_type, pg_proc, pg_operator, pg_cast and pg_aggregate, from the registry of types.
+//! pg_type, pg_proc, pg_operator, pg_cast and pg_aggregate, from the registry of built-ins; user types
+//! and pg_enum from the catalog.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

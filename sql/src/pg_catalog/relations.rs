@@ -293,7 +293,7 @@ fn column_row(table: &TableDesc, column: &ColumnDesc) -> Row {
     .row()
 }
 
-/// Name and type of each column of an index.
+/// The table columns of an index: its keys, then those of INCLUDE.
 pub(super) fn index_columns<'a>(
     table: &'a TableDesc,
     index: &'a IndexDesc,
@@ -451,7 +451,7 @@ pub(super) fn pg_sequence(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(s.sequences.values().map(|q| row(q)).collect())
 }
 
-/// User views with their query.
+/// User views, without materialized ones.
 fn views(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
     s.tables
         .values()

@@ -1,4 +1,4 @@
-//! Views about settings and the session itself.
+//! The rows of pg_settings, pg_stat_database and pg_timezone_names.
 
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;

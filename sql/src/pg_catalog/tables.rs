@@ -72,7 +72,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
     })
 }
 
-/// Unsupported types map to text; their columns are always NULL or empty.
+/// The type of that name; unsupported types, such as inet, map to text.
 fn column_type(name: &str) -> Oid {
     match name {
         "bool" => Oid::BOOL,

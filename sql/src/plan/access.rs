@@ -24,7 +24,7 @@ use super::node::{Access, KeyAccess, KeyRange, KeyTerm};
 
 /// Row estimate for a table of unknown size.
 pub const UNKNOWN_ROWS: f64 = 1_000.0;
-/// Combinations of IN lists beyond this are not turned into keys.
+/// Combinations of IN lists beyond this are not turned into keys; an array value counts as five items.
 const COMBINATIONS_MAX: usize = 4_096;
 
 /// The constraint that a condition puts on one column. A bound's flag is true if it is inclusive.

@@ -1,7 +1,7 @@
 //! Builds a plan from a bound relation.
 //!
 //! Conditions are pushed down as conjuncts. A group of inner joins is flattened into leaves and conditions
-//! and reordered greedily: the next leaf is the cheapest one connected by an equality. It uses a hash join,
+//! and reordered greedily: the next leaf is the smallest one connected by an equality. It uses a hash join,
 //! or a lookup join if the left side is small and the right side has a key. Every order is correct; row
 //! estimates affect only speed.
 

@@ -12,7 +12,7 @@ use crate::bind::tree::{ColId, Expr, JoinKind, Rel};
 use crate::interrupt;
 use crate::types::registry::Comparison;
 
-/// A group of inner joins and filters.
+/// Plans a group of inner joins and filters. Its leaves are the inputs that are neither.
 pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let mut leaves = Vec::new();
     flatten(rel, &mut leaves, &mut conditions);

@@ -54,7 +54,7 @@ fn scan_below(plan: &mut Plan) -> Option<&mut TableScan> {
     }
 }
 
-/// Whether the rows of `plan` come ordered by `keys`: forwards (false) or backwards (true).
+/// Whether the scan under `plan` must be reversed to yield the order of `keys`; `None` if neither way does.
 fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
     match &plan.op {
         Op::Filter { input, .. } => scan_direction_for(input, keys),

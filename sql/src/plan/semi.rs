@@ -1,7 +1,7 @@
 //! Rewrites correlated EXISTS and IN subqueries as semi and anti joins.
 //!
 //! The rewrite applies only if the correlation is in filters above the subquery's joins and aggregates; the
-//! caller also requires a hashable condition. Any other subquery runs once per row. NOT IN is never
+//! caller also requires a hashable condition. Any other one stays a subquery. NOT IN is never
 //! rewritten: its NULL semantics differ from an anti join's.
 
 use std::collections::BTreeSet;

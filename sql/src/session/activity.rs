@@ -1,4 +1,4 @@
-//! Reports a session's statements to `pg_stat_activity` and to the node's log.
+//! Reports a session's statements to `pg_stat_activity`, `pg_stat_statements` and the node's log.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -74,7 +74,7 @@ pub struct Chunk {
     watch: Watch,
     layout: Arc<Layout>,
     keys: KeyList,
-    /// Positions of the table's descriptor, in order, with their values in batches.
+    /// Each column's position in the table's descriptor, ascending, with its values in batches.
     columns: Vec<(usize, Vec<ArrayRef>)>,
     memory: usize,
 }
@@ -129,7 +129,7 @@ impl Chunk {
         self.columns.get(found).map(|(_, batches)| &batches[..])
     }
 
-    /// The end of the batch in which a row lies.
+    /// The first row of the next batch; it may lie beyond the end of the chunk.
     pub fn batch_end(&self, row: usize) -> usize {
         (row / BATCH_ROWS + 1) * BATCH_ROWS
     }

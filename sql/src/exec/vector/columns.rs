@@ -48,9 +48,9 @@ pub struct ColumnReader {
     positions: Vec<usize>,
     /// Spans of the table not read yet, in order.
     spans: VecDeque<Span>,
-    /// A read of the store, which comes before the spans.
+    /// The open read of the store, which ends before the next of `spans` begins.
     store: Option<StoreRead>,
-    /// Columns of a chunk, which come before both.
+    /// Batches of a cached chunk, which are returned before those of `store` and `spans`.
     ready: VecDeque<Columns>,
     /// Whether rows read from the store are cached.
     fills_cache: bool,

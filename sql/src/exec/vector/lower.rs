@@ -48,7 +48,7 @@ pub struct Lowered {
     pub columns: Vec<Column>,
 }
 
-/// Lowers a plan. CTEs and subqueries that do not depend on rows are run now.
+/// Lowers a plan, which runs its CTEs and uncorrelated subqueries. Small subplans go to the row engine.
 pub fn lower<'a>(
     executor: &'a Arc<Executor>,
     plan: &'a Plan,
@@ -348,7 +348,7 @@ async fn gather_unordered(
     }
 }
 
-/// The remote fragments.
+/// The fragments of a distributed scan that other nodes run.
 pub(super) async fn remote_fragments(
     executor: &Arc<Executor>,
     distributed: &DistributedScan,
@@ -436,7 +436,7 @@ pub(super) fn unexpected() -> SqlError {
     SqlError::internal("an operator of another kind was expected")
 }
 
-/// Types whose Arrow bytes are equal exactly when the values are.
+/// Whether Arrow's equality and order of a type's values are PostgreSQL's.
 pub(super) fn compares_natively(oid: Oid) -> bool {
     !sort_key::needs_key(oid) && !matches!(oid, Oid::FLOAT4 | Oid::FLOAT8 | Oid::TIMETZ)
 }
@@ -513,7 +513,7 @@ fn sequence_calls(expr: &Expr) -> usize {
     calls
 }
 
-/// Runs a plan on the row engine, over its detached inputs.
+/// Runs a plan on the row engine over lowered `inputs`: once, or with `by_batch` once per input batch.
 pub(super) fn on_row_engine(
     executor: &Arc<Executor>,
     plan: Plan,

@@ -66,7 +66,7 @@ struct RunningScan {
     schema: SchemaRef,
     /// Rows read so far.
     read: usize,
-    /// All rows of the table are read.
+    /// The scan covers the whole table, so its row count updates the table's estimate.
     whole: bool,
 }
 

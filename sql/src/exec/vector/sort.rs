@@ -22,7 +22,7 @@ use super::lower::{Lowered, bridge_unary, compares_natively, lower, physical, pr
 /// Largest limit for an in-memory top-N. Larger limits use a full sort, which can spill.
 const TOP_N_ROWS_MAX: usize = 100_000;
 
-/// Lowers a sort, of which at most `fetch` rows are wanted.
+/// Lowers a sort whose consumer needs only the first `fetch` rows; it may return more.
 pub(super) async fn sort(
     executor: &Arc<Executor>,
     plan: &Plan,

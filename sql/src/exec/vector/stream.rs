@@ -1,4 +1,4 @@
-//! The stream of batches that a client reads.
+//! Runs a plan through DataFusion and streams its result batches, for a client or as the source of a write.
 
 use std::sync::Arc;
 

@@ -123,7 +123,7 @@ impl<'a> BatchedWrite<'a> {
         Ok(buffered)
     }
 
-    /// Applies the changes of one batch.
+    /// Applies the changes of one batch; once a row was found stale, only locks their rows.
     pub(super) async fn apply(
         &mut self,
         table: &Arc<TableDesc>,

@@ -34,7 +34,8 @@ pub struct RowChange {
     pub new: Option<Vec<Datum>>,
 }
 
-/// Locks keys for a write that removes none of them, subject to `lock_timeout`.
+/// Locks keys for a write that removes none of them, subject to `lock_timeout`. Fails with [`rerun`] if
+/// locking advances the read timestamp: the rows that the statement has read may then be stale.
 pub async fn lock(cx: &ExecContext, keys: &[Key]) -> Result<(), SqlError> {
     lock_as(cx, keys, LockStrength::NoKeyUpdate).await
 }
@@ -71,7 +72,7 @@ struct Added<'a> {
 struct KeyChanges<'a> {
     /// The keys of the old rows.
     rows: Vec<Key>,
-    /// Old rows, and their index entries with values.
+    /// The keys of the old rows (`None`), and those of their index entries with the entry's value.
     removed: HashMap<Key, Option<Value>>,
     added: Vec<Added<'a>>,
     /// A row is deleted, or one of its unique keys changes.

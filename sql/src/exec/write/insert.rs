@@ -145,7 +145,7 @@ struct Arbiter<'a> {
     cx: &'a ExecContext,
     /// Arbiter indexes; `None` is the primary storage.
     indexes: Vec<Option<Arc<IndexDesc>>>,
-    /// Values under the arbiters' keys.
+    /// The stored rows and index entries that have an arbiter key of a proposed row.
     stored: HashMap<Key, Value>,
 }
 
