@@ -214,7 +214,7 @@ impl Link {
         }
     }
 
-    /// Whether there is no stream, nor one being opened.
+    /// Whether the link is unused or closed. A link that is down is not idle.
     pub(super) fn is_idle(&self) -> bool {
         matches!(self.state.lock().stage, Stage::Idle)
     }

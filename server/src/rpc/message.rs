@@ -36,7 +36,7 @@ pub(super) enum RpcRequest {
     Call(Call),
     /// A request of the SQL layer, in its own encoding.
     Sql(Bytes),
-    /// An operator request.
+    /// An administrator's request, from the command line.
     Operate(Operation),
     /// A request to relay to a node that the caller cannot reach.
     Relay {
@@ -47,7 +47,7 @@ pub(super) enum RpcRequest {
     },
 }
 
-/// An operator request that any node can serve.
+/// An administrator's request that any node can serve.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Operation {
     /// Resolves key spans to readable bounds and table names.

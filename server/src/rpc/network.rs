@@ -138,7 +138,7 @@ impl Network {
         }
     }
 
-    /// Number of connections that are open or being opened.
+    /// Number of links that are open, being opened, or down after a failure.
     pub(crate) fn connections(&self) -> usize {
         let links = self.inner.links.read();
         links.values().filter(|link| !link.is_idle()).count()

@@ -1,4 +1,4 @@
-//! The watch server.
+//! The server side of a watch: authorizes the caller and streams pages of changes of the cluster's metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
