@@ -150,7 +150,7 @@ impl Binder<'_> {
         {
             let collected = owner.collected.borrow();
             for (other, column) in &collected.aggregates {
-                if same_call(other, &call) && !volatile(&call) {
+                if same_call(other, &call) && !has_volatile_argument(&call) {
                     return Ok(Expr::Column(column.id, column.ty));
                 }
             }
@@ -388,6 +388,6 @@ fn same_call(a: &AggCall, b: &AggCall) -> bool {
         }
 }
 
-fn volatile(call: &AggCall) -> bool {
+fn has_volatile_argument(call: &AggCall) -> bool {
     call.args.iter().any(is_volatile)
 }

@@ -470,7 +470,7 @@ pub(crate) fn trimmed_for_comparison(e: Expr) -> Expr {
     }
 }
 
-/// Whether datums of both types have the same variant.
+/// Whether both are unpadded string types or both OID types, whose constants a cast only relabels.
 fn same_variant(a: Oid, b: Oid) -> bool {
     let form = |o: Oid| match o {
         Oid::TEXT | Oid::VARCHAR | Oid::NAME => 1,

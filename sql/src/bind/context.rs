@@ -62,7 +62,7 @@ pub struct Binder<'a> {
     pub(crate) takes_locks: bool,
     /// Id of the most recent FROM clause.
     pub(crate) last_from_id: u32,
-    /// Replacements to apply to SQL text before it is stored: start, end, text.
+    /// Replacements in a view's text before it is stored: start, end, text. `None` unless a view is defined.
     pub(crate) view_edits: Option<Vec<(usize, usize, String)>>,
     /// The `regclass` literals of stored text: relation, literal and position.
     pub(crate) regclass_literals: Vec<(Oid, String, usize)>,

@@ -480,7 +480,7 @@ fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
         })
         .unwrap_or_else(|| "?".to_owned());
     let position = level
-        .first_references
+        .column_references
         .borrow()
         .iter()
         .find(|(c, _, p)| *c == id && *p > 0)

@@ -20,7 +20,7 @@ use crate::types::registry::Function;
 #[derive(Clone, Debug)]
 pub(crate) struct NamedColumn {
     pub(crate) name: Arc<str>,
-    /// A column reference, or an expression for the merged column of a full join.
+    /// Usually a column reference; the merged column of a USING join may be a cast or a COALESCE.
     pub(crate) expr: Expr,
     /// The source table column: table OID and attnum.
     pub(crate) origin: Option<(Oid, i16)>,
@@ -39,7 +39,7 @@ pub(crate) struct NamedTable {
     pub(crate) keys: Vec<TableKey>,
     /// A function of one scalar column: the alias alone means that column.
     pub(crate) scalar: bool,
-    /// The `tableoid` column of a stored table or catalog view.
+    /// The `tableoid` column of a stored table or catalog table; a view has none.
     pub(crate) table_oid: Option<TableOid>,
     /// On the nullable side of an outer join: the marker column that is NULL in unmatched rows.
     pub(crate) presence: Option<Presence>,
@@ -164,7 +164,7 @@ pub(crate) struct Level<'p> {
     /// The columns of this level's FROM, as opposed to outer references.
     own_columns: BTreeSet<ColId>,
     /// Column references in binding order: id, name, position. Error messages cite a column's first.
-    pub(crate) first_references: RefCell<Vec<(ColId, String, usize)>>,
+    pub(crate) column_references: RefCell<Vec<(ColId, String, usize)>>,
     /// The first error in a window definition; PostgreSQL checks these after all other clauses.
     pub(crate) window_error: RefCell<Option<SqlError>>,
     /// Whether a column was resolved here (for LATERAL).
@@ -200,7 +200,7 @@ impl<'p> Level<'p> {
             collected: RefCell::default(),
             windows: &[],
             own_columns,
-            first_references: RefCell::default(),
+            column_references: RefCell::default(),
             window_error: RefCell::default(),
             used: Cell::new(false),
             lateral_from_id: None,
@@ -283,7 +283,7 @@ impl<'p> Level<'p> {
     fn use_column(&self, c: &NamedColumn, position: usize) -> Expr {
         self.used.set(true);
         for id in c.expr.columns() {
-            self.first_references
+            self.column_references
                 .borrow_mut()
                 .push((id, c.name.to_string(), position));
         }

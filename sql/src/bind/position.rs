@@ -1,4 +1,4 @@
-//! Where an expression starts in the statement, for errors.
+//! Where an expression or operator starts in the statement, for errors; also strips parentheses.
 
 use sqlparser::ast::{AccessExpr, Expr, ObjectNamePart, Spanned};
 

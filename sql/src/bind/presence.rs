@@ -147,7 +147,7 @@ impl super::context::Binder<'_> {
         }
     }
 
-    /// Adds the reserved `tableoid` and marker columns that the statement references.
+    /// Adds the `tableoid` columns that the statement references, and removes the unused marker columns.
     pub(crate) fn add_reserved_columns(&mut self, rel: &mut Rel) {
         self.table_oids.add_reserved_columns(rel);
         self.presences.remove_unused(rel);

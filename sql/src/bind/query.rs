@@ -230,7 +230,7 @@ impl Binder<'_> {
         })
     }
 
-    /// A query within an expression or FROM.
+    /// Binds a subquery of an expression or of SET, whose outer references resolve in `level`.
     pub(crate) fn nested_query(
         &mut self,
         q: &Query,

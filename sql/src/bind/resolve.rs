@@ -282,7 +282,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The functions of that name that take these arguments, one entry each.
+    /// Those of `functions` that take `nargs` arguments, whatever their types.
     fn candidates(
         functions: &[&'static Function],
         nargs: usize,
@@ -562,7 +562,7 @@ impl Binder<'_> {
         call(function, &values, self.cx.eval).ok()
     }
 
-    /// `a op b` on values of any types, as bool.
+    /// Applies a binary operator, with one position for all errors.
     pub(crate) fn compare(
         &mut self,
         name: &str,

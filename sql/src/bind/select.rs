@@ -289,7 +289,7 @@ impl Binder<'_> {
                     for c in &level.ns.columns {
                         for id in c.expr.columns() {
                             level
-                                .first_references
+                                .column_references
                                 .borrow_mut()
                                 .push((id, c.name.to_string(), 0));
                         }

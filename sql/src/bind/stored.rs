@@ -1,5 +1,5 @@
 //! Expressions that the catalog stores as text: defaults, checks, generated columns. They are
-//! stored in canonical form and bound again where they are used.
+//! stored in canonical form and bound again where they are used. Also prepares a view's query for storage.
 
 use sqlparser::ast::{Expr as Ast, Value};
 
@@ -163,7 +163,7 @@ fn immutable(e: &Expr) -> bool {
     all
 }
 
-/// Whether a type may be the type of a stored column.
+/// Rejects a pseudo-type as the type of a stored column.
 pub fn storable(ty: PgType) -> Result<(), SqlError> {
     let pseudo = crate::types::registry::registry()
         .type_info(ty.oid)

@@ -425,7 +425,7 @@ impl Binder<'_> {
         types.into_iter().enumerate().map(field).collect()
     }
 
-    /// Wraps a volatile operand that is about to be copied, so that all copies share one evaluation.
+    /// Wraps a volatile operand so that its copies share one evaluation, except in text to be stored.
     pub(crate) fn computed_once(&mut self, e: Expr) -> Expr {
         if !self.fold || !is_volatile(&e) {
             return e;

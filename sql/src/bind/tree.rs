@@ -103,7 +103,7 @@ pub enum Expr {
         /// IS NOT.
         negated: bool,
     },
-    /// IS [NOT] DISTINCT FROM, on operands of one type with this equality.
+    /// IS [NOT] DISTINCT FROM, on operands cast to the argument types of `equals`.
     IsDistinct {
         /// Left.
         left: Box<Expr>,
@@ -138,7 +138,7 @@ pub enum Expr {
         /// The type.
         ty: PgType,
     },
-    /// `left op ANY|ALL (array)`; IN lists of any expressions are bound to it with
+    /// `left op ANY|ALL (array)`; IN lists whose items have a common type are bound to it with
     /// [`Expr::Array`] on the right.
     ArrayCompare {
         /// Left operand.
@@ -434,7 +434,7 @@ pub enum Rel {
         /// Keys.
         keys: Vec<SortKey>,
     },
-    /// LIMIT and OFFSET, as int8 expressions without columns.
+    /// LIMIT and OFFSET, as int8 expressions without columns of the input.
     Limit {
         /// Input.
         input: Box<Rel>,
@@ -449,7 +449,7 @@ pub enum Rel {
     Lock {
         /// Input.
         input: Box<Rel>,
-        /// One for each table.
+        /// One for each locking clause and table that it covers.
         locks: Vec<RowLock>,
     },
     /// UNION and family; inputs have the same number and types of columns, by position.

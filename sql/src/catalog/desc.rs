@@ -219,7 +219,7 @@ pub struct TableDesc {
     pub owner: Oid,
     /// The query of a view, as SQL text. A table that has one is a materialized view.
     pub view: Option<String>,
-    /// The relations that a view reads, and the indexes of the primary keys that its GROUP BY needs.
+    /// The relations that a view reads or names, and the indexes of the primary keys that its GROUP BY needs.
     #[serde(default)]
     pub depends: Vec<Oid>,
     /// COMMENT.

@@ -199,12 +199,12 @@ pub(crate) fn constraint_names(table: &TableDesc) -> Vec<&str> {
     table.constraints().map(|(_, name, _)| name).collect()
 }
 
-/// A possibly qualified name for internal statements.
+/// A schema-qualified name, always quoted, for internal statements.
 pub(crate) fn quote_qualified(schema: &str, name: &str) -> String {
     format!("{}.{}", quote(schema), quote(name))
 }
 
-/// An identifier for internal statements.
+/// An identifier, always quoted, for internal statements.
 pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

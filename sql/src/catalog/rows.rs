@@ -20,7 +20,7 @@
 //! records that the data of a dropped object has yet to be deleted.
 //!
 //! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`,
-//! `'s'` and `'y'` of the catalog, and `database (4)` follows the key of a dropped table. An object that exists
+//! `'s'` and `'y'` of the catalog, and `database (4)` follows the OID in a `'u'` key. An object that exists
 //! without a row is dropped by a row that holds `null`.
 //!
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
@@ -119,7 +119,7 @@ pub(crate) fn sequence_key(storage: u32) -> Key {
     key.into()
 }
 
-/// Key of the removal marker of a table's storage.
+/// Key of the removal marker of a table's rows or a sequence's counter.
 pub(crate) fn dropped_key(storage: u32) -> Key {
     let mut key = keys::sql_state_prefix();
     key.push(b'd');

@@ -18,7 +18,7 @@ pub type ClusterRowsFn =
     fn(&Overview, &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 
 /// Computes rows from the cluster's row locks that have waiters.
-pub type OfLocks =
+pub type LockRowsFn =
     fn(&[LockInfo], &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 
 /// The source of a virtual table's rows.
@@ -29,7 +29,7 @@ pub enum VirtualRowSource {
     /// Also the cluster state, fetched from the coordinator when the table is read.
     Cluster(ClusterRowsFn),
     /// The locks, fetched from all nodes when the table is read.
-    Locks(OfLocks),
+    Locks(LockRowsFn),
 }
 
 /// A virtual table.

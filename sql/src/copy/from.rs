@@ -361,7 +361,7 @@ impl CopySink for CopyIn {
     }
 }
 
-/// Positions of the columns that a COPY names.
+/// Positions of the columns that a COPY names; without a list, of all but the generated ones.
 pub(crate) fn copy_columns(
     table: &TableDesc,
     names: &[sqlparser::ast::Ident],

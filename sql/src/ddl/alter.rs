@@ -1,4 +1,5 @@
-//! ALTER TABLE: applies the actions in sequence, each to the result of the previous one.
+//! ALTER TABLE, and its forms for views, indexes and sequences. The actions apply in sequence, except that
+//! ADD FOREIGN KEY, VALIDATE CONSTRAINT and ALTER CONSTRAINT come last.
 
 use std::sync::Arc;
 
@@ -439,7 +440,7 @@ impl Ddl {
         })
     }
 
-    /// Drops the views that use a column with CASCADE; without it, fails if there are any.
+    /// With CASCADE, drops the table's views whose text has the column's name or a `*`; else fails if any has.
     async fn drop_views_of_column(
         &mut self,
         table: &Arc<TableDesc>,

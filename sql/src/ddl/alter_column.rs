@@ -46,7 +46,7 @@ fn same_values(old: PgType, new: PgType) -> bool {
     }
 }
 
-/// Whether an assignment cast exists between the types.
+/// Whether an assignment cast exists between the types; casts of array elements are not considered.
 fn is_assignable(from: Oid, to: Oid) -> bool {
     let cast = || registry().cast(from, to);
     from == to

@@ -432,7 +432,7 @@ impl CatalogChange {
     }
 }
 
-/// Refuses changes of system schemas.
+/// Refuses to create an object in pg_catalog or pontoon_internal.
 pub(crate) fn check_user_schema(
     schema: Oid,
     schema_name: &str,
