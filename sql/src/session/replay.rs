@@ -4,7 +4,7 @@
 //! conflict: if the same statements return the same results at a new timestamp, the transaction simply
 //! serializes later. If any result differs, the client receives the conflict.
 //!
-//! Results are stored as digests that ignore row order: under ORDER BY, the same rows sort the same way.
+//! Results are stored as digests. Row order counts only under ORDER BY, whose keys need not be in the result.
 //! Sequence values from the first attempt are reused.
 //!
 //! Invariant: a replay covers the whole transaction. Statements with effects outside the transaction, or
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use sqlparser::ast::{Query, SetExpr};
 
 use super::prepared::{Prepared, is_bindable};
 use super::state::{Session, StatementToRun};
@@ -75,6 +76,8 @@ struct Digest {
     rows: u64,
     /// Sum of the row hashes.
     sum: u64,
+    /// A row's hash includes its position.
+    is_ordered: bool,
     /// The client has received the complete result.
     ended: bool,
 }
@@ -91,6 +94,9 @@ impl fmt::Write for Hashing {
 impl Digest {
     fn add_row(&mut self, row: impl Iterator<Item = Datum>) {
         let mut hashing = Hashing(DefaultHasher::new());
+        if self.is_ordered {
+            hashing.0.write_u64(self.rows);
+        }
         for value in row {
             // Neither formatting nor hashing fails.
             let _ = write!(hashing, "{value:?}\0");
@@ -126,8 +132,11 @@ impl Digest {
     }
 
     /// Drains a statement's result and returns its digest.
-    async fn of(outcome: Outcome) -> Result<Self, SqlError> {
-        let mut digest = Self::default();
+    async fn of(outcome: Outcome, is_ordered: bool) -> Result<Self, SqlError> {
+        let mut digest = Self {
+            is_ordered,
+            ..Self::default()
+        };
         match outcome {
             Outcome::Done(tag) => {
                 digest.tag = Some(tag);
@@ -207,6 +216,7 @@ impl Session {
             return outcome;
         };
         let result_digest = Arc::new(ResultDigest::default());
+        result_digest.0.lock().is_ordered = has_order_by(work);
         log.statements += 1;
         log.steps.push(Step::Statement(ReplayStatement {
             what: match work {
@@ -329,8 +339,21 @@ impl Session {
                 self.run_with_retries(&work, params, false).await?
             }
         };
-        Ok(Digest::of(outcome).await? == result_digest)
+        Ok(Digest::of(outcome, result_digest.is_ordered).await? == result_digest)
     }
+}
+
+/// Whether a statement is a query with an outermost ORDER BY, possibly in parentheses.
+fn has_order_by(work: &StatementToRun<'_>) -> bool {
+    fn is_sorted(query: &Query) -> bool {
+        query.order_by.is_some()
+            || matches!(&*query.body, SetExpr::Query(inner) if is_sorted(inner))
+    }
+    let statement = match work {
+        StatementToRun::Unprepared(statement) => *statement,
+        StatementToRun::Prepared(prepared) => &prepared.parsed.statement,
+    };
+    matches!(statement, parse::Statement::Query(query) if is_sorted(query))
 }
 
 /// Whether an error is a serialization failure or a deadlock.
@@ -346,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_depends_on_rows_but_not_on_their_order() {
+    fn an_unordered_digest_depends_on_rows_but_not_on_their_order() {
         let row = |n: i64, text: &str| vec![Datum::Int8(n), Datum::text(text)];
         let digest_of = |rows: &[Vec<Datum>]| {
             let mut digest = Digest::default();
