@@ -26,6 +26,7 @@ pub(crate) struct SavepointEntry {
     point: Option<pontoon_kv::Savepoint>,
     catalog: Option<Arc<CatalogSnapshot>>,
     has_changed_catalog: bool,
+    read_only: bool,
     settings: SavedSettings,
     /// Number of transaction-level advisory locks acquired before the savepoint.
     advisory: usize,
@@ -451,6 +452,8 @@ impl Session {
         modes: &TransactionModes,
     ) -> Result<(), SqlError> {
         if session {
+            // Opens a transaction so that a failure rolls the change back.
+            self.transaction();
             if let Some(isolation) = modes.isolation {
                 let name = isolation_name(level(isolation));
                 self.shared
@@ -493,6 +496,7 @@ impl Session {
             point: Some(txn.savepoint()),
             catalog: tx.catalog.clone(),
             has_changed_catalog: tx.has_changed_catalog,
+            read_only: tx.read_only,
             settings,
             advisory,
             deferred,
@@ -536,6 +540,9 @@ impl Session {
         if let (Some(point), Some(txn)) = (point, &tx.txn) {
             txn.release(point)?;
         }
+        if let Some(entry) = tx.savepoints.get(position) {
+            tx.read_only = entry.read_only;
+        }
         tx.savepoints.truncate(position);
         Ok(())
     }
@@ -563,6 +570,7 @@ impl Session {
             txn.rollback_to(point)?;
             tx.catalog.clone_from(&entry.catalog);
             tx.has_changed_catalog = entry.has_changed_catalog;
+            tx.read_only = entry.read_only;
             shared.settings.lock().restore(&entry.settings);
             shared.deferred.return_to(&entry.deferred);
         }
