@@ -471,10 +471,10 @@ fn interval_zone(text: &str) -> Result<String, SqlError> {
     };
     let mut parts = digits.split(':').map(str::parse::<i32>);
     match (parts.next(), parts.next(), parts.next()) {
-        (Some(Ok(hours)), minutes, None) if hours <= 168 => {
+        (Some(Ok(hours)), minutes, None) if (0..=168).contains(&hours) => {
             let minutes = match minutes {
                 None => 0,
-                Some(Ok(m)) if m < 60 => m,
+                Some(Ok(m @ 0..60)) => m,
                 _ => {
                     return Err(SqlError::unsupported(format!(
                         "time zone interval \"{text}\""

@@ -43,7 +43,18 @@ pub(crate) fn check_dimensions(count: usize) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// An array of any number of dimensions.
+/// Refuses a dimension, a length and a lower bound, whose end does not fit 32 bits.
+pub(super) fn check_bounds(dims: &[(i32, i32)]) -> Result<(), SqlError> {
+    for (length, lower) in dims {
+        if lower.checked_add(*length).is_none() {
+            let message = format!("array lower bound is too large: {lower}");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+    }
+    Ok(())
+}
+
+/// An array of up to six dimensions.
 #[derive(Clone, Debug)]
 pub struct ArrayValue {
     /// Type of the elements.

@@ -105,7 +105,7 @@ fn apply_bounds(
     for (dim, (lower, _)) in dims.iter_mut().zip(bounds) {
         dim.1 = *lower;
     }
-    Ok(())
+    super::array::check_bounds(dims)
 }
 
 impl Parser<'_> {

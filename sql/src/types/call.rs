@@ -1,6 +1,6 @@
 //! Calls of functions on single values.
 
-use super::array::check_items;
+use super::array::{check_bounds, check_items};
 use super::datum::Datum;
 use super::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::error::SqlError;
@@ -32,7 +32,10 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
         eval(cx, args)?
     };
     match &value {
-        Datum::Array(array) => check_items(&array.items)?,
+        Datum::Array(array) => {
+            check_bounds(&array.dims)?;
+            check_items(&array.items)?;
+        }
         other => memory_limit::track_allocation(other.estimated_memory())?,
     }
     Ok(value)

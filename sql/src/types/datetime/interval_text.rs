@@ -224,7 +224,7 @@ pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interva
                 let (years, months) = body.split_once('-').ok_or_else(bad)?;
                 let years = i128::from(years.parse::<i64>().map_err(|_| bad())?);
                 let months: i128 = months.parse().map_err(|_| bad())?;
-                if months > 11 {
+                if !(0..=11).contains(&months) {
                     return Err(interval_overflow(text));
                 }
                 let total = years * 12 + months;

@@ -199,7 +199,7 @@ impl ParsedFields {
         let seconds = seconds.ok_or(ParseFailure::Displacement)?;
         match self.zone {
             // "UTC+3" is a zone of POSIX style: its offset counts westwards
-            Some(Zone::Fixed(base)) => self.zone = Some(Zone::Fixed(base - sign * seconds)),
+            Some(Zone::Fixed(_)) => self.zone = Some(Zone::Fixed(-sign * seconds)),
             Some(Zone::Named(_)) => return Err(ParseFailure::Format),
             None => self.zone = Some(Zone::Fixed(sign * seconds)),
         }
@@ -624,7 +624,7 @@ fn parse_time_and_offset(
         .clock()
         .map_err(bad)?
         .ok_or_else(|| bad(ParseFailure::Format))?;
-    let offset = match parsed.zone {
+    let offset = match parsed.zone.or(parsed.has_date().then(|| cx.time_zone())) {
         None => None,
         Some(Zone::Fixed(seconds)) => Some(seconds),
         Some(zone) => {

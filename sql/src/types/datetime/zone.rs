@@ -331,7 +331,7 @@ pub fn abbreviation(name: &str) -> Option<i32> {
         ("uzt", 500),
         ("vet", -400),
         ("wadt", 800),
-        ("wast", 200),
+        ("wast", 700),
         ("wat", 100),
         ("west", 100),
         ("wet", 0),

@@ -330,7 +330,7 @@ fn trim(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .take(items_per_slice * kept as usize)
         .cloned()
         .collect();
-    let mut dims = array.dims.clone();
+    let mut dims: Vec<(i32, i32)> = array.dims.iter().map(|d| (d.0, 1)).collect();
     if let Some(first) = dims.first_mut() {
         *first = (kept, 1);
     }

@@ -112,7 +112,7 @@ fn numeric_int8(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn numeric_float8(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let v = a.numeric(0)?;
     let float = v.to_f64();
-    if float.is_infinite() && v.is_finite() {
+    if (float.is_infinite() && v.is_finite()) || (float == 0.0 && !v.is_zero()) {
         return Err(SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("\"{v}\" is out of range for type double precision"),
@@ -123,7 +123,7 @@ fn numeric_float8(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn numeric_float4(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let v = a.numeric(0)?;
     let float = v.to_f64() as f32;
-    if float.is_infinite() && v.is_finite() {
+    if (float.is_infinite() && v.is_finite()) || (float == 0.0 && !v.is_zero()) {
         return Err(SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("\"{v}\" is out of range for type real"),
@@ -333,11 +333,11 @@ fn json_int4(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn json_int8(_: &dyn EvalContext, a: &[Datum]) -> Value {
     int8(json_number(a, "bigint")?.to_i64())
 }
-fn json_float4(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Float4(json_number(a, "real")?.to_f64() as f32))
+fn json_float4(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    numeric_float4(cx, &[Datum::Numeric(json_number(a, "real")?)])
 }
-fn json_float8(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Float8(json_number(a, "double precision")?.to_f64()))
+fn json_float8(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+    numeric_float8(cx, &[Datum::Numeric(json_number(a, "double precision")?)])
 }
 
 pub(super) const SCALARS: &[Scalar] = &[

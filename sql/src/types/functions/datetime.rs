@@ -86,7 +86,7 @@ fn datetimetz_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
             if is_infinite(*days) {
                 return Ok(Datum::Timestamptz(local));
             }
-            let utc = local + time - i64::from(*zone) * 1_000_000;
+            let utc = local.saturating_add(time - i64::from(*zone) * 1_000_000);
             Ok(Datum::Timestamptz(civil::check_timestamp(utc)?))
         }
         _ => Err(wrong_argument("datetimetz")),

@@ -84,6 +84,7 @@ fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .checked_sub(origin)
         .and_then(|d| d.div_euclid(step).checked_mul(step)?.checked_add(origin))
         .ok_or_else(arith::interval_out_of_range)?;
+    civil::check_timestamp(bin)?;
     Ok(match a.datum(1) {
         Datum::Timestamptz(_) => Datum::Timestamptz(bin),
         _ => Datum::Timestamp(bin),

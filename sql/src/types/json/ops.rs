@@ -320,7 +320,6 @@ fn change(
             }
             Ok(Json::Object(pairs))
         }
-        Json::Array(items) if items.is_empty() && !what.creates() => Ok(Json::Array(items)),
         Json::Array(mut items) => {
             let index = step_index(step, depth)?;
             let at = position(index, items.len());
@@ -500,6 +499,7 @@ fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
                 }
                 out.push('}');
             }
+            RawKind::String(text) => super::quote(text, out),
             _ => out.push_str(value.text),
         }
     }
