@@ -163,7 +163,7 @@ pub struct Overview {
     pub view: View,
     /// The ranges, in the order of their keys.
     pub ranges: Vec<RangeReport>,
-    /// Misplaced ranges that the planner cannot repair, with the reason.
+    /// Ranges that lack replicas which no node can take, with the reason.
     pub stuck: Vec<(u64, String)>,
     /// Range changes in progress.
     pub moves: Vec<Move>,
@@ -397,7 +397,7 @@ pub struct RangeReport {
     pub bytes: u64,
     /// Requests per second at the leader.
     pub requests: u64,
-    /// The node that sends most of the requests.
+    /// The node that sends the most requests, not necessarily a majority.
     pub top_source: Option<RequestSource>,
     /// The leader's term.
     pub term: u64,

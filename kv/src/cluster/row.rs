@@ -1,4 +1,4 @@
-//! Node rows, heartbeat reports and the cluster view, with their encoding.
+//! Node rows, range addresses, heartbeat reports and the cluster view, with their encoding.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
 //! Placement rules: per-table overrides of the cluster-wide placement settings
-//! ([`PlacementConfig`](crate::placement::PlacementConfig)).
+//! ([`PlacementConfig`](crate::placement::PlacementConfig)) and of the retention of old versions.
 //!
 //! Each rule is a row of the system range ([`keys::placement_rule_key`]), written by the
 //! transaction that changes the table and read by the coordinator with the other metadata in each

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_shown_by_name() {
+    fn an_event_gives_its_verb_its_id_and_its_row_as_json() {
         let mut row = NodeRow {
             rpc: "host:1".to_owned(),
             locality: vec![("zone".into(), "a".into())],

@@ -112,8 +112,7 @@ struct Request {
 
 #[derive(Default)]
 struct Table {
-    /// The last id assigned.
-    next: Id,
+    last_id: Id,
     requests: BTreeMap<Id, Request>,
     write_points: BTreeMap<Bytes, Ids>,
     /// Requests that write more than [`INDEXED_KEYS_MAX`] keys.
@@ -349,8 +348,8 @@ impl Latches {
         // no request has a smaller timestamp than any request that comes after.
         self.count.fetch_add(1, Ordering::SeqCst);
         let mut table = self.table.lock();
-        table.next += 1;
-        let id = table.next;
+        table.last_id += 1;
+        let id = table.last_id;
         let conflicts = table.conflicts(&request.writes, &request.reads).0;
         table.index(id, &request);
         let blockers = conflicts.len();

@@ -615,7 +615,7 @@ impl LockTable {
         found
     }
 
-    /// Drops all locks and wakes the waiters, when the replica loses leadership or starts a new term.
+    /// Drops all locks and wakes the waiters, whose [`LockTicket::granted`] returns false.
     pub fn clear(&self) {
         *self.rows.lock() = LockedRows::default();
         self.count.store(0, Ordering::Relaxed);

@@ -111,7 +111,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Sends a heartbeat to the coordinator, which may be this node.
+    /// Sends a heartbeat to the coordinator, which may be this node. The response renews the node's lease and
+    /// its cluster view.
     async fn send_heartbeat(&self, report: Report) {
         let sent_at = self.runtime.monotonic();
         let led_system_replica = self

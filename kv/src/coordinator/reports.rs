@@ -247,7 +247,8 @@ impl NodeReports {
         begun.chain(wanted).collect()
     }
 
-    /// Notes whether a change of a range has succeeded; returns for how long it has been failing.
+    /// Returns for how long changes of a range have been failing. `is_done`: this one succeeded or is
+    /// obsolete.
     pub(super) fn note_outcome(&self, range: u64, is_done: bool, now: Duration) -> Duration {
         let failures = &mut self.inner.lock().failures;
         let first = match failures.remove(&range) {

@@ -65,7 +65,7 @@ struct PlanVersion {
 }
 
 impl PlanVersion {
-    /// Whether a plan made now would be the same.
+    /// Whether the plan is younger than [`REPLAN_INTERVAL`] and its input versions equal those of `now`.
     fn holds(&self, now: &Self) -> bool {
         let at = self.at;
         now.at.saturating_sub(at) < REPLAN_INTERVAL && *self == Self { at, ..*now }

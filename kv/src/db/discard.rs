@@ -24,7 +24,7 @@ impl Db {
         self.node().store.holds_bytes(span.clone(), bytes_min).await
     }
 
-    /// Advances the discarding of `span` by one step; returns whether all nodes have finished. The
+    /// Runs the steps that can run now for `span`; returns whether all nodes have finished. The
     /// caller repeats the call, and ensures that no transaction that began at `at` or later uses
     /// these keys.
     ///

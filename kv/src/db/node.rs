@@ -41,9 +41,9 @@ pub struct DataStats {
     pub disk_bytes: u64,
     /// Transactions open on this node.
     pub active_txns: usize,
-    /// Rows locked or waited for.
+    /// Rows locked or waited for, without the compressed locks of statements that lock many rows.
     pub locked_rows: usize,
-    /// Commits that wait or are under way.
+    /// Requests that hold or wait for latches.
     pub latched_requests: usize,
     /// Unresolved intents of multi-range transactions.
     pub intents: usize,

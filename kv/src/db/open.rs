@@ -6,6 +6,7 @@
 //! D/raftlog/   the Raft log, synced by its own thread
 //! D/data/      the engine, synced periodically
 //! D/incoming/  snapshots that are being received
+//! D/scratch/   data that spills from memory
 //! D/ballast    space to release when the disk is full (crate::storage::DiskBudget)
 //! ```
 //!

@@ -112,7 +112,7 @@ pub fn encode_str(to: &mut Vec<u8>, value: &str, desc: bool) {
     encode_bytes(to, value.as_bytes(), desc);
 }
 
-/// Appends sixteen bytes (a UUID) as they are.
+/// Appends sixteen bytes (a UUID), without escapes or a terminator.
 pub fn encode_fixed16(to: &mut Vec<u8>, value: &[u8; 16], desc: bool) {
     put(to, *value, desc);
 }

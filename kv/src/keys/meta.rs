@@ -157,7 +157,8 @@ pub fn removed_replica(range_id: u64) -> Vec<u8> {
     range(range_id, b'z')
 }
 
-/// The metadata keys that are deleted with a replica. The record of its removal is not among them.
+/// The metadata keys that are deleted with a replica. [`removed_replica`] and [`catalog_changed_at`] are not
+/// among them.
 pub fn of_replica(range_id: u64) -> [Vec<u8>; 7] {
     [b'a', DESCRIPTOR, b'f', JOINED, b'g', INSTALLING, b'w']
         .map(|key_kind| range(range_id, key_kind))

@@ -35,7 +35,7 @@ pub const TABLE: u8 = 0x20;
 
 /// Start of the keyspace.
 pub const SYSTEM_MIN: &[u8] = &[];
-/// First key that SQL transactions write: everything below belongs to the system range.
+/// First key of the user ranges: everything below belongs to the system range.
 pub const USER_MIN: &[u8] = &[CATALOG];
 /// Exclusive end of the keyspace.
 pub const END: &[u8] = &[TABLE + 1];

@@ -19,7 +19,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// The span of all keys that begin with `prefix`.
+    /// The span of all keys that begin with `prefix`, which must have a byte below 0xff.
     pub fn prefix(prefix: &[u8]) -> Self {
         let mut end = prefix.to_vec();
         while let Some(last) = end.last_mut() {

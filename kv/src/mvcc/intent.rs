@@ -8,9 +8,10 @@
 //!
 //! A transaction's primary key is one of the keys that it writes, as in Percolator.
 //! An intent is stored beside the versions of its key and names the primary key of its transaction. The
-//! record, stored at the primary key, holds the outcome and the spans that may still contain intents. It
-//! exists from the decision until all intents are resolved. A rollback record also blocks a late intent at
-//! the primary key.
+//! record, stored at the primary key, holds the outcome and the spans that may still contain intents. A
+//! commit record exists until all intents are resolved. A rollback record has no spans, and stays until the
+//! safe point passes the transaction: it blocks a late intent at its key, which for an async commit may be
+//! any written key.
 
 use std::sync::Arc;
 

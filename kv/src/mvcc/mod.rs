@@ -20,7 +20,7 @@
 //! replica that still has the tombstone overwrites it and keeps only its mark. Readers of `history` therefore
 //! treat a mark as a tombstone.
 //!
-//! Invariant: the versions of a key in `history` are older than the one in `kv`.
+//! Invariant: the versions of a key in `history`, marks aside, are older than the one in `kv`.
 //! Invariant: in a batch, the copy of a replaced version precedes its replacement.
 //!
 //! This module knows nothing of ranges, latches or replication.

@@ -71,7 +71,7 @@ pub trait TimestampSource: Send + Sync + 'static {
     /// the first.
     fn block(&self, count: u32) -> BoxFuture<'_, Result<Timestamp, Error>>;
 
-    /// Like [`Self::now`], for a catalog change: every later timestamp reports it, whether or not the commit
+    /// A commit timestamp for a catalog change: every later timestamp reports it, whether or not the commit
     /// takes effect.
     fn for_catalog_change(&self) -> BoxFuture<'_, Result<Timestamp, Error>>;
 

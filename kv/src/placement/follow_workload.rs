@@ -14,12 +14,12 @@ use crate::range::SYSTEM_RANGE;
 
 /// The count of recent requests needed to move a leader; it corresponds to 35 per second.
 const REQUESTS_TO_MOVE: u64 = 500;
-/// The count needed to keep it there, which holds for half a minute after the last request.
+/// The count needed to keep it there. Counts halve every 10 seconds.
 const REQUESTS_TO_STAY: u64 = 100;
 
 const REASON: &str = "that node sends most of its requests";
 
-/// Whether a range is led by its main request source.
+/// Whether the leader's node sends at least half of the range's requests, and enough to keep the leader.
 pub(super) fn is_led_by_top_requester(range: &RangeReport) -> bool {
     range.top_source.is_some_and(|source| {
         source.node == range.leader.place.node

@@ -45,7 +45,8 @@ pub(super) fn with_voter(range: &RangeReport, node: NodeId) -> (RangeReport, Rep
     (range, NEW)
 }
 
-/// A copy of the range with `old` replaced by a voter on `to`. If `old` led, another member leads.
+/// A copy of the range with `old` replaced by a voter on `to`. If `old` led, another of the earlier members
+/// leads, if there is one.
 pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeReport {
     let (after, new) = with_voter(&without(range, member(range, to)), to);
     let mut after = without(&after, Some(old));

@@ -5,7 +5,7 @@
 //! PlannerInput --plan--> Steps, at most one per range     executed by the leaders
 //! ```
 //!
-//! The planner emits one step at a time and then replans, so failures and external changes show up
+//! The planner emits one step per range and then replans, so failures and external changes show up
 //! in its next input. New members start as learners and are promoted when they have caught up.
 //! Voters are swapped in one membership change, so the number of usable voters never drops.
 //!

@@ -1,6 +1,6 @@
 //! Validates operator requests for single ranges, and plans the steps of a requested move.
 //!
-//! Invariant: a request is rejected if the planner would undo it for a reason other than balance,
+//! Invariant: a move or a transfer is rejected if the planner would undo it for a reason other than balance,
 //! which is checked by planning on the hypothetical result. Rebalancing skips the range while it is
 //! pinned ([`PlannerInput::pinned_ranges`]), and compensates with other ranges.
 
@@ -36,7 +36,8 @@ pub fn is_fulfilled(range: &RangeReport, (from, to): (NodeId, NodeId)) -> bool {
     voter(range, to).is_some() && member(range, from).is_none()
 }
 
-/// The next step of a requested move; `None` if it is complete or the learner is catching up.
+/// The next step of a requested move; `None` if it is complete, the learner is catching up, or the moving
+/// leader has no successor yet.
 pub(super) fn next(
     plan: &Plan<'_>,
     range: &RangeReport,

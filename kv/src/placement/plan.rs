@@ -139,7 +139,7 @@ pub(super) struct Plan<'a> {
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
 }
 
-/// The next steps, the most urgent first.
+/// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
 pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) -> Vec<Step> {
     let mut plan = Plan::new(planner_input, placement_config);
     let pairs = merge::pairs(&plan, planner_input);
@@ -585,8 +585,8 @@ impl<'a> Plan<'a> {
         members.keys().any(is_lost).then_some(*node)
     }
 
-    /// The voter to remove: preferably a misplaced or unresponsive one, then the one that adds
-    /// least locality diversity, on the node with most replicas. Spares those in `new`, and the
+    /// The voter to remove: preferably a misplaced one or one that is down, then the one that adds
+    /// least locality diversity, on the node with most replicas. Spares those in `new` and, if possible, the
     /// only voter that matches the leader preference.
     pub(super) fn surplus(
         &self,

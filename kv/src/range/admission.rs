@@ -1,4 +1,4 @@
-//! Admission control by free disk space. Commits that free space may use the disk reserve.
+//! Admission control by free disk space. Deletes and metadata writes may use the disk reserve.
 
 use std::sync::atomic::Ordering;
 
@@ -29,7 +29,7 @@ impl Replica {
         }
     }
 
-    /// How the writes free space; `None` if they do not.
+    /// Why the writes may use the disk reserve; `None` if they put application data, and so may not.
     fn reserve_use(&self, writes: &Writes) -> Result<Option<ReserveUse>, Error> {
         let changes_catalog = writes.contains_key(keys::CATALOG_VERSION);
         // Applications that keep retrying inserts must not use up the reserve that a DROP needs.

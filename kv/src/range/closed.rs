@@ -1,8 +1,9 @@
 //! Follower reads at closed timestamps.
 //!
-//! A timestamp is *closed* at a replica once all commits up to it are applied there. The leader supplies a
-//! timestamp and the log position that closes it. Followers request these only when a historical read needs
-//! them, so idle ranges stay quiescent. A closed timestamp serves all earlier reads, even without a leader.
+//! A timestamp is *closed* at a replica once every commit up to it is there, as versions or still as intents.
+//! The leader supplies a timestamp and the log position that closes it. Followers request these only when a
+//! historical read needs them, so idle ranges stay quiescent. A follower serves reads up to its closed
+//! timestamp, even without a leader, unless an intent blocks them.
 //!
 //! Invariant: every commit after that log position has a timestamp above the closed one, or already has an
 //! intent. Reads on the leader rely on the same invariant.
@@ -27,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// Returns a closed timestamp and the log position at which all commits up to it are applied.
+    /// On the leader: returns a new timestamp, and the log position that closes it.
     pub async fn close_timestamp(
         &self,
         timestamps: &dyn TimestampSource,

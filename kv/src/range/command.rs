@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! version (1) ‖ kind (1) ‖ term (8) ‖ generation (8) ‖ request (8) ‖ body
-//! commit: count (4) ‖ { flags (1) ‖ key length (4) ‖ stored length (4) ‖ key ‖ stored }
+//! commit: count (4) ‖ { flags (1) ‖ key length (4) ‖ stored length (4) ‖ key ‖ stored
+//!         ‖ [length (4) ‖ replaced version] }
 //! window, catalog change, safe point: timestamp (8)
 //! marked prewrite: mark ‖ prewrite
 //! clear open mark: length (4) ‖ primary ‖ length (4) ‖ intent
-//! prewrite: start (8) ‖ length (4) ‖ primary ‖ count (4) ‖ { flags (1) ‖ lengths (8) ‖ key ‖ value }
+//! prewrite: start (8) ‖ length (4) ‖ primary ‖ count (4)
+//!           ‖ { flags (1) ‖ length (4) ‖ key ‖ length (4) ‖ value }
 //! split: new range (8) ‖ length (4) ‖ key
 //! freeze: left neighbour (8) ‖ length (4) ‖ its first key
 //! unfreeze: nothing
@@ -186,7 +188,8 @@ pub enum Outcome {
     Applied,
     /// Nothing happened: another term has begun since it was evaluated.
     OtherTerm,
-    /// Nothing happened: the bounds of the range have changed since it was evaluated.
+    /// Nothing happened: the range is frozen, or its bounds (for a merge, also its members) have changed
+    /// since the evaluation.
     OtherBounds,
     /// Nothing happened: a key exceeds the engine's limit. Only older releases propose such commands.
     KeyTooLong,

@@ -12,7 +12,7 @@ use crate::keys::{Malformed, Span};
 pub struct Descriptor {
     /// The range, which is also its Raft group.
     pub range: u64,
-    /// Increases with every change of the bounds; 0 if they are unknown.
+    /// Increases with every split, merge, freeze and unfreeze; 0 if the bounds are unknown.
     pub generation: u64,
     /// Its keys.
     pub span: Span,

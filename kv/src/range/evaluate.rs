@@ -1,4 +1,4 @@
-//! Evaluation of a commit on the leader: pure checks against applied state, under latches.
+//! Evaluation of a commit on the leader: checks against applied state, under latches.
 //!
 //! Write conflicts: a key that has a version newer than the one this transaction based its write
 //! on. Validation: a key of a span that was read has a version newer than the read.

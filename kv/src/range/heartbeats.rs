@@ -20,7 +20,8 @@ const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 2 < TIMEOUT.as_millis());
 /// Number of tracked transactions at which long-expired ones are evicted.
 const EVICTION_THRESHOLD: usize = 4_096;
 
-/// The last heartbeat of each transaction, by primary key and start timestamp.
+/// The last heartbeat of each transaction, by `primary` (the written key that holds its record) and start
+/// timestamp.
 #[derive(Debug, Default)]
 pub(crate) struct TxnHeartbeats {
     last: Mutex<BTreeMap<(Bytes, Timestamp), Duration>>,

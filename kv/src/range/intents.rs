@@ -310,8 +310,7 @@ impl Intents {
         *min_commit = at.max(*min_commit);
     }
 
-    /// The first intent in `read` of a transaction other than `own` that may have committed below
-    /// `before`.
+    /// An intent in `read` of a transaction other than `own` that may have committed at or below `before`.
     pub(crate) fn foreign(
         &self,
         read: &ReadSpan,

@@ -218,8 +218,8 @@ impl Replica {
         Ok(locked)
     }
 
-    /// Prefetches and locks rows for a remote transaction, stopping at the first that cannot be locked or
-    /// read immediately. A missing row is not locked, since there is nothing to update.
+    /// Prefetches and locks rows for a remote transaction, stopping at the first whose lock is taken or whose
+    /// read fails. A missing row is not locked, since there is nothing to update.
     pub async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
         if self.leadership().is_none() {
             self.await_leadership().await?;
@@ -251,7 +251,7 @@ impl Replica {
         Ok(found)
     }
 
-    /// Reads a row and locks it if it exists; `None` if it is not immediately available.
+    /// Reads a row and locks it if it exists; `None` if the lock is taken or the read fails.
     async fn prefetch_row(
         &self,
         request: &PrefetchRequest,

@@ -53,7 +53,8 @@ impl Status {
     }
 }
 
-/// The mode of a [`Replica::push`].
+/// The mode of a [`Replica::push`]. Only [`Self::EndFenced`] rolls back an async commit that has its primary
+/// intent; the others return [`Status::AsyncUndecided`] instead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Push {
     /// Queries the status; rolls the transaction back only if its heartbeat has expired.

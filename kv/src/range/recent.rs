@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_passes_an_earlier_commit_and_gives_way_to_the_map() {
+    fn a_write_behind_an_older_commit_is_found_before_and_after_the_scan_budget_ends() {
         let mut recent = RecentWrites::default();
         recent.begin(Timestamp(1));
         note(&mut recent, 9, &[1]);

@@ -74,7 +74,7 @@ pub(super) enum ProposalOutcome {
 pub enum Refusal {
     /// An intent of another transaction blocks the request.
     Intent(ForeignIntent),
-    /// The range does not hold the keys, or has no replica on this node. Nothing happened.
+    /// The range does not hold the keys, is frozen, or has no replica on this node. Nothing happened.
     Moved,
     /// Anything else.
     Error(Error),
@@ -256,7 +256,7 @@ impl Replica {
         Ok(value)
     }
 
-    /// An intent in `span` of another transaction than `own_txn` that may have committed below `at`.
+    /// An intent in `span` of a transaction other than `own_txn` that may have committed at or below `at`.
     fn foreign_intent(
         &self,
         span: &ReadSpan,
@@ -270,7 +270,8 @@ impl Replica {
     /// intent.
     ///
     /// Invariant: on success the read sees every commit at or below `at`. A multi-range transaction takes its
-    /// commit timestamp after its intents are applied, so one without intents here commits above `at`.
+    /// commit timestamp after its prewrites or, for an async commit, under their latches. So one without
+    /// intents here commits above `at`.
     pub(super) async fn prepare_read(
         &self,
         span: &ReadSpan,
@@ -387,8 +388,8 @@ impl Replica {
         }
     }
 
-    /// Checks that nothing in `reads` has a version newer than the read, up to `upto`, for the
-    /// transaction `own_txn`.
+    /// Waits for the commits up to `upto`, then checks that nothing in `reads` has a version newer than the
+    /// read, even one above `upto`. Ignores the intents of `own_txn`.
     pub async fn validate(
         &self,
         reads: &[ReadEntry],

@@ -39,7 +39,7 @@ pub struct RangeState {
     /// Number of transaction records in the range. Exact, since a record is put only if absent and removed
     /// only if present.
     pub(crate) records: AtomicUsize,
-    /// Heartbeats of the transactions whose primary key is in this range.
+    /// Heartbeats of the transactions whose record belongs in this range.
     pub(crate) heartbeats: TxnHeartbeats,
     /// The fault that a test injects, if any.
     pub(crate) planted: Planted,
@@ -62,8 +62,7 @@ pub struct RangeState {
     /// it.
     pub(crate) catalog_changed_at: AtomicU64,
     pub(crate) safe_point: AtomicU64,
-    /// Held while something is written to the engine: applies and garbage collection exclude
-    /// each other.
+    /// Serializes the writes of applies, snapshot installation, erasure and garbage collection.
     pub(crate) write_mutex: Mutex<()>,
     pub(crate) applied: Mutex<AppliedState>,
     /// The last applied position that survives a power failure.
@@ -80,11 +79,12 @@ pub struct RangeState {
     pub(crate) full_voter: AtomicU64,
     /// Request statistics.
     pub(crate) load: Load,
-    /// The closed timestamp: all commits up to it are applied here and readable without leadership.
+    /// The closed timestamp: every commit up to it is here, as versions or still as intents.
     closed: AtomicU64,
     /// The replica was permanently removed.
     removed: std::sync::atomic::AtomicBool,
-    /// Counts applied batches and installed snapshots: caches compare it.
+    /// Counts applied batches and installed snapshots, so that garbage collection can skip an unchanged
+    /// range.
     pub(crate) changes: AtomicU64,
     /// Counts changes to the rows that bypass the log: snapshots, erasures and closing the replica.
     pub(crate) rows_epoch: AtomicU64,
@@ -319,7 +319,7 @@ impl RangeState {
         &self.locks
     }
 
-    /// The closed timestamp: all commits up to it are applied here.
+    /// The timestamp up to which this replica serves reads as a follower, unless an intent blocks them.
     pub(crate) fn closed_timestamp(&self) -> Timestamp {
         Timestamp(self.closed.load(Ordering::Acquire))
     }

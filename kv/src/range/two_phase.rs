@@ -6,8 +6,9 @@
 //!                                   \---- push by a blocked request ------> rollback record
 //! ```
 //!
-//! Every step is idempotent: one evaluation under latches and at most one entry. Requests blocked by an
-//! intent use [`super::push`].
+//! A transaction's primary key is the written key that holds its record. Every step is idempotent, and
+//! evaluated under latches; only resolving may take several log entries. Requests blocked by an intent use
+//! [`super::push`].
 //!
 //! Invariant: the first entry that writes a transaction's record decides its outcome. A commit requires the
 //! primary intent, a rollback requires that the transaction has no version, and the primary intent requires
@@ -271,9 +272,9 @@ impl Replica {
             intents,
             mark: request.mark(reading.at),
         };
-        let there = Prewritten::Written(from.max(reading.at));
+        let reply = Prewritten::Written(from.max(reading.at));
         // Readers above the start timestamp must see the intents.
-        Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, there))
+        Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, reply))
     }
 
     /// Rejects a late prewrite: the transaction already has a record at its primary key or, for an async

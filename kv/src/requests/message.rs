@@ -158,7 +158,7 @@ impl Request {
         }
     }
 
-    /// The number of requests that it counts as in the range's load.
+    /// How many of the range's counted requests are attributed to the node that sent this one.
     pub(crate) fn load(&self) -> u64 {
         match self {
             Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) => 1,

@@ -1,4 +1,5 @@
-//! Reads and single-range commits: the requests that call a local replica directly, without a message.
+//! Routes reads, validation and single-range commits. They call the local replica directly if it leads or can
+//! serve a follower read; otherwise they are sent to the leader.
 
 use bytes::Bytes;
 use futures::FutureExt;

@@ -79,7 +79,7 @@ impl Router {
         Ok(Some(replica))
     }
 
-    /// Whether the leader of the range is on this node.
+    /// Whether the local replica is presumed to lead; always true on a standalone node.
     pub(crate) fn leads(&self, replica: &Replica) -> bool {
         self.peers.is_none() || replica.leads()
     }

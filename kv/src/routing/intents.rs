@@ -1,5 +1,5 @@
 //! Intent resolution: for intents that block a request, that belong to finished transactions, or
-//! that are abandoned. The same background task releases abandoned row locks.
+//! that are abandoned.
 //!
 //! A transaction is identified by its `start` timestamp; the range of its `primary` key holds its record.
 //! [`Status::Open`] means that a large transaction is still writing intents and has no commit timestamp yet.
@@ -38,7 +38,8 @@ pub(crate) struct PushPolicy {
     /// The request needs all commits up to this timestamp; with [`Timestamp::MAX`], the intent must
     /// be resolved.
     pub(crate) upto: Timestamp,
-    /// Aborts the transaction unless it has committed.
+    /// Aborts the transaction unless it has committed. With a lower `upto` than the maximum, one that is
+    /// [`Status::Open`] is spared too.
     pub(crate) force: bool,
 }
 
@@ -239,7 +240,8 @@ impl Router {
 
     /// Records a transaction as committed unless it was rolled back, and returns the outcome.
     /// `primary_range_keys` holds the primary key and other keys in its range, whose intents are resolved
-    /// immediately; the intents in `spans` are resolved later.
+    /// immediately; after a split between them only the primary intent is. The intents in `spans` are
+    /// resolved later.
     pub(crate) async fn record_commit(
         &self,
         primary: &Bytes,
