@@ -81,7 +81,7 @@ fn decorrelate(
 ) -> Option<Rel> {
     let exists = matches!(query.kind, SubqueryKind::Exists);
     let mut rel = &query.rel;
-    let mut uncorrelated = Vec::new();
+    let mut uncorrelated: Vec<Expr> = Vec::new();
     loop {
         match rel {
             Rel::Project { input, exprs } => {
@@ -95,9 +95,9 @@ fn decorrelate(
                     };
                     *condition = free::substitute(condition, &by)?;
                 }
-                if conditions
-                    .iter()
-                    .any(|c| c.has_subquery() || free::is_volatile(c))
+                if conditions.iter().any(Expr::has_subquery)
+                    || conditions.iter().any(free::is_volatile)
+                    || uncorrelated.iter().any(free::is_volatile)
                 {
                     return None;
                 }
