@@ -55,7 +55,8 @@ pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<
     let is_plain = |column: &Column| {
         compares_natively(column.ty.oid) && column.ty.typmod != KEEPS_BLANKS_TYPMOD
     };
-    if below.columns.iter().all(is_plain) {
+    // DataFusion cannot group by no columns.
+    if !below.columns.is_empty() && below.columns.iter().all(is_plain) {
         return distinct(below);
     }
     let positions = (0..below.columns.len()).collect();
