@@ -328,7 +328,7 @@ impl Lexer<'_> {
             match c {
                 '\n' | '\r' => newline = true,
                 ' ' | '\t' | '\x0b' | '\x0c' => {}
-                '-' if newline && self.chars.get(at + 1).is_some_and(|(_, c)| *c == '-') => {
+                '-' if self.chars.get(at + 1).is_some_and(|(_, c)| *c == '-') => {
                     while self.chars.get(at).is_some_and(|(_, c)| *c != '\n') {
                         at += 1;
                     }
@@ -359,7 +359,6 @@ impl Lexer<'_> {
             'n' => out.push('\n'),
             'r' => out.push('\r'),
             't' => out.push('\t'),
-            'v' => out.push('\x0b'),
             'u' | 'U' => {
                 let digits = if c == 'u' { 4 } else { 8 };
                 let mut code = self.hex(digits).ok_or_else(|| {
