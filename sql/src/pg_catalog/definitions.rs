@@ -221,7 +221,7 @@ const TYPE_WORDS: &[&str] = &[" varying", " precision", " with", " time", " zone
 
 /// Positions of the columns that an expression references, in order of appearance. Works on the canonical
 /// text of a single-table expression: every identifier that matches a column name counts, unless it is part
-/// of a type name after `::`.
+/// of a type name after `::`, or names a function.
 pub(super) fn referenced_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
     let mut names = Vec::new();
     let mut in_type = false;
@@ -254,7 +254,9 @@ pub(super) fn referenced_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
                     in_type = TYPE_WORDS.iter().any(|word| rest.starts_with(word));
                     continue;
                 }
-                names.push(expr.get(start..end).unwrap_or_default().to_owned());
+                let is_call = matches!(chars.peek(), Some((_, '(')));
+                let name = expr.get(start..end).filter(|_| !is_call);
+                names.extend(name.map(str::to_owned));
                 continue;
             }
             _ => {

@@ -32,7 +32,7 @@ enum Kind {
     Unary,
     /// An operator with ANY or ALL; AT TIME ZONE.
     Other,
-    /// No operator: a column, a constant, a call, a cast.
+    /// No operator: a column, a constant, a call, a cast, a CASE.
     Plain,
 }
 
@@ -43,6 +43,8 @@ enum Place {
     Free,
     /// Before `::`.
     Cast,
+    /// Before `[`.
+    Subscript,
     /// An operand; `left` if it is the first of a binary operator.
     Operand { of: Kind, left: bool },
 }
@@ -117,9 +119,6 @@ fn kind(tokens: &[Token<'_>]) -> Kind {
             _ => None,
         })
     };
-    if words().next() == Some("CASE") {
-        return Kind::Plain;
-    }
     if words().any(|word| word == "OR") {
         return Kind::Or;
     }
@@ -157,7 +156,7 @@ fn kind(tokens: &[Token<'_>]) -> Kind {
 /// Whether parentheses around `kind` can be left out at `place`.
 fn is_simple(kind: Kind, place: Place) -> bool {
     let Place::Operand { of, left } = place else {
-        return kind == Kind::Plain || place == Place::Free;
+        return place == Place::Free || (place == Place::Cast && kind == Kind::Plain);
     };
     match (kind, of) {
         (Kind::Plain, _) => true,
@@ -226,6 +225,20 @@ fn groups_after(before: Option<&Token<'_>>) -> bool {
     }
 }
 
+/// The context of parentheses between two tokens. `operand` is their place in an enclosing operation, if any.
+fn place_between(
+    before: Option<&Token<'_>>,
+    after: Option<&Token<'_>>,
+    operand: Option<Place>,
+) -> Place {
+    match (before, after) {
+        (_, Some(Token::Other(":"))) => Place::Cast,
+        (_, Some(Token::Group { open: '[', .. })) => Place::Subscript,
+        (Some(Token::Word("WHEN" | "THEN" | "ELSE")), _) => Place::Free,
+        _ => operand.unwrap_or(Place::Free),
+    }
+}
+
 fn print(tokens: &[Token<'_>], out: &mut String) {
     let whole = kind(tokens);
     let is_operation = whole != Kind::Plain && !matches!(tokens, [Token::Group { .. }]);
@@ -255,15 +268,11 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
             Token::Group { inside, .. } => {
                 let earlier = tokens.get(..at).unwrap_or_default();
                 let before = earlier.iter().rev().find(|t| !matches!(t, Token::Space));
-                let is_cast = matches!(tokens.get(at + 1), Some(Token::Other(":")));
-                let place = match (is_cast, is_operation) {
-                    (true, _) => Place::Cast,
-                    (false, true) => Place::Operand {
-                        of: whole,
-                        left: !seen_operator,
-                    },
-                    (false, false) => Place::Free,
-                };
+                let operand = is_operation.then_some(Place::Operand {
+                    of: whole,
+                    left: !seen_operator,
+                });
+                let place = place_between(before, tokens.get(at + 1), operand);
                 if groups_after(before) && is_simple(kind(inside), place) {
                     print(inside, out);
                     continue;

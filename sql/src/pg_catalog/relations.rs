@@ -499,7 +499,7 @@ pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 }
 
 pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |schema: &str, name: &str, owner: Oid, indexed: bool| {
+    let row = |schema: &str, name: &str, owner: Oid, indexed: bool, has_triggers: bool| {
         vec![
             Datum::text(schema),
             Datum::text(name),
@@ -507,16 +507,19 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             NULL,
             Datum::Bool(indexed),
             Datum::Bool(false),
-            Datum::Bool(false),
+            Datum::Bool(has_triggers),
             Datum::Bool(false),
         ]
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'r');
     let mut rows: Vec<Row> = computed
-        .map(|v| row(v.schema, v.name, Oid(10), false))
+        .map(|v| row(v.schema, v.name, Oid(10), false, false))
         .collect();
     let tables = stored(s).filter(|x| !x.is_materialized());
-    rows.extend(tables.map(|x| row(&x.schema_name, &x.name, x.owner, !x.indexes.is_empty())));
+    rows.extend(tables.map(|x| {
+        let (indexed, has_triggers) = (!x.indexes.is_empty(), x.has_late_checks());
+        row(&x.schema_name, &x.name, x.owner, indexed, has_triggers)
+    }));
     Ok(rows)
 }
 
