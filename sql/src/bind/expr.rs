@@ -112,7 +112,7 @@ impl Binder<'_> {
             Ast::Collate { expr, collation } => {
                 let inner = self.expr(expr, level)?;
                 super::call::check_collation(collation)?;
-                if category(inner.ty().oid) != 'S' && inner.ty().oid != Oid::UNKNOWN {
+                if !is_collatable(inner.ty().oid) {
                     return Err(SqlError::new(
                         SqlState::DATATYPE_MISMATCH,
                         format!(
@@ -358,20 +358,23 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let at = position_of(e);
+        let (low_operator, high_operator) = if negated { ("<", ">") } else { (">=", "<=") };
+        let junction = if negated { Expr::Or } else { Expr::And };
+        // Row constructors compare field by field; the operators of records would sort a NULL field last.
+        if let [Some(row), Some(low), Some(high)] = [e, low, high].map(row_items) {
+            let first = self.row_compare(low_operator, row, low, at, level)?;
+            self.count_copy(&first)?;
+            let second = self.row_compare(high_operator, row, high, at, level)?;
+            return Ok(junction(vec![first, second]));
+        }
         let value = self.expr(e, level)?;
         let low_bound = self.expr(low, level)?;
         let high_bound = self.expr(high, level)?;
-        let (low_operator, high_operator) = if negated { ("<", ">") } else { (">=", "<=") };
         let places = |b: &Ast| [at, at, position_of(b)];
         let copy = self.copy(&value)?;
         let first = self.apply_operator(low_operator, Some(copy), low_bound, places(low))?;
         let second = self.apply_operator(high_operator, Some(value), high_bound, places(high))?;
-        let parts = vec![first, second];
-        Ok(if negated {
-            Expr::Or(parts)
-        } else {
-            Expr::And(parts)
-        })
+        Ok(junction(vec![first, second]))
     }
 
     fn case(
@@ -752,6 +755,10 @@ impl Binder<'_> {
         };
         Err(SqlError::new(state, message).at(at))
     }
+}
+
+fn is_collatable(ty: Oid) -> bool {
+    ty == Oid::UNKNOWN || category(element_of(ty).unwrap_or(ty)) == 'S'
 }
 
 /// Rejects arrays of `int2vector` or `oidvector`: the vectors would become an array dimension.

@@ -94,7 +94,7 @@ impl Binder<'_> {
                 name: name.clone(),
                 uses_odbc_syntax: false,
                 parameters: sqlparser::ast::FunctionArguments::None,
-                args: if asts.is_empty() && !args.is_empty() || is_keyword(&function_name) {
+                args: if args.is_empty() && is_keyword(&function_name) {
                     sqlparser::ast::FunctionArguments::None
                 } else {
                     sqlparser::ast::FunctionArguments::List(sqlparser::ast::FunctionArgumentList {

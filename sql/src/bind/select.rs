@@ -390,11 +390,9 @@ impl Binder<'_> {
         out: &mut Vec<TargetEntry>,
     ) -> Result<(), SqlError> {
         let position = position_of(e);
-        let inner = match e {
-            Ast::Nested(inner) => inner,
-            e => e,
-        };
-        if let Ast::Identifier(i) = inner
+        // A column takes precedence over a table of its name.
+        if let Ast::Identifier(i) = strip_parens(e)
+            && !level.ns.columns.iter().any(|c| *c.name == i.value)
             && let Ok(columns) = level.star(None, i)
         {
             for c in columns {

@@ -287,7 +287,7 @@ impl Binder<'_> {
             )
             .at(at));
         };
-        let array = if matches!(array_ty, Oid::INT2VECTOR | Oid::OIDVECTOR) {
+        let array = if matches!(array_ty, Oid::INT2VECTOR | Oid::OIDVECTOR) && rt == element {
             array
         } else {
             self.coerce(
