@@ -228,6 +228,10 @@ impl Printer<'_> {
             // The cast is implicit; rebinding restores it.
             return self.print(arg);
         }
+        if matches!(kind, CastKind::InOut) && arg.ty().oid == Oid::BPCHAR && ty.oid == Oid::TEXT {
+            // The binder adds this cast to keep an argument's padding, which a written cast would trim.
+            return self.operand(arg);
+        }
         let mut inner = arg;
         if matches!(kind, CastKind::Typmod)
             && let Expr::Cast {

@@ -70,6 +70,13 @@ fn no_assignment_cast(ty: PgType, column: &str, using: bool, scope: &dyn UserTyp
     ))
 }
 
+fn using_on_generated(column: &str) -> SqlError {
+    const INVALID_COLUMN_DEFINITION: SqlState = SqlState(*b"42611");
+    let message = "cannot specify USING when altering type of generated column";
+    SqlError::new(INVALID_COLUMN_DEFINITION, message)
+        .with_detail(format!("Column \"{column}\" is a generated column."))
+}
+
 impl Ddl {
     fn change_column(
         &mut self,
@@ -210,6 +217,7 @@ impl Ddl {
         let mut new = TableDesc::clone(table);
         self.check_default_cast(old, ty)?;
         let (from, source) = match using {
+            Some(_) if old.generated.is_some() => return Err(using_on_generated(&old.name)),
             Some(expr) => {
                 let (bound, text) = self.bind_transform(expr, &name.value, ty, table)?;
                 (bound.ty().oid, text)
@@ -225,8 +233,7 @@ impl Ddl {
         }
         self.rebind_checks(&new)?;
         if in_place {
-            self.change.put_table(new)?;
-            return Ok(());
+            return self.change.put_table(new).map(drop);
         }
         if using.is_some() || !is_lossless(old.ty.oid, ty.oid) {
             self.check_not_generated_from(table, position)?;
