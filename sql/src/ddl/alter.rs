@@ -440,7 +440,7 @@ impl Ddl {
         })
     }
 
-    /// With CASCADE, drops the table's views whose text has the column's name or a `*`; else fails if any has.
+    /// Drops the dependent views whose text has the name of a column or a `*`; that requires CASCADE.
     async fn drop_views_of_column(
         &mut self,
         table: &Arc<TableDesc>,
