@@ -1,5 +1,5 @@
-//! The error that a client sees: SQLSTATE, message, detail, hint, position. The only place where
-//! errors of the layers below get their SQLSTATE.
+//! The error that a client sees: SQLSTATE, message, detail, hint, position. Also maps the errors of
+//! the KV layer to SQLSTATEs.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -260,7 +260,7 @@ impl Ddl {
         })
     }
 
-    /// ADD constraint: existing rows are checked.
+    /// ADD CONSTRAINT. Checks the existing rows unless the constraint is NOT VALID.
     pub(crate) async fn add_constraint(
         &mut self,
         table: &Arc<TableDesc>,

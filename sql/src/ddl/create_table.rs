@@ -37,7 +37,7 @@ pub(crate) struct WantedSequence {
     pub(crate) identity: Option<Identity>,
 }
 
-/// Fails with `42701` for a duplicate column name.
+/// Fails with `42701` for the name of an existing column or of a system column.
 pub(crate) fn check_column_name(columns: &[ColumnDesc], name: &ast::Ident) -> Result<(), SqlError> {
     if columns
         .iter()
@@ -130,7 +130,7 @@ fn next_attnum(columns: &[ColumnDesc]) -> Result<i16, SqlError> {
     Ok(next)
 }
 
-/// The hidden key of tables without a primary key.
+/// The hidden storage key of a table whose rows are not stored by a primary key.
 pub(crate) fn row_id_column() -> ColumnDesc {
     ColumnDesc {
         not_null: true,
@@ -359,7 +359,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// LIKE.
+    /// Appends the columns that a LIKE clause copies, with their identity sequences and constraints.
     fn like(
         &mut self,
         table: &mut TableDesc,

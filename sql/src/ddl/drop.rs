@@ -144,7 +144,7 @@ impl Ddl {
         }
     }
 
-    /// The views that read a relation directly.
+    /// The views that depend directly on a relation or on a primary key's index.
     pub(crate) fn dependent_views(&self, oid: Oid) -> Vec<Arc<TableDesc>> {
         self.catalog()
             .tables

@@ -143,7 +143,7 @@ impl Ddl {
         Ok((to_store(&text, self.catalog(), self.search_path()), bound))
     }
 
-    /// Binds a CHECK over columns.
+    /// Binds a CHECK; returns the text to store and the bound expression.
     pub(crate) fn bind_check(
         &mut self,
         expr: &ast::Expr,

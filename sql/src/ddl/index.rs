@@ -1,4 +1,4 @@
-//! CREATE INDEX.
+//! CREATE INDEX and DROP INDEX.
 
 use std::sync::Arc;
 

@@ -207,7 +207,7 @@ pub(crate) fn of_new_table(options: &[StorageOption]) -> Result<Vec<String>, Sql
     Ok(changed(&[], &kept))
 }
 
-/// Validates the options of an index.
+/// Validates the options of an index, which are not stored.
 pub(crate) fn check_index(options: &[StorageOption]) -> Result<(), SqlError> {
     check(options, INDEX_PARAMETERS)
 }

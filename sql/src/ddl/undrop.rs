@@ -99,7 +99,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores those types of a table that were dropped after it.
+    /// Restores those types of a table that no longer exist.
     fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
         for ty in table
             .used_types()

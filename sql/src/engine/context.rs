@@ -70,7 +70,7 @@ struct SessionSequenceValues {
     by_sequence: BTreeMap<Oid, i64>,
     /// The sequence that `lastval` reports.
     last: Option<Oid>,
-    /// In this transaction, in order.
+    /// The results of `nextval` in this transaction, in order.
     in_transaction: Vec<(Oid, i64)>,
     /// Values to reuse in a replay: the session's rerun of the transaction's statements after a conflict.
     replay_values: BTreeMap<Oid, VecDeque<i64>>,

@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Smaller storage does not justify the two extra ranges that discarding needs.
 const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
-/// Runs after each `wake`. Ends with the engine: it holds no strong reference while it waits.
+/// Runs after each `wake` or [`POLL_INTERVAL`]. Ends with the engine, which it holds weakly while it waits.
 pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     let mut next_expiry = Instant::now();
     let mut has_work = true;
@@ -285,7 +285,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Deletes the records of tables dropped so long ago that their rows are certainly gone.
+    /// Deletes the records of tables dropped more than [`UNDROP_RECORD_TTL_MS`] ago.
     async fn expire_undrop_records(&self) -> Result<(), SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
         let now = self.db.now().await?.millis();

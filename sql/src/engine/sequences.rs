@@ -20,7 +20,7 @@ use crate::error::{SqlError, SqlState};
 
 /// Block size under low demand.
 const BLOCK_MIN: i64 = 32;
-/// Maximum block size, reached while blocks are used up within [`BUSY_INTERVAL`].
+/// Limit of a block's growth under high demand. A larger CACHE option overrides it.
 const BLOCK_MAX: i64 = 8192;
 /// A block used up faster than this is followed by a larger one.
 const BUSY_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! [`Termination`]: a request from another session to terminate this one.
+//! [`Termination`]: a request to end a session, from `pg_terminate_backend` or DROP DATABASE.
 
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};

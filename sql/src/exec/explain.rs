@@ -29,7 +29,7 @@ use super::vector::places::assign_fragments;
 pub struct ExplainOptions {
     /// Run the statement and measure.
     pub analyze: bool,
-    /// Show columns.
+    /// VERBOSE: accepted, but without effect.
     pub verbose: bool,
     /// Omit row estimates.
     pub no_costs: bool,
@@ -47,7 +47,7 @@ pub struct ExplainOptions {
     pub wal: bool,
 }
 
-/// The lines of EXPLAIN. `settings` is the line of that option.
+/// The lines of EXPLAIN. `settings` is the line that the SETTINGS option adds.
 pub async fn explain(
     executable: &Executable,
     mut cx: ExecContext,

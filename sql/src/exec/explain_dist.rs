@@ -1,7 +1,7 @@
 //! EXPLAIN (DIST): shows which node runs each plan fragment.
 //!
 //! ANALYZE adds measurements and the ranges to which the gateway sent KV requests directly. Fragments are
-//! listed in start order.
+//! listed by operator; the output calls them "parts".
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct DistReport {
     local_reason: Option<&'static str>,
 }
 
-/// A distributed scan or aggregate.
+/// A distributed scan, join, aggregate or top-N.
 struct DistOperator {
     title: String,
     me: NodeId,

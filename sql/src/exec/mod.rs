@@ -37,7 +37,7 @@ pub use write::{backfill_index, delete_storage, insert_in_batches, insert_rows};
 use crate::error::SqlError;
 
 /// Runs a statement. Its writes are buffered in the transaction when this returns; the rows of a
-/// query are computed while they are read.
+/// large query are computed while they are read.
 ///
 /// An error for which [`is_rerun`] holds asks the caller to run the whole statement again: its
 /// transaction has moved to a newer snapshot. Nothing was written then.

@@ -78,8 +78,8 @@ impl Executable {
     }
 }
 
-/// Whether an array is built from parameters alone, as in `x IN ($1, $2, ...)` and `x = ANY ($1::int[])`. A
-/// bare parameter needs no folding.
+/// Whether an array may be long and is the same for all rows, as in `x IN ($1, ..., $100)` and
+/// `x = ANY ($1::int[])`. A constant or bare parameter needs no folding.
 fn is_parameter_array(array: &Expr) -> bool {
     fn depends_on_rows(expr: &Expr) -> bool {
         let mut found = matches!(expr, Expr::Column(..) | Expr::Subquery(_));

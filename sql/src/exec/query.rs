@@ -46,8 +46,8 @@ impl RowSource for Materialised {
 /// A table of up to this many rows is read whole by the row engine.
 const SMALL_TABLE_ROWS_MAX: f64 = 500.0;
 
-/// Whether DataFusion is worth its set-up: the plan reads whole tables that are not known to be
-/// small.
+/// Whether DataFusion is worth its set-up: the plan reads a whole table that is not known to be small, a
+/// large key range, or the input of a plan fragment.
 pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
     match &plan.op {
         Op::Scan(scan) => match &scan.access {

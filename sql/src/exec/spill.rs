@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn values_round_trip() {
+    async fn bytes_round_trip_and_a_dropped_file_frees_its_space() {
         let files = SpillFiles::in_memory();
         let bytes: Vec<u8> = (0..3 * WRITE_BYTES + 7).map(|n| (n % 251) as u8).collect();
         let file = written(&files, &bytes).unwrap();

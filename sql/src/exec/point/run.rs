@@ -1,4 +1,4 @@
-//! Executes compiled statements.
+//! Executes point statements (access by unique key, INSERT of VALUES) without the planner.
 
 use std::sync::Arc;
 
@@ -175,7 +175,7 @@ fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datu
 }
 
 impl PointPlan {
-    /// The rows to prefetch and possibly lock; `None` if the exact set of locked rows is unknown.
+    /// The rows to prefetch and possibly lock; `None` for INSERT, or if the set of locked rows is unknown.
     pub fn rows_to_prefetch(&self, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
         let (read, lock) = match self {
             Self::Select { read, .. } => (read, PrefetchLock::None),

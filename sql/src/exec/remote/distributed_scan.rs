@@ -1,4 +1,6 @@
 //! [`DistributedScan`]: assigns the fragments of a scan to the nodes that lead its ranges.
+//!
+//! For a follower read, this node counts as the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -121,7 +123,7 @@ fn spans_of(executor: &Executor, scan: &TableScan) -> Result<Option<Vec<Span>>, 
 }
 
 impl DistributedScan {
-    /// Distributes `operators` over a scan's spans, and records them for validation and in the statistics.
+    /// Distributes `operators` over a scan's spans, and records the spans as read, except in a dry run.
     pub(super) fn new(
         executor: &Executor,
         sql_peers: SqlPeers,

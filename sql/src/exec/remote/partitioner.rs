@@ -78,7 +78,7 @@ impl<'a> Partitioner<'a> {
         self.keys = PartitionKey::By(keys.collect());
     }
 
-    /// Whether all consumers are closed.
+    /// Whether a send has found each consumer closed.
     pub(super) fn has_no_consumers(&self) -> bool {
         self.partitions
             .iter()

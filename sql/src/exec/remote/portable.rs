@@ -9,7 +9,7 @@ use crate::types::registry::{Function, FunctionBody, Volatility};
 const DEPTH_MAX: usize = 64;
 
 /// Substitutes parameter values into expressions. Returns false if one must be evaluated on the gateway: it
-/// has a subquery or depends on the session.
+/// is not immutable, is nested too deeply, or has a subquery, a row constructor or a field selection.
 pub(super) fn make_portable<'a>(
     exprs: impl IntoIterator<Item = &'a mut Expr>,
     params: &[Datum],

@@ -1,8 +1,8 @@
 //! Serves plan fragments for other nodes and manages their lifetime.
 //!
-//! Invariant: a fragment runs only while it is in the [`Registry`]. It is removed when its last page is
-//! fetched, when it is closed, when a request for its next page is dropped (the caller disconnected), and
-//! when its lease expires.
+//! Invariant: a fragment runs only while it is in the [`Registry`]. It is removed when it is closed or
+//! its lease expires. Unless it feeds a shuffle, it is also removed when its last page is fetched or a
+//! request for its next page is dropped (the caller disconnected).
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

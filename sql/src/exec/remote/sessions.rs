@@ -10,7 +10,7 @@ use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 
-/// The receiving node's sessions. Implemented by the session layer.
+/// The receiving node's sessions. Implemented by [`crate::engine::Engine`].
 pub(crate) trait LocalSessions: Sync {
     /// Counts the sessions of a database that are not terminated; terminates them first if asked.
     fn count(&self, request: SessionsRequest) -> usize;

@@ -15,7 +15,7 @@ pub struct FragmentStats {
     distributions: Mutex<Vec<Arc<DistributionReport>>>,
 }
 
-/// Statistics of one distributed scan or aggregate.
+/// Statistics of one distributed scan, join, aggregate or top-N.
 #[derive(Debug)]
 pub struct DistributionReport {
     /// "Scan of t", "Aggregate over t".
@@ -70,7 +70,7 @@ impl FragmentStats {
         })
     }
 
-    /// Registers a distributed scan or aggregate whose fragments count their rows in `read`.
+    /// Registers a distributed operator whose fragments count their rows in `read`.
     pub fn open(
         &self,
         title: String,

@@ -1,5 +1,5 @@
-//! Wire messages for plan fragments. Changes need a new inter-node protocol version; new variants are
-//! appended.
+//! Replies between the SQL layers of nodes, and the encoding of messages. Changes need a new inter-node
+//! protocol version; new variants are appended.
 
 use std::borrow::Cow;
 
@@ -56,9 +56,9 @@ pub(super) struct Finished {
 pub(super) struct Page {
     /// Batches as an Arrow IPC stream; empty if there are none.
     pub(super) batches: Bytes,
-    /// On the last page, the number of table rows read.
+    /// On the last page, the number of table rows read; 0 for a partition of a shuffle.
     pub(super) read: Option<u64>,
-    /// The page's read set, if the gateway validates reads.
+    /// The page's read set, if the gateway validates reads and the fragment reads through an index.
     pub(super) reads: Vec<ReadEntry>,
 }
 

@@ -1,4 +1,4 @@
-//! Produces the rows of virtual tables: the catalog, and the coordinator's view of the cluster.
+//! Produces the rows of virtual tables: the catalog, locks, and the coordinator's view of the cluster.
 //!
 //! The coordinator is the leader of range 1, to which all nodes report.
 

@@ -114,7 +114,7 @@ impl Executor {
         Ok(true)
     }
 
-    /// Runs a plan within the enclosing rows `outer`. At most `wanted` rows are needed.
+    /// Runs a plan within the enclosing rows `outer`. Only `wanted` rows are needed; it may return more.
     pub fn run<'a>(
         &'a self,
         plan: &'a Plan,

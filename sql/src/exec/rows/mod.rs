@@ -1,7 +1,7 @@
 //! The row engine: runs a plan row by row, materializing each operator's output.
 //!
-//! It supports every plan, including correlated subqueries and LATERAL: a dependent subplan runs once per
-//! outer row, with results memoized by the outer values it uses. It runs statements that touch few rows,
+//! It supports every operator but exchange inputs. LATERAL and correlated subqueries run once per outer
+//! row; the latter are memoized by the outer values they use. It runs statements that touch few rows,
 //! where DataFusion's set-up would cost more than the work, and the operators of larger ones that DataFusion
 //! cannot express. Buffered rows count against the statement's memory limit (53200).
 

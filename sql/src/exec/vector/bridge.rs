@@ -1,7 +1,8 @@
 //! Embeds row engine operators in a DataFusion plan.
 //!
 //! The operator's plan is copied with each input replaced by a synthetic CTE, which receives that input's
-//! rows. A row-at-a-time operator runs once per input batch; for others, all input is collected first.
+//! rows. A row-at-a-time operator runs once per input batch, and an aggregate consumes one batch at a time;
+//! for others, all input is collected first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

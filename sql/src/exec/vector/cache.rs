@@ -122,7 +122,7 @@ impl ColumnCache {
         ChunkLookup::Nothing(next.map_or(&span.end, |(start, _)| start).clone())
     }
 
-    /// The columns cached for a table, which a new chunk should also include.
+    /// The columns of a table's last chunk, which a new chunk should also include.
     pub fn positions_of(&self, storage: u32) -> Vec<usize> {
         let cached = self.cached.lock();
         let chunks = cached.tables.get(&storage).map(|t| t.by_start.values());

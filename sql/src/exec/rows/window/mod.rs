@@ -30,7 +30,7 @@ struct RowKeys {
     order: Vec<u8>,
     /// The value of the first key in ORDER BY.
     key: Datum,
-    /// Position of the row.
+    /// Position of the row in the input.
     row: usize,
 }
 
