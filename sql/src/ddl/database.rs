@@ -184,7 +184,12 @@ impl Ddl {
         option: &DatabaseOption,
     ) -> Result<(), SqlError> {
         let (name, Some(value)) = (option.name.as_str(), &option.value) else {
-            return Ok(());
+            return match option.name.as_str() {
+                "owner" | "template" | "strategy" | "encoding" | "locale" | "lc_collate"
+                | "lc_ctype" | "locale_provider" | "icu_locale" | "oid" | "collation_version"
+                | "location" => Ok(()),
+                _ => set_option(database, option),
+            };
         };
         match (name, folded(value).as_str()) {
             ("owner", _) => check_owner(value)?,

@@ -282,7 +282,7 @@ pub(crate) fn relations_named(
         .filter(|t| !matches!(t, Token::Whitespace(_)))
         .collect();
     let word = |i: usize| match tokens.get(i) {
-        Some(Token::Word(w)) if w.quote_style.is_none() => Some(w.value.to_lowercase()),
+        Some(Token::Word(w)) if w.quote_style.is_none() => Some(w.value.to_ascii_lowercase()),
         Some(Token::Word(w)) => Some(w.value.clone()),
         _ => None,
     };
@@ -301,7 +301,11 @@ pub(crate) fn relations_named(
             _ => false,
         });
         let relation = if starts && tokens.get(i + 1) == Some(&Token::Period) {
-            word(i + 2).and_then(|r| names::find(catalog, search_path, Some(&name), &r))
+            let has_database =
+                name == catalog.database_name() && tokens.get(i + 3) == Some(&Token::Period);
+            let schema_at = if has_database { i + 2 } else { i };
+            let parts = word(schema_at).zip(word(schema_at + 2));
+            parts.and_then(|(schema, r)| names::find(catalog, search_path, Some(&schema), &r))
         } else if starts {
             names::find(catalog, search_path, None, &name)
         } else {

@@ -131,7 +131,7 @@ fn apply_bounds(
 }
 
 impl Ddl {
-    /// A sequence of that name, not yet stored.
+    /// The descriptor of a new sequence, not yet in the catalog. RESTART sets its counter.
     pub(crate) async fn new_sequence(
         &mut self,
         schema: Oid,
@@ -159,6 +159,16 @@ impl Ddl {
             comment: None,
         };
         apply(&mut sequence, options, true, self)?;
+        if let Some(Some(last)) = options.restart {
+            let position = Position {
+                last,
+                called: false,
+            };
+            let sequences = self.runner.shared.sequences_of(&sequence);
+            sequences
+                .initialize(&self.engine().db, &sequence, position)
+                .await?;
+        }
         Ok(sequence)
     }
 

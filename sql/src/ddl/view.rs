@@ -33,9 +33,12 @@ impl Ddl {
                 "CREATE VIEW specifies more column names than columns",
             ));
         }
-        let columns = query_columns(&output, &create.columns, RelationKind::View)?;
+        let mut columns = query_columns(&output, &create.columns, RelationKind::View)?;
         if let Some(old) = &replaced {
             check_replacement(old, &columns, self)?;
+            for (column, old_column) in columns.iter_mut().zip(&old.columns) {
+                column.comment.clone_from(&old_column.comment);
+            }
         }
         let oid = match &replaced {
             Some(view) => view.oid,

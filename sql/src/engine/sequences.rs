@@ -96,7 +96,8 @@ impl Position {
         let more = i64::try_from(room)
             .unwrap_or(i64::MAX)
             .min(wanted.max(1) - 1);
-        let last = first.saturating_add(sequence.increment.saturating_mul(more));
+        // The product may overflow, but the sum is within the bounds, so wrapping is exact.
+        let last = first.wrapping_add(sequence.increment.wrapping_mul(more));
         Ok((first, more + 1, Self { last, called: true }))
     }
 }

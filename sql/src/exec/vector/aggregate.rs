@@ -11,11 +11,12 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 
-use crate::bind::tree::AggCall;
+use crate::bind::tree::{AggCall, Expr};
 use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
 use crate::exec::remote::{self, AggregateStage, Distribution, RequestedResult};
 use crate::exec::rows::Executor;
+use crate::plan::free;
 use crate::plan::node::{Op, Plan};
 use crate::types::Oid;
 use crate::types::registry::FunctionBody;
@@ -230,6 +231,20 @@ fn natives(plan: &Plan) -> Option<NativeAggregates> {
     calls.iter().map(native).collect()
 }
 
+/// A call's arguments, with computed ones under a CASE on its FILTER: DataFusion evaluates arguments on
+/// rejected rows too, where they may fail. A volatile FILTER cannot be evaluated twice and guards nothing.
+fn guarded_args(call: &AggCall) -> impl Iterator<Item = Expr> {
+    let guard = call.filter.as_ref().filter(|f| !free::is_volatile(f));
+    call.args.iter().map(move |arg| match guard {
+        Some(filter) if !matches!(arg, Expr::Column(..) | Expr::Const(..)) => Expr::Case {
+            whens: vec![(filter.clone(), arg.clone())],
+            otherwise: None,
+            ty: arg.ty(),
+        },
+        _ => arg.clone(),
+    })
+}
+
 /// Builds the grouping over `below`; `None` if DataFusion cannot evaluate it.
 async fn grouped(
     executor: &Arc<Executor>,
@@ -242,7 +257,7 @@ async fn grouped(
     };
     let mut all = keys.clone();
     for call in calls {
-        all.extend(call.args.iter().chain(&call.filter).cloned());
+        all.extend(guarded_args(call).chain(call.filter.clone()));
     }
     let Some((evaluator, exprs)) = prepare_exprs(executor, all, &below.columns).await? else {
         return Ok(None);

@@ -185,7 +185,8 @@ impl Executor {
         outer: Option<&Env<'_>>,
     ) -> Result<Vec<Option<Values>>, SqlError> {
         let slots = Slots::new(columns);
-        let needed = Subqueries::of(call.args.iter().chain(&call.filter));
+        let needed = Subqueries::of(call.filter.iter());
+        let needed_by_args = Subqueries::of(call.args.iter());
         let mut args = Vec::with_capacity(rows.len());
         for (i, row) in rows.iter().enumerate() {
             if i % PAUSE_ROWS == 0 {
@@ -199,6 +200,8 @@ impl Executor {
                 None => true,
             };
             args.push(if passes_filter {
+                let arg_results = needed_by_args.run(self, &env).await?;
+                let env = env.with(&arg_results);
                 let values = call.args.iter().map(|a| self.eval(a, &env));
                 Some(values.collect::<Result<Values, _>>()?)
             } else {
