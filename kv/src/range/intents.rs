@@ -461,6 +461,8 @@ impl Intents {
             })?;
         }
         keys.sort_unstable();
+        // A key that is indexed singly may lie within a run. Resolving it twice would miscount the run.
+        keys.dedup();
         keys.truncate(limit);
         Ok(keys)
     }
@@ -585,5 +587,36 @@ impl Intents {
             [index.by_key.len() + compressed, index.len(), self.len()] == [stored; 3],
             "each intent is counted once",
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mvcc::Mark;
+    use crate::storage::{MemoryEngine, WriteBatch};
+
+    #[test]
+    fn a_single_intent_within_a_run_is_listed_once() {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
+        let intents = Intents::new(Arc::clone(&engine));
+        let ([a, b, c], start) = (["a", "b", "c"].map(Bytes::from), Timestamp(1));
+        for keys in [vec![&a, &c], vec![&b]] {
+            let mut batch = WriteBatch::default();
+            for key in &keys {
+                batch.put(
+                    Space::Meta,
+                    meta::intent(key),
+                    Intent::encode(start, &a, None, &Mark::None),
+                );
+            }
+            engine.write(batch).unwrap();
+            intents.add(start, &a, keys.into_iter());
+        }
+        let all = Span {
+            start: a.clone(),
+            end: after(&c),
+        };
+        assert_eq!(intents.keys_of_txn(start, &all, 3).unwrap(), [a, b, c]);
     }
 }
