@@ -132,9 +132,12 @@ impl MetadataWatch {
 }
 
 impl MetadataWatch {
-    /// How long replaced versions of a range are kept, in milliseconds.
+    /// How long replaced versions of a range are kept, in milliseconds; for ever until the rules are known.
     pub(crate) fn retention_ms(&self, span: &Span) -> u64 {
         let copy = self.cache.lock();
+        if copy.revision == Timestamp::ZERO {
+            return u64::MAX;
+        }
         let rules = copy.rules.iter();
         let rules = rules.filter(|(_, rule)| rule.retention_ms.is_some());
         let rules: Rules = rules.map(|(table, rule)| (*table, rule.clone())).collect();
