@@ -38,6 +38,18 @@ impl Coordinator {
         txn.commit().await.map(|_| ())
     }
 
+    /// Stores what a node has reported of itself, but keeps its stored state, which an operator may just have set.
+    pub(super) async fn write_reported_row(&self, mut row: NodeRow) -> Result<(), Error> {
+        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = txn.ok_or_else(shutting_down)?;
+        let key = keys::node_key(row.place.node.0);
+        if let Some(stored) = txn.get(&key).await? {
+            row.state = decode_row::<NodeRow>(&stored)?.state;
+        }
+        txn.put(key.into(), encode_row(&row)?)?;
+        txn.commit().await.map(drop)
+    }
+
     /// Admits a new node, or returns the existing id for a repeated request. A join token, if
     /// required, is consumed by the transaction that writes the node's row.
     pub(crate) async fn admit(

@@ -105,9 +105,8 @@ impl Coordinator {
             self.write_rows(std::slice::from_ref(&own)).await?;
             rows.push(own);
         }
-        let changed: Vec<NodeRow> = self.node_reports.install_rows(rows);
-        if !changed.is_empty() {
-            self.write_rows(&changed).await?;
+        for changed in self.node_reports.install_rows(rows) {
+            self.write_reported_row(changed).await?;
         }
         let view = self.view_of(&system);
         self.learn(view).await;
