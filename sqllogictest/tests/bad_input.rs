@@ -574,3 +574,26 @@ fn a_failed_transaction_refuses_until_it_ends() {
         Some("0")
     );
 }
+
+#[test]
+fn a_portal_lives_as_long_as_its_transaction() {
+    let server = start();
+    let mut client = Client::connect(&server.address()).unwrap();
+    let exchange = |client: &mut Client, kind, body: &[u8]| {
+        client.send(&[message(kind, body), message(b'S', b"")].concat())?;
+        client.collect(None)
+    };
+    let (bind_binary, fetch_one) = (b"p\0s\0\0\0\0\0\0\x01\0\x01", b"p\0\0\0\0\x01");
+    client
+        .simple("BEGIN; PREPARE s AS SELECT generate_series(1, 6)")
+        .unwrap();
+    exchange(&mut client, b'B', bind_binary).unwrap();
+    client.simple("SAVEPOINT a; SELECT 1 / 0").unwrap_err();
+    client.simple("ROLLBACK TO a").unwrap();
+    let fetched = exchange(&mut client, b'E', fetch_one).unwrap();
+    assert_eq!(fetched[0].rows, [[Some("\0\0\0\x01".to_owned())]]);
+
+    client.simple("ROLLBACK; BEGIN").unwrap();
+    let error = exchange(&mut client, b'E', fetch_one).unwrap_err();
+    assert_eq!(error.code(), Some("34000"));
+}

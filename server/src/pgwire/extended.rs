@@ -90,6 +90,8 @@ impl<S: Stream> Connection<S> {
         let rows_max = if rows_max == 0 { usize::MAX } else { rows_max };
         match self.take_portal(name) {
             Some(Portal::Suspended(running)) => {
+                // Fails if the portal's transaction has ended.
+                self.session.describe_portal(name)?;
                 let (began, fingerprint) = (Instant::now(), running.fingerprint);
                 let rows = self.resume_portal(name, running, rows_max).await?;
                 if let Some(fingerprint) = fingerprint {
@@ -116,8 +118,16 @@ impl<S: Stream> Connection<S> {
                 self.note_end(began, done.as_ref().ok().copied());
                 done.map(drop)
             }
-            // Let the session report the unknown portal.
-            None => self.start(name, &[], rows_max).await.map(drop),
+            // After an error and ROLLBACK TO, only the session knows the portal.
+            None => {
+                let formats = self
+                    .session
+                    .describe_portal(name)?
+                    .map(|(_, formats)| formats);
+                self.start(name, &formats.unwrap_or_default(), rows_max)
+                    .await
+                    .map(drop)
+            }
         }
     }
 
