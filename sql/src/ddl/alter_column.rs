@@ -71,9 +71,8 @@ fn no_assignment_cast(ty: PgType, column: &str, using: bool, scope: &dyn UserTyp
 }
 
 fn using_on_generated(column: &str) -> SqlError {
-    const INVALID_COLUMN_DEFINITION: SqlState = SqlState(*b"42611");
     let message = "cannot specify USING when altering type of generated column";
-    SqlError::new(INVALID_COLUMN_DEFINITION, message)
+    SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
         .with_detail(format!("Column \"{column}\" is a generated column."))
 }
 
