@@ -22,6 +22,7 @@ const REPEATING: &[&str] = &[
     "CASE @ WHEN 2 THEN 2 WHEN 1 THEN 1 END",
     "nullif(@, 0)",
     "((@, 1) < (1, 2))::int",
+    "((@, 1) BETWEEN (0, 0) AND (1, 2))::int",
     "((@, 1) IN ((2, 2), (1, 1)))::int",
     "((1, 1) = (SELECT @, 1))::int",
     "(SELECT mode() WITHIN GROUP (ORDER BY @) FROM one)",

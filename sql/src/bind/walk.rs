@@ -230,6 +230,23 @@ pub(crate) fn every_rel_mut(rel: &mut Rel, f: &mut dyn FnMut(&mut Rel) -> bool) 
     });
 }
 
+/// Whether a subquery of an expression reads a CTE.
+pub(crate) fn reads_cte(e: &Expr, cte: u32) -> bool {
+    fn in_rel(rel: &Rel, cte: u32) -> bool {
+        let mut own = matches!(rel, Rel::CteRef { cte: read, .. } if *read == cte);
+        let mut below = false;
+        crate::parse::depth::with_stack(|| {
+            parts(rel, &mut |e| own |= reads_cte(e, cte), &mut |input| {
+                below |= in_rel(input, cte);
+            });
+        });
+        own || below
+    }
+    let mut found = matches!(e, Expr::Subquery(query) if in_rel(&query.rel, cte));
+    children(e, &mut |child| found |= reads_cte(child, cte));
+    found
+}
+
 /// Number of the expressions and operators in an expression, those of its subqueries included.
 pub(crate) fn node_count(e: &Expr) -> usize {
     fn of_rel(rel: &Rel) -> usize {

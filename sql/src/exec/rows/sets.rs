@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use crate::bind::tree::{Expr, SetOp, SortKey};
+use crate::bind::walk::reads_cte;
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit;
 use crate::plan::node::{Op, Plan};
@@ -13,10 +14,13 @@ use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 use crate::exec::rows::row_filter::{RowFilter, row_key};
 
+/// Whether a plan maps the rows of a CTE one to one, and reads it nowhere else.
 fn is_use_of(plan: &Plan, cte: u32) -> bool {
     match &plan.op {
         Op::CteRef { cte: used, .. } => *used == cte,
-        Op::Project { input, .. } => is_use_of(input, cte),
+        Op::Project { input, exprs } => {
+            is_use_of(input, cte) && !exprs.iter().any(|e| reads_cte(e, cte))
+        }
         _ => false,
     }
 }
@@ -168,7 +172,7 @@ impl Executor {
         else {
             return Ok(usize::MAX);
         };
-        if !is_use_of(input, cte) {
+        if !is_use_of(input, cte) || limit.iter().chain(offset).any(|e| reads_cte(e, cte)) {
             return Ok(usize::MAX);
         }
         let (limit, offset) = self

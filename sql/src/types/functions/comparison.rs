@@ -10,10 +10,13 @@ use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::{Comparison, EvalContext, ScalarFn};
 
-/// Order of two arguments; dates, timestamps and timestamptzs compare with each other.
 fn order(cx: &dyn EvalContext, args: &[Datum]) -> Result<Ordering, SqlError> {
-    let (a, b) = (args.datum(0), args.datum(1));
-    Ok(match (a, b) {
+    Ok(compare_operands(args.datum(0), args.datum(1), cx))
+}
+
+/// Order of an operator's operands; dates, timestamps and timestamptzs compare with each other.
+pub(crate) fn compare_operands(a: &Datum, b: &Datum, cx: &dyn EvalContext) -> Ordering {
+    match (a, b) {
         (Datum::Date(_), Datum::Timestamp(_) | Datum::Timestamptz(_))
         | (Datum::Timestamp(_), Datum::Date(_) | Datum::Timestamptz(_))
         | (Datum::Timestamptz(_), Datum::Date(_) | Datum::Timestamp(_)) => {
@@ -21,7 +24,7 @@ fn order(cx: &dyn EvalContext, args: &[Datum]) -> Result<Ordering, SqlError> {
             instant(cx, a, zoned).cmp(&instant(cx, b, zoned))
         }
         _ => compare(a, b),
-    })
+    }
 }
 
 /// Compares two `bpchar` values, ignoring trailing blanks.

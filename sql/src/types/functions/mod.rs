@@ -7,7 +7,7 @@ mod array;
 mod array_sets;
 mod cast;
 mod cluster;
-mod comparison;
+pub(super) mod comparison;
 mod datetime;
 mod float;
 mod formatting;
