@@ -30,7 +30,8 @@ impl FlushSpace {
         }
     }
 
-    fn lacks(&self, bytes: u64) -> bool {
+    /// Whether less than `bytes` is free now.
+    pub(crate) fn lacks(&self, bytes: u64) -> bool {
         (self.free_bytes)().is_some_and(|free| free < bytes)
     }
 

@@ -349,6 +349,13 @@ impl FjallEngine {
         snapshots.get_seqno_safe_to_gc() + 1
     }
 
+    /// Whether the memtables fit on the disk now; another program may have filled it since the last sample.
+    fn flush_fits(&self) -> bool {
+        !self
+            .flushes
+            .lacks(self.database.write_buffer_size() + MEMTABLE_SLACK)
+    }
+
     /// Writes the memtables to tables, and waits for that.
     fn flush_memtables(&self) -> Result<(), Error> {
         let Spaces { kv, history, meta } = &self.spaces;
@@ -494,6 +501,9 @@ impl Engine for FjallEngine {
         if !self.shadowed.is_worth_a_flush(rows) || self.may_stall() || self.is_behind() {
             return Ok(false);
         }
+        if !self.flush_fits() {
+            return Ok(false);
+        }
         // The flush drops entries below the watermark, and may start before fjall has renewed that.
         self.oldest_snapshot();
         let sealed = rows.rotate_memtable();
@@ -505,7 +515,7 @@ impl Engine for FjallEngine {
     }
 
     fn release_memtables(&self) -> Result<(), Error> {
-        if self.database.write_buffer_size() < RELEASED_BYTES_MIN {
+        if self.database.write_buffer_size() < RELEASED_BYTES_MIN || !self.flush_fits() {
             return Ok(());
         }
         self.flush_memtables()
@@ -711,6 +721,20 @@ mod tests {
         assert!(wait_for(Duration::from_secs(30), || files() == 1));
         assert_eq!(after.get(Space::Kv, &[7]).unwrap().unwrap(), vec![2]);
         assert_eq!(engine.database.seqno(), next_write);
+    }
+
+    #[test]
+    fn an_optional_flush_is_skipped_on_a_disk_that_has_just_filled() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        let mut batch = WriteBatch::default();
+        batch.put(Space::Kv, vec![1], vec![1; 5 << 20]);
+        engine.write(batch).unwrap();
+        for free in [0, u64::MAX] {
+            engine.flushes = FlushSpace::new(move || Some(free));
+            engine.release_memtables().unwrap();
+            assert_eq!(engine.file_bytes(Space::Kv) > 0, free > 0);
+        }
     }
 
     #[test]
