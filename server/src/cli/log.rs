@@ -75,6 +75,17 @@ pub(super) fn start(format: LogFormat, is_quiet: bool) {
     }
 }
 
+/// The system's message, if the event is fjall's debug output of an I/O error.
+fn store_io_error(event: &Event<'_>) -> Option<String> {
+    if event.metadata().target() != "log" {
+        return None;
+    }
+    let mut text = String::new();
+    event.record(&mut |_: &Field, value: &dyn fmt::Debug| text += &format!("{value:?}"));
+    let (_, os_error) = text.split_once("Os { code: ")?;
+    os_error.split('"').nth(1).map(str::to_owned)
+}
+
 /// `time LEVEL component: message fields`
 struct Text;
 
@@ -96,7 +107,10 @@ where
         let component = known.map_or(target, |(_, component)| component);
         SystemTime.format_time(&mut line)?;
         write!(line, " {level:>5} {component}: ")?;
-        context.format_fields(line.by_ref(), event)?;
+        match store_io_error(event) {
+            Some(cause) => write!(line, "the store could not access its files: {cause}")?,
+            None => context.format_fields(line.by_ref(), event)?,
+        }
         writeln!(line)
     }
 }
@@ -134,7 +148,12 @@ impl<S: Subscriber> Layer<S> for Repeats {
             return true;
         }
         let mut line = DefaultHasher::new();
-        event.record(&mut |_: &Field, value: &dyn fmt::Debug| format!("{value:?}").hash(&mut line));
+        match store_io_error(event) {
+            Some(cause) => cause.hash(&mut line),
+            None => event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
+                format!("{value:?}").hash(&mut line)
+            }),
+        }
         self.is_new(line.finish(), Instant::now())
     }
 }
@@ -142,6 +161,23 @@ impl<S: Subscriber> Layer<S> for Repeats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_io_error_of_the_store_is_one_plain_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = tracing_subscriber::fmt().with_writer(file.reopen().unwrap());
+        let log = log.event_format(Text).finish().with(Repeats::default());
+        tracing::subscriber::with_default(log, || {
+            let error = std::io::Error::from_raw_os_error(28);
+            tracing::error!(target: "log", "Flush error: Io({error:?})");
+            tracing::error!(target: "log", "Worker #3 crashed: Storage(Io({error:?}))");
+        });
+        let lines = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(
+            lines.split_once(' ').unwrap().1,
+            "ERROR storage: the store could not access its files: No space left on device\n"
+        );
+    }
 
     #[test]
     fn a_repeated_line_is_logged_once_a_minute() {
