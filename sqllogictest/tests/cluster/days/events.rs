@@ -131,30 +131,15 @@ fn drain(day: &mut Day<'_>) {
 
 fn fill_one_disk(day: &mut Day<'_>) {
     let chosen = day.choose();
-    let machines = &mut day.site.machines;
-    let sentence = format!(
-        "the disk of {} is full, and writes go on",
-        machines[chosen].name
-    );
+    let machine = &day.site.machines[chosen];
+    let sentence = format!("the disk of {} is full, and writes go on", machine.name);
     crate::wait_for(&sentence, || {
         // The program also takes the space that the node frees meanwhile.
-        machines[chosen].disk.fill().unwrap();
-        match machines[chosen].node.is_alive() {
-            true => machines[0].ask(&["node", "status"]),
-            false => sentence.clone(),
-        }
+        machine.disk.fill().unwrap();
+        day.site.machines[0].ask(&["node", "status"])
     });
     day.write_on();
-    let machine = &mut day.site.machines[chosen];
-    machine.disk.free().unwrap();
-    // A documented limit: a node ends if the last byte goes during a flush. It says so, and starts again.
-    if !machine.node.is_alive() {
-        let log = machine.node.log_tail();
-        let advice = "Make room on the disk or repair it, then start the node again";
-        assert!(log.contains(advice), "{log}");
-        println!("    {} ended, and is started again", machine.name);
-        machine.node.start_again().unwrap();
-    }
+    day.site.machines[chosen].disk.free().unwrap();
 }
 
 fn fill_with_rows(day: &mut Day<'_>) {

@@ -141,15 +141,7 @@ impl Site {
     pub(super) fn finish(mut self) {
         let addresses: Vec<_> = self.machines.iter().map(|of| of.node.address()).collect();
         self.clients.check(&addresses);
-        // The two lines of a node that another program's files have ended.
-        let logs = self
-            .logs()
-            .replace(
-                "ERROR storage: the store could not access its files: No space left",
-                "",
-            )
-            .replace("ERROR storage: this node ends, as its store has failed", "");
-        assert_no_insides(&logs);
+        assert_no_insides(&self.logs());
     }
 }
 
