@@ -1,4 +1,5 @@
-//! Aggregate calls and GROUPING.
+//! Binds aggregate calls and GROUPING. Also builds the sort keys of every ORDER BY, and checks that a type
+//! has an ordering or an equality.
 
 use sqlparser::ast::OrderByExpr;
 
@@ -21,7 +22,7 @@ fn is_ordered_set(name: &str) -> bool {
 }
 
 impl Binder<'_> {
-    /// Keys of an ORDER BY that takes expressions only.
+    /// Binds the ORDER BY of a call or window, whose keys cannot name an output column by alias or number.
     pub(crate) fn plain_order(
         &mut self,
         keys: &[OrderByExpr],
@@ -115,7 +116,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let position = parts.position;
-        // In a clause that forbids aggregates, its restrictions on the arguments are reported first.
+        // In WHERE, HAVING and the like, an error about a call among the arguments names that clause.
         let within = match level.clause.get() {
             outer @ (Clause::Plain(_) | Clause::Grouped(_)) => outer,
             _ => Clause::Aggregate,
@@ -302,7 +303,8 @@ impl Binder<'_> {
             .map(Some)
     }
 
-    /// Resolves an aggregate by name and argument types.
+    /// Resolves an aggregate or window function; returns it, the coerced arguments and the result type.
+    /// `positions` and `position` locate the arguments and the call in the statement, for errors.
     pub(crate) fn resolve_aggregate(
         &mut self,
         name: &str,

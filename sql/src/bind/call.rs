@@ -1,4 +1,5 @@
-//! Calls: scalar and set-returning functions, and the forms that look like functions.
+//! Binds calls of scalar and set-returning functions, and forms that look like calls (COALESCE, NULLIF,
+//! CURRENT_DATE); dispatches aggregate and window calls. Also checks collation names.
 
 use sqlparser::ast::{
     Expr as Ast, Function as AstFunction, FunctionArg, FunctionArgExpr, FunctionArgOperator,
@@ -17,7 +18,7 @@ use crate::parse::lexer::char_position;
 use crate::types::registry::{FunctionBody, registry};
 use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
-/// The clauses of a call; each is either consumed or rejected.
+/// The syntax of a call, split into its name, arguments and clauses.
 pub(crate) struct CallParts<'q> {
     pub(crate) name: String,
     pub(crate) position: usize,
@@ -77,7 +78,8 @@ fn type_of(arg: &Expr) -> Expr {
     }
 }
 
-/// The function's folded name as the registry has it, and its position.
+/// The function's name in the registry of built-in functions, and its position in the statement. The name
+/// includes the schema unless that is `pg_catalog` or `information_schema`.
 pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlError> {
     let parts: Vec<_> = name.0.iter().filter_map(|p| p.as_ident()).collect();
     let position = parts.first().map_or(0, |i| char_position(i.span.start));
@@ -170,6 +172,7 @@ const PARAMETER_NAMES: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// An omitted argument of `make_interval`. Its address distinguishes it from a written 0.
 static ZERO: std::sync::LazyLock<Ast> = std::sync::LazyLock::new(|| {
     Ast::Value(sqlparser::ast::Value::Number("0".to_owned(), false).with_empty_span())
 });
@@ -210,6 +213,7 @@ fn push_named<'q>(name: &str, e: &'q Ast, out: &mut CallParts<'q>) -> Result<(),
     Ok(())
 }
 
+/// Adds an argument to `out`. The parser encodes `VARIADIC x` as a named argument with the operator `Value`.
 fn push_argument<'q>(a: &'q FunctionArg, out: &mut CallParts<'q>) -> Result<(), SqlError> {
     match a {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(_)) if out.named => {
@@ -433,7 +437,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// Binds SQL value functions such as CURRENT_DATE.
+    /// Binds SQL value functions such as CURRENT_DATE; `None` for any other call.
     fn keyword_function(
         &mut self,
         f: &AstFunction,
@@ -520,12 +524,12 @@ impl Binder<'_> {
         let value = match &test {
             Expr::Call { args, .. } => match args.first() {
                 // Trailing blanks are trimmed for the comparison only.
-                Some(taken)
-                    if left_ty.typmod == KEEPS_BLANKS_TYPMOD && taken.ty().oid == left_ty.oid =>
+                Some(input)
+                    if left_ty.typmod == KEEPS_BLANKS_TYPMOD && input.ty().oid == left_ty.oid =>
                 {
                     left
                 }
-                Some(taken) => taken.clone(),
+                Some(input) => input.clone(),
                 None => left,
             },
             // The call was constant-folded.
@@ -535,7 +539,7 @@ impl Binder<'_> {
             {
                 any if is_polymorphic(any) => self.resolve_unknown(left)?,
                 same if same == left_ty.oid => left,
-                taken => self.coerce(left, PgType::new(taken), Context::Implicit, pa)?,
+                input => self.coerce(left, PgType::new(input), Context::Implicit, pa)?,
             },
         };
         let ty = if value.ty().oid == left_ty.oid {
@@ -574,7 +578,8 @@ fn expand_variadic(mut args: Vec<Expr>, position: usize) -> Result<Vec<Expr>, Sq
     Ok(args)
 }
 
-/// Rejects set-returning functions in conditional expressions, since they are evaluated unconditionally.
+/// Rejects set-returning functions among the operands of CASE or COALESCE (`what`): such a function is
+/// evaluated before the expression around it, even if its branch is not taken.
 pub(crate) fn refuse_set_returning(
     args: &[Expr],
     what: &str,

@@ -1,5 +1,8 @@
-//! Binds casts and string literals. For a view, it also notes the edits of its text that replace user-defined
-//! types and their constants by [references](crate::types::reference): spellings that no rename changes.
+//! Binds casts and string literals.
+//!
+//! A view is stored as SQL text, which must stay valid when a type or an enum label is renamed. For CREATE
+//! VIEW this file therefore records edits of that text, which replace user-defined types and their constants
+//! by [references](crate::types::reference): spellings with the type's OID and the value's stored bytes.
 
 use std::sync::Arc;
 
@@ -66,7 +69,7 @@ impl Binder<'_> {
         ty: &DataType,
         value: &ValueWithSpan,
     ) -> Result<Expr, SqlError> {
-        // The constant's reference includes its type.
+        // A view's text drops the type name: the reference that replaces the literal has its own cast.
         let target = self.cast_target(ty, false)?;
         let text = self.value(value)?;
         self.coerce(
@@ -78,8 +81,8 @@ impl Binder<'_> {
     }
 
     /// Resolves the type of a cast. In a view's text, the name of a user-defined type is replaced by its
-    /// reference if `keeps_name`, and else removed.
-    fn cast_target(&mut self, ty: &DataType, keeps_name: bool) -> Result<PgType, SqlError> {
+    /// reference if `writes_reference`, and else removed.
+    fn cast_target(&mut self, ty: &DataType, writes_reference: bool) -> Result<PgType, SqlError> {
         let target = resolve_type(ty, self)?;
         let Some(element) = target.oid.user_element() else {
             return Ok(target);
@@ -90,7 +93,7 @@ impl Binder<'_> {
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
             let stored = reference::type_name(PgType::new(type_named(name, self)?));
-            let text = keeps_name.then(|| format!("{stored}.{}", names::quote(&last.value)));
+            let text = writes_reference.then(|| format!("{stored}.{}", names::quote(&last.value)));
             self.note_edit(
                 names::position(name),
                 char_position(last.span.end),
@@ -109,7 +112,8 @@ impl Binder<'_> {
         Expr::Const(Datum::Text(text), PgType::new(Oid::UNKNOWN))
     }
 
-    /// Notes that the literal whose text [`Self::string`] allocated has become `value`.
+    /// In a view's text, replaces a literal that was read as `value` of a user-defined type by its reference.
+    /// The literal is identified by the address of `text`, which [`Self::string`] allocated.
     pub(super) fn note_constant(&mut self, text: &Arc<str>, value: &Datum, ty: PgType) {
         if let Some(desc) = ty
             .oid

@@ -1,4 +1,7 @@
 //! Casts and common types, by the rules of PostgreSQL's parse_coerce.c.
+//!
+//! Unlike in PostgreSQL, a `char(n)` datum has no trailing blanks: it is padded on output, by its typmod.
+//! Where no one width fits all values, they include their blanks, and the typmod is `KEEPS_BLANKS_TYPMOD`.
 
 use super::context::Binder;
 use super::tree::{CastKind, Expr};
@@ -132,8 +135,8 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
     None
 }
 
-/// A cast to `bpchar` that removes trailing blanks, as the cast from it does: kernels, hashes and keys
-/// compare such values by their bytes.
+/// Makes a binary-coercible cast to `bpchar` remove trailing blanks, by using the function of the cast from
+/// `bpchar` to `text`. Comparisons, hashes and index keys use the bytes, so the blanks would count.
 fn trimming_cast(kind: CastKind) -> CastKind {
     match kind {
         CastKind::Binary => pathway(Oid::BPCHAR, Oid::TEXT, Context::Implicit).unwrap_or(kind),
@@ -315,7 +318,7 @@ impl Binder<'_> {
             return Ok(Expr::Const(value, target));
         }
         if !self.fold {
-            // A stored expression shows the typmod only if it was explicit.
+            // Text to be stored prints the typmod only if it is explicit, so the cast stays a node.
             let value = Expr::Const(value, PgType::new(target.oid));
             return self.apply_typmod(value, target, explicit);
         }
@@ -359,7 +362,7 @@ impl Binder<'_> {
         Ok(e)
     }
 
-    /// Selects the common type, as select_common_type does.
+    /// Selects the common type, as select_common_type does. `what` names the construct (UNION) in the error.
     pub(crate) fn common_type(
         &self,
         types: &[Oid],
@@ -415,7 +418,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The common modifier of expressions of one type.
+    /// The typmod of a result of type `ty` that takes its values from `exprs`.
     pub(crate) fn common_typmod(exprs: &[&Expr], ty: Oid) -> i32 {
         let mut out = None;
         for e in exprs {
@@ -498,7 +501,7 @@ fn fits_polymorphic(from: Oid, to: Oid) -> bool {
     }
 }
 
-/// `42846`
+/// The error `42846`. `scope` supplies the names of user-defined types.
 pub(crate) fn cannot_cast(from: Oid, to: Oid, position: usize, scope: &dyn UserTypes) -> SqlError {
     SqlError::new(
         SqlState::CANNOT_COERCE,

@@ -15,6 +15,7 @@ use crate::parse::lexer::char_position;
 use crate::parse::statement::{ConflictTarget, OnConflict as AstConflict};
 
 impl Binder<'_> {
+    /// Binds the clause. `columns` are those of the proposed row (`excluded`), each with its position in `t`.
     pub(super) fn on_conflict(
         &mut self,
         t: &Arc<TableDesc>,
@@ -77,8 +78,9 @@ impl Binder<'_> {
         })
     }
 
-    /// Infers the unique indexes of a conflict target. Its WHERE selects among partial indexes, which are not
-    /// supported; a full index satisfies any predicate, as in PostgreSQL.
+    /// Infers the unique indexes of a conflict target. Without a target the list is empty, which means any
+    /// unique index. The target's WHERE is checked and has no effect: it selects among partial indexes, which
+    /// are not supported, and a full index satisfies any predicate, as in PostgreSQL.
     fn arbiters(
         &mut self,
         t: &Arc<TableDesc>,
@@ -143,10 +145,10 @@ impl Binder<'_> {
                     .iter()
                     .filter(|i| i.is_unique())
                     .filter(|i| {
-                        let mut own: Vec<usize> = i.columns.iter().map(|c| c.column).collect();
-                        own.sort_unstable();
-                        own.dedup();
-                        own == positions
+                        let mut indexed: Vec<usize> = i.columns.iter().map(|c| c.column).collect();
+                        indexed.sort_unstable();
+                        indexed.dedup();
+                        indexed == positions
                     })
                     .map(Arc::clone)
                     .collect();

@@ -38,7 +38,7 @@ pub struct BindContext<'a> {
     pub search_path: &'a [String],
     /// Declared types of the parameters; `Oid::INVALID` or `UNKNOWN` is to be inferred.
     pub params: &'a [Oid],
-    /// The session, for the input of constants.
+    /// The session's state (time zone, DateStyle), for parsing literals and folding constants.
     pub eval: &'a dyn EvalContext,
     /// Looks up a virtual table by schema and name.
     pub virtual_table: fn(&str, &str) -> Option<&'static VirtualTable>,
@@ -60,11 +60,13 @@ pub struct Binder<'a> {
     pub(crate) locked: LockedItems,
     /// The statement locks rows somewhere.
     pub(crate) takes_locks: bool,
-    /// Id of the most recent FROM clause.
+    /// Id of the most recent FROM clause. The ids tell apart the LATERAL scopes of nested FROM clauses.
     pub(crate) last_from_id: u32,
-    /// Replacements in a view's text before it is stored: start, end, text. `None` unless a view is defined.
+    /// While a view is being defined: the replacements to make in its text before it is stored, such as
+    /// schema-qualified names. Each has a start and an end (character positions) and the new text.
     pub(crate) view_edits: Option<Vec<(usize, usize, String)>>,
-    /// The `regclass` literals of stored text: relation, literal and position.
+    /// The literals of a view's text that name a relation, as in `nextval('s')`: its OID, the quoted literal
+    /// and the literal's position.
     pub(crate) regclass_literals: Vec<(Oid, String, usize)>,
     /// Checks for cancellation periodically during binding.
     pub(crate) steps: InterruptCounter,
@@ -72,17 +74,17 @@ pub struct Binder<'a> {
     pub(crate) has_long_call: Cell<bool>,
     /// How many views are being expanded.
     pub(crate) view_depth: usize,
-    /// Counts copies and view expansions against their limits.
+    /// Limits the growth of the bound tree through repeated operands (as in BETWEEN) and expanded views.
     pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
     pub(crate) records: HashMap<ColId, RecordFields>,
-    /// The `tableoid` columns reserved for scans.
+    /// A `tableoid` column for each scan; only those that the statement references are added to the tree.
     pub(crate) table_oids: TableOids,
     /// Marker columns that show whether an outer join matched a row.
     pub(crate) presences: Presences,
     /// Tables and views referenced, directly or indirectly; `None` if one is a virtual catalog table.
     pub(crate) referenced_tables: RefCell<Option<BTreeSet<Oid>>>,
-    /// The indexes of the primary keys that let a column stay out of GROUP BY.
+    /// The OIDs of the primary key indexes that let a column stay out of GROUP BY. A view depends on them.
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
     pub(crate) named_types: BTreeSet<Oid>,
@@ -188,7 +190,8 @@ impl<'a> Binder<'a> {
             .collect()
     }
 
-    /// Binds an expression without column references and coerces it (EXECUTE arguments, DEFAULT).
+    /// Binds an expression without column references (EXECUTE arguments, DEFAULT). `target` is the type to
+    /// coerce it to, and the column or parameter that receives it. `clause` names the clause in errors.
     pub fn standalone(
         &mut self,
         e: &ast::Expr,
@@ -207,7 +210,8 @@ impl<'a> Binder<'a> {
         })
     }
 
-    /// Binds an expression over the given columns, by their names.
+    /// Binds an expression that may name `columns`, also qualified by `table`. `clause` names the clause in
+    /// errors such as "aggregate functions are not allowed in ...".
     pub fn over_columns(
         &mut self,
         e: &ast::Expr,

@@ -22,9 +22,11 @@ pub(crate) struct CteEntry {
     id: u32,
     /// Names and types; none while the non-recursive part is being bound.
     columns: Option<Vec<(Arc<str>, PgType)>>,
-    /// References bound so far; those of its second term show that it is recursive.
+    /// References bound so far. One within the right side of its own UNION makes the CTE recursive.
     uses: usize,
+    /// `None` until it is bound.
     query: Option<Rel>,
+    /// The output of `query`, before the CTE's column list renames it.
     query_columns: Vec<Column>,
     /// The recursive term, and whether it follows UNION ALL; `query` is then the non-recursive term.
     recursive: Option<(Rel, bool)>,
@@ -196,7 +198,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Binds the two terms of the last WITH query, of which the second may refer to it.
+    /// Binds both sides of the UNION of the last entry of `ctes`; `right` may refer to that CTE.
     fn bind_union(
         &mut self,
         alias: &TableAlias,
@@ -289,7 +291,7 @@ impl Binder<'_> {
         for _ in 0..count {
             let Some(entry) = self.ctes.pop() else { break };
             let Some(query) = entry.query else { continue };
-            // Each query costs a pass over the tree, and makes it deeper.
+            // Each CTE costs a pass over the tree and deepens it, so check cancellation and depth.
             crate::interrupt::check()?;
             super::size::check_depth(&rel)?;
             // Recount the references: expressions may have been copied or eliminated.

@@ -56,6 +56,7 @@ impl Printer<'_> {
         Ok(parts.join(separator))
     }
 
+    /// Prints the operands of AND or OR.
     fn junction(&self, items: &[Expr], separator: &str) -> Result<String, SqlError> {
         let parts = items
             .iter()
@@ -217,6 +218,7 @@ impl Printer<'_> {
         ))
     }
 
+    /// Prints a cast, or only `arg` unless `explicit`. [`Self::operand`] sets that for implicit casts too.
     fn cast(
         &self,
         arg: &Expr,

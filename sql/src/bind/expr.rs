@@ -190,6 +190,7 @@ impl Binder<'_> {
         Ok(Expr::Const(value, ty))
     }
 
+    /// Binds `whole`, which is `left op right`. The parser encodes all operators but AND and OR as custom.
     fn binary(
         &mut self,
         whole: &Ast,
@@ -256,6 +257,7 @@ impl Binder<'_> {
         })
     }
 
+    /// `IS [NOT] TRUE`, `FALSE` or, if `value` is `None`, `UNKNOWN`. `what` names the test in errors.
     fn boolean_test(
         &mut self,
         e: &Ast,
@@ -273,6 +275,7 @@ impl Binder<'_> {
         })
     }
 
+    /// `a IS DISTINCT FROM b`, or `IS NOT DISTINCT FROM` if `negated`.
     fn distinct(
         &mut self,
         a: &Ast,
@@ -339,11 +342,11 @@ impl Binder<'_> {
                     negated,
                 })
             }
-            // Two constants.
+            // The comparison of two constants was folded.
             Expr::Const(Datum::Bool(equal), ty) => {
                 Ok(Expr::Const(Datum::Bool(equal == negated), ty))
             }
-            // One or both of them are NULL.
+            // It was folded to NULL, so one or both constants are NULL.
             Expr::Const(_, ty) => Ok(Expr::Const(Datum::Bool(are_null == negated), ty)),
             _ => Err(SqlError::internal("equality is not a call")),
         }
@@ -370,10 +373,10 @@ impl Binder<'_> {
         let value = self.expr(e, level)?;
         let low_bound = self.expr(low, level)?;
         let high_bound = self.expr(high, level)?;
-        let places = |b: &Ast| [at, at, position_of(b)];
+        let positions = |b: &Ast| [at, at, position_of(b)];
         let copy = self.copy(&value)?;
-        let first = self.apply_operator(low_operator, Some(copy), low_bound, places(low))?;
-        let second = self.apply_operator(high_operator, Some(value), high_bound, places(high))?;
+        let first = self.apply_operator(low_operator, Some(copy), low_bound, positions(low))?;
+        let second = self.apply_operator(high_operator, Some(value), high_bound, positions(high))?;
         Ok(junction(vec![first, second]))
     }
 
@@ -430,6 +433,7 @@ impl Binder<'_> {
         })
     }
 
+    /// `ARRAY[items]`. `element` is the element type that an enclosing cast prescribes.
     pub(super) fn array(
         &mut self,
         items: &[Ast],
@@ -683,7 +687,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let at = char_position(name.span.start);
-        // The row of a table, by its alias.
+        // `(alias).column`. The whole row is a `Row`, wrapped in a `Case` if an outer join can null it.
         let table = match root {
             Ast::Nested(inner) => match &**inner {
                 Ast::Identifier(i) => Some(i),

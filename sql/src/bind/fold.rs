@@ -68,7 +68,8 @@ fn sets_used(tree: &Rel) -> Vec<ColId> {
     sets.iter().map(|(_, _, c)| c.id).filter(used).collect()
 }
 
-/// Removes the set-returning functions whose references were folded away.
+/// Removes the set-returning functions whose references were folded away. `before` is the result of
+/// [`sets_used`] before folding.
 fn drop_unused_set_calls(tree: &mut Rel, before: &[ColId]) {
     if before.is_empty() {
         return;
@@ -109,7 +110,7 @@ fn is_null(e: &Expr) -> bool {
     matches!(e, Expr::Const(Datum::Null, _))
 }
 
-/// The value of a constant boolean.
+/// The value of a constant boolean: `Some(None)` for NULL, `None` if it is not a constant.
 fn constant_bool(e: &Expr) -> Option<Option<bool>> {
     match e {
         Expr::Const(Datum::Bool(b), _) => Some(Some(*b)),
@@ -153,7 +154,8 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
     }
 }
 
-/// Simplifies AND (`decides` is false) or OR (`decides` is true).
+/// Simplifies AND or OR. `decides` is the value with which one operand determines the result: false for AND,
+/// true for OR.
 fn junction(items: &mut Vec<Expr>, decides: bool) -> Option<Expr> {
     if items
         .iter()

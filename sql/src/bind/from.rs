@@ -20,11 +20,13 @@ use crate::parse::lexer::char_position;
 use crate::types::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// Maximum nesting depth of views.
-const VIEWS_MAX: usize = 60;
+const VIEW_DEPTH_MAX: usize = 60;
 
 /// The relation that a name in FROM resolves to.
 pub(crate) enum Relation {
+    /// A table, a view, or a sequence presented as a view.
     Table(Arc<TableDesc>),
+    /// A system table or view, such as `pg_class`, whose rows are computed when it is read.
     Virtual(&'static VirtualTable),
 }
 
@@ -45,7 +47,7 @@ pub(crate) fn name_parts(name: &ObjectName) -> Result<(Option<&str>, &Ident), Sq
     }
 }
 
-/// The enclosing level that is visible to a non-LATERAL query.
+/// The scope that a non-LATERAL item sees: skips the levels that expose the earlier items of its own FROM.
 fn non_lateral_level<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
     let mut current = level;
     let from_id = level.lateral_from_id;
@@ -66,7 +68,7 @@ impl Binder<'_> {
         self.join_list(self.last_from_id, items, parent)
     }
 
-    /// The other tables of an UPDATE or DELETE, joined.
+    /// The items of `UPDATE ... FROM` or `DELETE ... USING`, joined. They may not reference `target`.
     pub(crate) fn additional_tables(
         &mut self,
         target: &Namespace,
@@ -154,6 +156,7 @@ impl Binder<'_> {
         Ok((rel, ns))
     }
 
+    /// Binds ON, USING or NATURAL; returns the join condition and the namespace of the join.
     fn constraint(
         &mut self,
         constraint: &JoinConstraint,
@@ -171,7 +174,7 @@ impl Binder<'_> {
             JoinConstraint::On(e) => {
                 let mut ns = left.clone();
                 ns.add(right)?;
-                // FROM items before a parenthesized join are visible to LATERAL items only.
+                // ON sees the two sides and enclosing queries, but no earlier item of this FROM.
                 let level = Level::new(ns, non_lateral_level(outer));
                 level.clause.set(Clause::Plain("JOIN conditions"));
                 let bound = self.expr(e, &level)?;
@@ -255,9 +258,9 @@ impl Binder<'_> {
             let le = self.coerce(l.expr, target, Context::Implicit, at)?;
             let re = self.coerce(r.expr, target, Context::Implicit, at)?;
             // In an inner join both sides are equal, so use the one that needs no cast.
-            let right_kept = rt == common && lt != common;
+            let only_left_needs_cast = rt == common && lt != common;
             let (expr, origin) = match kind {
-                JoinKind::Inner if right_kept => (re, r.origin),
+                JoinKind::Inner if only_left_needs_cast => (re, r.origin),
                 JoinKind::Inner | JoinKind::Left => (le, l.origin.filter(|_| lt == common)),
                 JoinKind::Right => (re, r.origin.filter(|_| rt == common)),
                 JoinKind::Full => (Expr::Coalesce(vec![le, re], common), None),
@@ -515,7 +518,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Reserves `tableoid` for the single table of a namespace.
+    /// Makes `tableoid` resolvable for the single table of `ns`. If the statement uses it, it is later added
+    /// above the scan, which is identified by the first of its `columns`.
     fn reserve_table_oid(&mut self, ns: &mut Namespace, table: Oid, columns: &[(usize, Column)]) {
         let Some((_, first)) = columns.first() else {
             return;
@@ -527,7 +531,8 @@ impl Binder<'_> {
         }
     }
 
-    /// A scan of a table, with its hidden row id if wanted.
+    /// A scan of a table. `with_row_id` adds the hidden column that keys the rows of a table created without
+    /// a primary key.
     pub(crate) fn scan(&mut self, t: &Arc<TableDesc>, with_row_id: bool) -> (Rel, NamedTable) {
         let mut columns = Vec::with_capacity(t.columns.len());
         let mut visible = Vec::with_capacity(t.columns.len());
@@ -579,7 +584,7 @@ impl Binder<'_> {
         let Some(text) = &t.view else {
             return Err(SqlError::internal("a view without a query"));
         };
-        if self.view_depth >= VIEWS_MAX {
+        if self.view_depth >= VIEW_DEPTH_MAX {
             return Err(crate::parse::depth::too_deep());
         }
         self.count_view()?;
@@ -625,7 +630,8 @@ impl Binder<'_> {
     }
 }
 
-/// Drops a typmod that not all values satisfy. char(n) keeps its typmod, which determines the padding.
+/// Gives the merged column of USING the common type `ty`, which drops a typmod that the two sides do not
+/// share. char(n) keeps its typmod, which determines the padding.
 fn relabelled(e: Expr, ty: PgType) -> Expr {
     match e {
         Expr::Column(id, own) if own.oid == ty.oid && own.oid != Oid::BPCHAR => {
@@ -635,7 +641,8 @@ fn relabelled(e: Expr, ty: PgType) -> Expr {
     }
 }
 
-/// One table of FROM under its alias.
+/// The namespace of one FROM item, under its alias or else `name`. `scalar` marks a function with one column,
+/// where the alias alone means that column and not a row.
 pub(super) fn aliased_namespace(
     name: String,
     schema: Option<String>,

@@ -19,6 +19,7 @@ use crate::types::registry::{FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
 impl Binder<'_> {
+    /// A FROM item of one row that holds `value`, the result of the scalar function named `function`.
     pub(super) fn scalar_item(
         &mut self,
         value: Expr,

@@ -23,11 +23,13 @@ const SETS_MAX: usize = 4_096;
 /// The keys of a grouped query.
 #[derive(Default)]
 pub(crate) struct Grouping {
+    /// Each grouped expression, and the column in which the aggregation outputs it.
     keys: Vec<(Expr, Column)>,
     /// The grouping sets, as indexes into `keys`; `None` for a plain GROUP BY.
     sets: Option<Vec<Vec<usize>>>,
-    /// With grouping sets: maps an output position to its grouping key. A set without the key yields NULL
-    /// there, even for a constant or if an equal column is in the set.
+    /// With grouping sets: maps a position in the select list to an index into `keys`. That item is NULL in
+    /// the rows of a set without the key. Matching by expression would not do: the item may be a constant, or
+    /// equal another item that is in the set.
     key_by_output: BTreeMap<usize, usize>,
 }
 
@@ -56,6 +58,7 @@ impl Grouping {
     }
 }
 
+/// The cross product of two lists of grouping sets: the union of each pair.
 fn product(left: Vec<Vec<usize>>, right: &[Vec<usize>]) -> Result<Vec<Vec<usize>>, SqlError> {
     if left.len().saturating_mul(right.len()) > SETS_MAX {
         return Err(SqlError::new(
@@ -79,7 +82,7 @@ fn product(left: Vec<Vec<usize>>, right: &[Vec<usize>]) -> Result<Vec<Vec<usize>
 }
 
 impl Binder<'_> {
-    /// The items of GROUP BY.
+    /// Binds the GROUP BY list `exprs`. `items` is the select list, which it may refer to by name or number.
     pub(crate) fn group_by(
         &mut self,
         exprs: &[Ast],
@@ -295,7 +298,8 @@ impl Binder<'_> {
         Ok((bound, None))
     }
 
-    /// Replaces grouped expressions with their key columns everywhere above the aggregation.
+    /// Replaces grouped expressions with their key columns everywhere above the aggregation. `items` is the
+    /// select list, `order` the sort keys with their positions in the statement, `on` the DISTINCT ON list.
     #[expect(clippy::too_many_arguments, reason = "all clauses above the grouping")]
     pub(crate) fn substitute_group_keys(
         &mut self,
@@ -435,7 +439,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The aggregation.
+    /// Builds the aggregation over `input`, taking the aggregate and GROUPING calls out of `collected`.
     pub(crate) fn aggregate(
         input: Rel,
         grouping: Grouping,
@@ -464,6 +468,8 @@ impl Binder<'_> {
     }
 }
 
+/// The error for an ungrouped column. A table's `presence` column (its match marker in an outer join) is read
+/// by whole-row references, so it is reported as `t.*`.
 fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
     let name = level
         .ns

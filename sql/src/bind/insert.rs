@@ -66,8 +66,9 @@ impl Binder<'_> {
         })
     }
 
-    /// Rows with a value for each live column. `targets` are the positions of the columns that `source`
-    /// supplies; `explicit` is whether the statement lists them.
+    /// Rows with a value for each live column, and their columns, each with its position in `t`. `source` is
+    /// `None` for DEFAULT VALUES. `targets` are the positions of the columns that `source` supplies;
+    /// `explicit` is whether the statement lists them.
     fn insert_source(
         &mut self,
         t: &Arc<TableDesc>,
@@ -151,7 +152,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// One row of VALUES as values of all live columns.
+    /// One row of VALUES as values of all live columns. Generated columns are computed later, from these.
     fn insert_row(
         &mut self,
         t: &TableDesc,
@@ -195,6 +196,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
+    /// Projects the rows of `q` to `out`: the live columns, each with its position in `t`.
     fn insert_query(
         &mut self,
         t: &TableDesc,

@@ -1,5 +1,6 @@
-//! Whole-row arguments of JSON constructors. The row is converted to a JSON object before the call, so that
-//! other nodes can evaluate it too: records are not sent between nodes.
+//! Binds the arguments of calls, and converts a whole-row argument of a JSON constructor (`to_json(t)`) to a
+//! JSON object built from its columns. Record values cannot be sent between the nodes of the cluster, so this
+//! lets other nodes evaluate the call in a distributed plan.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use crate::error::SqlError;
 use crate::types::registry::registry;
 use crate::types::{ArrayValue, Datum, Oid, PgType};
 
-/// Whether the function outputs the column names of a row. json_agg is excluded: it must distinguish rows
-/// from other JSON, and takes the names from the value.
+/// Whether the function turns a row into a JSON object. json_agg is excluded: it formats rows differently
+/// from JSON values, so it needs the record itself, which carries its column names.
 fn makes_json(name: &str) -> bool {
     matches!(
         name,
@@ -32,7 +33,7 @@ fn makes_json(name: &str) -> bool {
 }
 
 impl Binder<'_> {
-    /// Binds the arguments of a function of that name.
+    /// Binds the arguments of the function `name`; whole rows become JSON objects if it [`makes_json`].
     pub(crate) fn bind_arguments(
         &mut self,
         name: &str,

@@ -1,4 +1,5 @@
-//! Values for the leading columns of a key, given by a query (SPLIT AT).
+//! Binds the query of `ALTER TABLE | INDEX ... SPLIT AT`. Each of its rows is a point at which to split a
+//! range, given as values for the leading columns of the key.
 
 use std::sync::Arc;
 

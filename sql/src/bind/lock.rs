@@ -24,7 +24,7 @@ pub(crate) type TableKey = (Arc<TableDesc>, Vec<Column>);
 pub(crate) struct LockedItems(Vec<Option<String>>);
 
 impl LockedItems {
-    /// The items that these clauses lock.
+    /// The items that the query's locking clauses name, or all if an enclosing query locks its rows.
     pub(crate) fn of(tail: &QueryTail<'_>) -> Self {
         let named = tail
             .locks

@@ -1,5 +1,5 @@
 //! The binder: resolves names, types, operators and parameters by PostgreSQL's rules and produces the bound
-//! [`tree`]. A clause that is not consumed is an error.
+//! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 
 mod aggregate;
 mod call;

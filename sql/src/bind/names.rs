@@ -121,15 +121,17 @@ pub(crate) enum Clause {
     Aggregate,
     /// Within a window definition or the arguments of a window function: aggregates only.
     Window,
-    /// Any other clause, with its name.
+    /// Any other clause, with its name for errors: no aggregates, window or set-returning functions.
     Plain(&'static str),
 }
 
-/// The aggregate, window and set-returning calls collected at one query level.
+/// The aggregate, window and set-returning calls collected at one query level, each with the column for its
+/// result. In the bound expression, a reference to that column replaces the call.
 #[derive(Default)]
 pub(crate) struct CollectedCalls {
     pub(crate) aggregates: Vec<(AggCall, Column)>,
     pub(crate) windows: Vec<(WindowCall, Column)>,
+    /// Set-returning functions, with their arguments.
     pub(crate) set_calls: Vec<(&'static Function, Vec<Expr>, Column)>,
     /// GROUPING(...) calls: their arguments, their column and their position in the text.
     pub(crate) groupings: Vec<(Vec<Expr>, Column, usize)>,
@@ -163,11 +165,12 @@ pub(crate) struct Level<'p> {
     pub(crate) windows: &'p [NamedWindowDefinition],
     /// The columns of this level's FROM, as opposed to outer references.
     own_columns: BTreeSet<ColId>,
-    /// Column references in binding order: id, name, position. Error messages cite a column's first.
+    /// Column references in binding order: id, name, position in the statement. The error for an ungrouped
+    /// column points at the first reference to it.
     pub(crate) column_references: RefCell<Vec<(ColId, String, usize)>>,
     /// The first error in a window definition; PostgreSQL checks these after all other clauses.
     pub(crate) window_error: RefCell<Option<SqlError>>,
-    /// Whether a column was resolved here (for LATERAL).
+    /// Whether a column was resolved here. On a level for LATERAL items, that makes the join lateral.
     pub(crate) used: Cell<bool>,
     /// Id of the FROM clause, if this level only exposes names to its LATERAL items and is not a real query
     /// level.
@@ -390,7 +393,7 @@ impl<'p> Level<'p> {
         Err(self.no_table(&table.value, position))
     }
 
-    /// `42P01`, with the alias of the table if it has one.
+    /// `42P01` for an unknown qualifier. If FROM has that table under an alias, the hint names the alias.
     fn no_table(&self, name: &str, position: usize) -> SqlError {
         let mut level = Some(self);
         while let Some(l) = level {
@@ -503,6 +506,7 @@ fn ambiguous(name: &str, position: usize) -> SqlError {
     .at(position)
 }
 
+/// Whether this is one of PostgreSQL's system columns that are not supported: all but `tableoid`.
 fn is_system(name: &str) -> bool {
     matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
 }

@@ -11,12 +11,12 @@ const UNNAMED: &str = "?column?";
 /// Placeholder for the name of a subquery column that comes from `*`; no identifier contains NUL.
 const STAR_PLACEHOLDER: &str = "\0";
 
-/// Derives the column name of an expression.
+/// Derives the column name of an expression. It may be a placeholder, which [`after_binding`] resolves.
 pub(crate) fn of(e: &Expr) -> String {
     infer_name(e).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
 }
 
-/// The name, once the expression is bound.
+/// Replaces [`STAR_PLACEHOLDER`] by the name of the bound subquery's column; other names are unchanged.
 pub(crate) fn after_binding(name: &str, bound: &BoundExpr) -> Arc<str> {
     match (name, bound_column(bound)) {
         (STAR_PLACEHOLDER, Some(name)) => Arc::clone(name),
@@ -25,7 +25,8 @@ pub(crate) fn after_binding(name: &str, bound: &BoundExpr) -> Arc<str> {
     }
 }
 
-/// The name and its strength (2: from the expression; 1: from a type).
+/// The name and its strength. An enclosing cast or CASE keeps a name of strength 2 (a column, a function) and
+/// replaces one of strength 1 (a type, "case") by its own.
 fn infer_name(e: &Expr) -> Option<(String, u8)> {
     let strong = |s: &str| Some((s.to_owned(), 2));
     match e {

@@ -4,7 +4,7 @@ use sqlparser::ast::{AccessExpr, Expr, ObjectNamePart, Spanned};
 
 use crate::parse::lexer::char_position;
 
-/// The position, from 1; 0 if unknown.
+/// The position in characters, from 1; 0 if unknown.
 pub(crate) fn of(e: &Expr) -> usize {
     crate::parse::depth::with_stack(|| match e {
         Expr::Identifier(i) => char_position(i.span.start),
@@ -54,7 +54,8 @@ pub(crate) fn strip_parens(mut e: &Expr) -> &Expr {
     e
 }
 
-/// The name and position of a binary operator, as the parser encodes them.
+/// The name and position of a binary operator. The AST has no field for the position, so the parser stores
+/// `[name, position]` as the `parts` of a custom operator's name.
 pub(crate) fn of_operator(parts: &[String]) -> (String, usize) {
     let name = parts.first().cloned().unwrap_or_default();
     let position = parts.get(1).and_then(|p| p.parse().ok()).unwrap_or(0);

@@ -47,7 +47,8 @@ impl Presence {
     }
 }
 
-/// Applies `f` to a whole-row expression; the result stays NULL in unmatched rows.
+/// Replaces a whole-row expression by `f` of its fields and their names, within the [`Presence::guard`] if it
+/// has one. Other expressions are unchanged.
 pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> Expr {
     match e {
         Expr::Row(items, Some(names)) => f(items, names),
@@ -101,7 +102,7 @@ impl Presences {
             {
                 let mut input = std::mem::replace(&mut **input, Rel::Unit);
                 if reserved.used.load(Ordering::Relaxed) {
-                    // The input may have gained columns since the reservation.
+                    // Rebuild the projection: its input may have gained `tableoid` or lost other markers.
                     self.remove_unused(&mut input);
                     *rel = with_constant(input, column.clone());
                     return false;
@@ -113,7 +114,7 @@ impl Presences {
     }
 }
 
-/// All columns of a relation, and a constant.
+/// Projects all columns of `input` and, last, the marker `column` with the value true.
 fn with_constant(input: Rel, column: Column) -> Rel {
     let passed = input.output().into_iter();
     let mut exprs: Vec<(Expr, Column)> = passed.map(|c| (Expr::Column(c.id, c.ty), c)).collect();

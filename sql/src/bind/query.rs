@@ -1,4 +1,5 @@
-//! Queries: WITH, set operations, VALUES, ORDER BY and LIMIT of set operations.
+//! Binds the parts of a query around its SELECTs: the scope of WITH, set operations and VALUES with their
+//! ORDER BY, and the LIMIT and OFFSET of any query.
 
 use std::sync::Arc;
 
@@ -24,9 +25,10 @@ pub(crate) struct BoundSubquery {
     pub(crate) rel: Rel,
     /// The output columns, in order.
     pub(crate) columns: Vec<Column>,
-    /// The source table column of each output column.
+    /// The source table column of each output column: table OID and attnum.
     pub(crate) origins: Vec<Option<(Oid, i16)>>,
-    /// With [`QueryTail::is_locked`]: the keys of its tables, among the other columns of `rel`.
+    /// If an enclosing query locks its rows ([`QueryTail::is_locked`]): the key columns of its tables, which
+    /// `rel` outputs in addition to `columns`.
     pub(crate) keys: Vec<TableKey>,
 }
 
@@ -38,7 +40,7 @@ pub(crate) struct QueryTail<'q> {
     pub(crate) offset: Option<&'q Ast>,
     pub(crate) ties: bool,
     pub(crate) locks: &'q [LockClause],
-    /// The query is an item of a FROM whose rows are locked.
+    /// The query is a subquery or view in FROM that an enclosing query's FOR UPDATE or FOR SHARE covers.
     pub(crate) is_locked: bool,
     /// FETCH FIRST without a number: one row.
     pub(crate) fetches_one_row: bool,
@@ -116,7 +118,7 @@ pub(crate) struct LimitAndOffset {
     offset: Option<Expr>,
 }
 
-/// Applies LIMIT and OFFSET.
+/// Applies LIMIT and OFFSET. `keys` are those of ORDER BY, for WITH TIES.
 pub(crate) fn limit(
     rel: Rel,
     tail: &QueryTail<'_>,
@@ -230,7 +232,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Binds a subquery of an expression or of SET, whose outer references resolve in `level`.
+    /// Binds a subquery of an expression or of UPDATE's SET, whose outer references resolve in `level`.
     pub(crate) fn nested_query(
         &mut self,
         q: &Query,
@@ -265,6 +267,7 @@ impl Binder<'_> {
         self.whole_query(q, tail, parent, true)
     }
 
+    /// Like [`Self::query_with`], but rejects a WITH both before and within the parentheses of a query.
     fn whole_query(
         &mut self,
         q: &Query,
@@ -570,7 +573,7 @@ impl Binder<'_> {
         level.clause.set(Clause::Plain("VALUES"));
         let width = rows.first().map_or(0, |r| r.content.len());
         let mut by_column: Vec<Vec<Expr>> = vec![Vec::with_capacity(rows.len()); width];
-        let mut places = vec![0; width];
+        let mut positions = vec![0; width];
         for row in rows {
             if row.content.len() != width {
                 return Err(SqlError::new(
@@ -579,21 +582,21 @@ impl Binder<'_> {
                 )
                 .at(row.content.first().map_or(0, position_of)));
             }
-            for ((column, place), e) in by_column.iter_mut().zip(&mut places).zip(&row.content) {
-                if *place == 0 {
-                    *place = position_of(e);
+            for ((column, at), e) in by_column.iter_mut().zip(&mut positions).zip(&row.content) {
+                if *at == 0 {
+                    *at = position_of(e);
                 }
                 column.push(self.expr(e, &level)?);
             }
         }
         let mut out: Vec<Vec<Expr>> = (0..rows.len()).map(|_| Vec::with_capacity(width)).collect();
         let mut columns = Vec::with_capacity(width);
-        for (i, (exprs, place)) in by_column.into_iter().zip(places).enumerate() {
+        for (i, (exprs, at)) in by_column.into_iter().zip(positions).enumerate() {
             let all_unknown = exprs.iter().all(|e| e.ty().oid == Oid::UNKNOWN);
             let (exprs, ty) = if all_unknown && !resolves_unknown {
                 (exprs, PgType::new(Oid::UNKNOWN))
             } else {
-                self.unify(exprs, "VALUES", place)?
+                self.unify(exprs, "VALUES", at)?
             };
             for (row, e) in out.iter_mut().zip(exprs) {
                 row.push(e);
@@ -613,7 +616,7 @@ impl Binder<'_> {
     }
 }
 
-/// The output column that an integer constant names.
+/// The index, from 0, of the output column that `e` names by number; `None` if `e` is not a constant.
 pub(crate) fn output_position(
     e: &Ast,
     columns: usize,

@@ -1,4 +1,5 @@
 //! Operator and function overload resolution, by the rules of PostgreSQL's parse_oper.c and parse_func.c.
+//! Also coerces the arguments and builds the call, or evaluates it if they are constants.
 
 use std::sync::Arc;
 
@@ -44,8 +45,8 @@ fn keep_best<T, S: Ord>(candidates: &mut Vec<T>, score: impl Fn(&T) -> S) {
     }
 }
 
-/// The category for an unknown argument, and whether a candidate takes its preferred type. That is the string
-/// category if any candidate takes it, or else the one on which all agree.
+/// The type category for the unknown-typed argument at index `at`: string if any candidate takes a string
+/// there, or else the one on which all agree. The flag is whether one takes the category's preferred type.
 fn unknown_category(signatures: &[Vec<Oid>], at: usize) -> Option<(char, bool)> {
     let types = || signatures.iter().filter_map(|types| types.get(at).copied());
     let chosen = category(types().find(|ty| category(*ty) == 'S').or(types().next())?);
@@ -110,7 +111,7 @@ impl Binder<'_> {
         candidates.pop().filter(|_| candidates.is_empty())
     }
 
-    /// The operator, `None` if there is none for these types.
+    /// The operator, `None` if there is none for these types. `left` is `Oid::INVALID` for a prefix operator.
     pub(crate) fn find_operator(
         &self,
         name: &str,
@@ -200,7 +201,8 @@ impl Binder<'_> {
             || self.polymorphic(declared, actual, Oid::VOID).is_some()
     }
 
-    /// Resolves polymorphic types: the types of the arguments and of the result.
+    /// Resolves polymorphic types: the types of the arguments and of the result. `None` if the actual types
+    /// conflict or leave a type undetermined; the latter is tolerated if `result` is `Oid::VOID`.
     pub(crate) fn polymorphic(
         &self,
         declared: &[Oid],
@@ -210,7 +212,7 @@ impl Binder<'_> {
         let mut element: Option<Oid> = None;
         let mut array: Option<Oid> = None;
         let mut common: Vec<Oid> = Vec::new();
-        let any_common = declared.iter().any(|d| {
+        let has_anycompatible = declared.iter().any(|d| {
             matches!(
                 *d,
                 Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLEARRAY | Oid::ANYCOMPATIBLENONARRAY
@@ -248,7 +250,7 @@ impl Binder<'_> {
                 Some(_) => return None,
             }
         }
-        let common = if any_common {
+        let common = if has_anycompatible {
             Some(if common.is_empty() {
                 Oid::TEXT
             } else {
@@ -276,7 +278,7 @@ impl Binder<'_> {
             .collect::<Option<Vec<_>>>();
         match args {
             Some(args) => Some((args, substitute(result)?)),
-            // Checked again once more is known.
+            // `consistent` looks for conflicts only; `coerce_arguments` reports an undetermined type.
             None if result == Oid::VOID => Some((declared.to_vec(), result)),
             None => None,
         }
@@ -340,7 +342,7 @@ impl Binder<'_> {
         out
     }
 
-    /// Resolves `name(args)`.
+    /// Resolves a call of `name` with arguments of these types. `variadic`: the call has that keyword.
     pub(crate) fn function(
         &self,
         name: &str,
@@ -405,7 +407,9 @@ impl Binder<'_> {
         }
     }
 
-    /// Coerces the arguments to the function's parameter types; also returns the result type.
+    /// Coerces the arguments to the function's parameter types; also returns the result type. A function that
+    /// `has_type_argument` gets the type of its first argument as an extra, last one. `positions` and
+    /// `position` locate the arguments and the call in the statement, for errors.
     pub(crate) fn coerce_arguments(
         &mut self,
         name: &str,
@@ -501,13 +505,13 @@ impl Binder<'_> {
             },
             expands_variadic: false,
         };
-        let (args, places) = match left {
+        let (args, arg_positions) = match left {
             Some(left) => (vec![left, right], vec![left_at, right_at]),
             None => (vec![right], vec![right_at]),
         };
-        let Ok((args, ty)) = self.coerce_arguments(name, &found, args.clone(), &places, at) else {
+        let Ok((args, ty)) = self.coerce_arguments(name, &found, args.clone(), &arg_positions, at) else {
             // Keep input errors of constants; report a failed match as an undefined operator.
-            return match self.coerce_arguments(name, &found, args, &places, at) {
+            return match self.coerce_arguments(name, &found, args, &arg_positions, at) {
                 Err(e) if e.state == SqlState::UNDEFINED_FUNCTION => {
                     Err(no_operator(name, l, r, at, self))
                 }
@@ -546,7 +550,7 @@ impl Binder<'_> {
         if !matches!(function.body, FunctionBody::Scalar { .. }) {
             return None;
         }
-        // A long-running call on a session thread would block other sessions.
+        // Sessions share their threads, so a long-running call on one would block other sessions.
         if function.volatility != Volatility::Immutable
             || (function.is_long && scheduling::is_on_session_thread())
         {
@@ -625,7 +629,7 @@ fn no_operator(
     .at(position)
 }
 
-/// `42883`
+/// The error `42883`, or `0A000` for a function of PostgreSQL that is not implemented here.
 pub(crate) fn no_function(
     name: &str,
     types: &[Oid],
