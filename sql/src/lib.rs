@@ -2,9 +2,9 @@
 //! execution with DataFusion, sessions.
 //!
 //! The life of a statement: `parse` builds a syntax tree, `bind` resolves names and types by PostgreSQL's
-//! rules into the tree of [`bind::tree`], and that is run either by `exec::point` (compiled key access) or by
-//! `plan` and `exec` (row by row, or through DataFusion). `session` owns transactions, prepared statements
-//! and portals, and is the server's entry point.
+//! rules into the tree of [`bind::tree`], and that is run either by `exec::point` (reads and writes by unique
+//! key, without a plan) or by `plan` and `exec` (row by row, or through DataFusion). `session` owns
+//! transactions, prepared statements and portals, and is the server's entry point.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

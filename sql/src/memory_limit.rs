@@ -7,7 +7,8 @@
 //! * [`reserve`] reserves a known size until the value is built;
 //! * [`track_allocation`] accounts for values, keys and columns built for many rows;
 //! * [`push`], [`push_row`] and [`collect_rows`] account for lists of small items;
-//! * [`GrowthCheck`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`OutputCheck`] value output.
+//! * [`GrowthCheck`] rechecks an allocation that grows in a loop, [`Buffer`] a string, [`OutputCheck`] the
+//!   text form of a value while it is written.
 //!
 //! Usage is the resident set size of the process. A statement that would exceed the limit waits briefly for
 //! others to finish, then fails with `53200`.
@@ -28,7 +29,7 @@ use crate::scheduling;
 pub const LARGE: usize = 16 << 20;
 /// Maximum size of a text value, as in PostgreSQL.
 pub(crate) const TEXT_BYTES_MAX: usize = (1 << 30) - 1;
-/// A shorter value is not counted: the limit on the number of rows bounds those.
+/// [`track_allocation`] ignores shorter values: [`push_row`] checks the limit as their rows accumulate.
 const COUNTED_MIN: usize = 256;
 /// Bytes written between two interrupt checks.
 const REPEAT_CHUNK_BYTES: usize = 1 << 20;
@@ -84,7 +85,7 @@ pub fn reserve(bytes: usize) -> Result<Reservation, SqlError> {
 }
 
 fn reserve_large(bytes: usize) -> Result<Reservation, SqlError> {
-    // Building a value of this size is slow.
+    // Building a value of this size is slow, so a cancelled statement stops before it.
     interrupt::check()?;
     let limit = BYTES_MAX.load(Ordering::Relaxed);
     if limit == usize::MAX {
@@ -102,7 +103,7 @@ fn reserve_large(bytes: usize) -> Result<Reservation, SqlError> {
             return Ok(Reservation(bytes));
         }
         drop(reserved);
-        // Waiting on a session thread would block its other sessions.
+        // A session thread serves the sockets of many sessions; sleeping there would block them all.
         if scheduling::is_on_session_thread() || since.elapsed() > TIMEOUT {
             return Err(out_of_memory(bytes, used, limit));
         }
@@ -132,7 +133,7 @@ pub(crate) fn track_allocation(bytes: usize) -> Result<(), SqlError> {
     track_retained(bytes)
 }
 
-/// [`track_allocation`] without the minimum size, for values that no row limit bounds: inputs retained by aggregates.
+/// [`track_allocation`] without the minimum size, for values outside rows: inputs retained by aggregates.
 pub(crate) fn track_retained(bytes: usize) -> Result<(), SqlError> {
     let before = interrupt::count_allocated(bytes);
     check_growth(before, before + bytes)
@@ -185,7 +186,8 @@ pub(crate) fn collect_rows<T>(rows: impl Iterator<Item = Vec<T>>) -> Result<Vec<
     Ok(out)
 }
 
-/// Tracks a growing allocation and checks the memory limit every [`LARGE`] bytes.
+/// Checks the memory limit whenever an allocation has grown by [`LARGE`] bytes. Holds the size at the last
+/// check.
 #[derive(Debug, Default)]
 pub(crate) struct GrowthCheck(usize);
 
@@ -323,6 +325,7 @@ impl Buffer {
         Ok(())
     }
 
+    /// Fails if `more` bytes would make the string longer than [`TEXT_BYTES_MAX`].
     fn check(&self, more: usize) -> Result<(), SqlError> {
         let has = self.text.len();
         if has.saturating_add(more) <= TEXT_BYTES_MAX {

@@ -1,4 +1,5 @@
-//! Chooses the grammar rule of a statement by its first words.
+//! Chooses the grammar rule of a statement by its first words, and parses the statements with little syntax,
+//! such as COMMIT, PREPARE, NOTIFY and ALTER SCHEMA. Unsupported statements are recognized by name only.
 
 use sqlparser::tokenizer::Token;
 
@@ -113,7 +114,8 @@ fn prepare(p: &mut Parser<'_>) -> Parse<Statement> {
     })))
 }
 
-/// Parses transaction, session and maintenance statements and UNDROP; consumes nothing for any other `word`.
+/// Parses transaction, session and maintenance statements, and UNDROP TABLE, which restores a dropped table.
+/// `word` is the next token; nothing is consumed if it starts none of these.
 fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>> {
     p.advance();
     Ok(Some(match word {
@@ -209,7 +211,8 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
     }))
 }
 
-/// The extension exists in every database, so its options have no effect, as in PostgreSQL.
+/// Parses the rest of `CREATE EXTENSION pg_stat_statements`. Every database has that extension already, so
+/// the options are ignored, as PostgreSQL ignores them for an installed extension.
 fn create_statements_extension(p: &mut Parser<'_>) -> Parse<Statement> {
     p.expect_words(&["extension"])?;
     let if_not_exists = p.eat(&["if", "not", "exists"]);

@@ -64,7 +64,8 @@ pub(super) fn deferral(p: &mut Parser<'_>) -> Parse<Deferral> {
     Ok(attributes.deferral())
 }
 
-/// Consumes a column attribute that does not follow a key constraint. Only the defaults are accepted.
+/// Consumes a DEFERRABLE or INITIALLY attribute of a column that follows no PRIMARY KEY, UNIQUE or
+/// REFERENCES; false if there is none. Only NOT DEFERRABLE and INITIALLY IMMEDIATE are accepted there.
 pub(super) fn stray_attribute(p: &mut Parser<'_>) -> Parse<bool> {
     let (position, mut attributes) = (p.position(), Attributes::default());
     let found = attributes.eat(p)?;
@@ -97,7 +98,7 @@ pub(super) fn optional_columns(p: &mut Parser<'_>) -> Parse<Vec<Ident>> {
     }
 }
 
-/// An action with the columns that it sets.
+/// Parses the action of ON UPDATE or ON DELETE, with the column list of SET NULL or SET DEFAULT, if any.
 fn action(p: &mut Parser<'_>) -> Parse<(ReferentialAction, Vec<Ident>)> {
     Ok(if p.eat(&["restrict"]) {
         (ReferentialAction::Restrict, Vec::new())

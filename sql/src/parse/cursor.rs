@@ -43,7 +43,8 @@ pub(super) struct Parser<'a> {
     index: usize,
     /// How many statements enclose the current one.
     nesting: usize,
-    /// The greatest height among the parsed operands of the current expression.
+    /// The greatest tree height among the operands of the current expression parsed so far. The expression
+    /// parser uses it to reject trees too deep to recurse over.
     pub(super) height: Height,
 }
 

@@ -1,6 +1,7 @@
 //! Bounds on how deep a statement may nest, checked on its tokens before anything recurses.
 //!
-//! Chains of operators are parsed by a loop, which bounds their [`Height`].
+//! A chain of operators, such as `(a + b) + c + d`, deepens the tree above an operand whose parentheses are
+//! closed already. The token check misses that, so the expression parser also bounds the tree's [`Height`].
 //!
 //! Invariant: recursion over a syntax tree that leaves the parser fits the stack of [`with_stack`].
 
@@ -49,7 +50,8 @@ pub fn too_repetitive() -> SqlError {
 pub(super) struct Height(usize);
 
 impl Height {
-    /// AND and OR weigh 1, since the binder flattens their chains.
+    /// The weight of an operator other than AND and OR. Those weigh 1: the binder flattens their chains into
+    /// lists, so later passes do not recurse over them.
     const OPERATOR_WEIGHT: usize = 5;
 
     /// Adds an operator on top.

@@ -13,14 +13,15 @@ use super::statement::{
 };
 use crate::error::SqlError;
 
-fn alias(p: &mut Parser<'_>, stop: &[&str]) -> Parse<Option<Ident>> {
+/// Parses an optional alias of the target table. Without AS, a word in `clause_keywords` is not an alias.
+fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
     if p.eat(&["as"]) {
         return Ok(Some(p.column_id()?));
     }
     match &p.peek().token {
         Token::Word(w)
             if w.quote_style.is_some()
-                || (keywords::is_column_name(&w.value) && !stop.contains(&w.value.as_str())) =>
+                || (keywords::is_column_name(&w.value) && !clause_keywords.contains(&w.value.as_str())) =>
         {
             Ok(Some(p.label()?))
         }

@@ -104,9 +104,10 @@ pub(super) fn b_expr(p: &mut Parser<'_>) -> Parse<Expr> {
 /// Memory of an operand, with the spare capacity of the list that holds it.
 const EXPR_BYTES: usize = 2 * size_of::<Expr>();
 
-/// An expression whose operators all have a binding power above `min`.
+/// An expression whose operators all have a binding power above `min`. `is_b_expr` limits it to the operators
+/// of [`b_expr`].
 pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Expr> {
-    let siblings = std::mem::take(&mut p.height);
+    let siblings_height = std::mem::take(&mut p.height);
     let parsed = with_stack(|| {
         // The syntax tree takes a hundred times the bytes of its text.
         crate::memory_limit::track_allocation(EXPR_BYTES)?;
@@ -132,7 +133,7 @@ pub(super) fn subexpr(p: &mut Parser<'_>, min: u8, is_b_expr: bool) -> Parse<Exp
             }
         }
     });
-    p.height = p.height.max(siblings);
+    p.height = p.height.max(siblings_height);
     parsed
 }
 
@@ -430,8 +431,9 @@ fn between(p: &mut Parser<'_>, left: Expr, negated: bool) -> Parse<Expr> {
     })
 }
 
-/// Fails if operands about to be copied are much longer than the statement up to `position`, which means they
-/// already consist of copies.
+/// Bounds the expansion of BETWEEN SYMMETRIC, which copies its operands and so grows exponentially if nested.
+/// `position` is the number of characters parsed so far. Operands whose printed form far exceeds 8 bytes for
+/// each of those must contain copies already, and are rejected.
 fn check_copies(operands: [&Expr; 3], position: usize) -> Result<(), SqlError> {
     /// Operands up to this length may always be copied.
     const COPIED_LENGTH_MAX: usize = 64 << 10;

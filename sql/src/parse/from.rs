@@ -180,14 +180,14 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     if let Token::Word(w) = &token.token
         && w.quote_style.is_none()
         && !only
-        && special_call(&w.value, matches!(p.ahead(1), Token::LParen))
+        && starts_special_call(&w.value, matches!(p.ahead(1), Token::LParen))
     {
         let Some(e) = special::word(p, &w.value, token.span)? else {
             return p.unexpected();
         };
         return function(p, e, lateral);
     }
-    let name = qualified_any(p)?;
+    let name = table_or_function_name(p)?;
     if !only && matches!(p.peek().token, Token::LParen) {
         let f = call(p, name)?;
         return function(p, Expr::Function(f), lateral);
@@ -204,7 +204,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
 }
 
 /// Whether a keyword starts a function with special SQL syntax. `paren`: a parenthesis follows it.
-fn special_call(word: &str, paren: bool) -> bool {
+fn starts_special_call(word: &str, paren: bool) -> bool {
     match word {
         "current_date" | "current_user" | "session_user" | "user" | "current_role"
         | "current_catalog" | "current_timestamp" | "localtimestamp" => true,
@@ -216,7 +216,7 @@ fn special_call(word: &str, paren: bool) -> bool {
 }
 
 /// A table or function name; functions may have names that tables may not.
-fn qualified_any(p: &mut Parser<'_>) -> Parse<ObjectName> {
+fn table_or_function_name(p: &mut Parser<'_>) -> Parse<ObjectName> {
     let is_call = matches!(p.ahead(1), Token::LParen);
     let function_word = match &p.peek().token {
         Token::Word(w) => {

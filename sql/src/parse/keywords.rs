@@ -1,5 +1,5 @@
 //! PostgreSQL 15's keywords (kwlist.h): which words may name what, and how identifiers are quoted
-//! because of them. One table, for the parser, for the text of definitions and for
+//! because of them. One table, for the parser, for printing SQL such as view definitions, and for
 //! `pg_get_keywords`.
 
 use std::borrow::Cow;
@@ -51,7 +51,7 @@ static KEYWORDS: LazyLock<Vec<Keyword>> = LazyLock::new(|| {
     TABLE.lines().filter_map(keyword).collect()
 });
 
-/// All keywords by their word.
+/// All keywords, sorted by word.
 pub(crate) fn all() -> &'static [Keyword] {
     &KEYWORDS
 }

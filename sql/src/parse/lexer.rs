@@ -32,7 +32,9 @@ pub(crate) fn char_position(location: Location) -> usize {
 
 struct Lexer<'a> {
     text: &'a str,
+    /// Each character of `text` with its byte offset.
     chars: Vec<(u32, char)>,
+    /// The index in `chars` of the next character.
     at: usize,
 }
 
@@ -41,7 +43,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Lexed>, SqlError> {
     let count = text.chars().count();
     let reservation = memory_limit::reserve(count * size_of::<(u32, char)>())?;
     let mut chars = Vec::with_capacity(count);
-    // No text is longer than 1 GiB.
+    // No text is longer than 1 GiB, so byte offsets fit in `u32`.
     let narrow = |(at, c)| (u32::try_from(at).unwrap_or(u32::MAX), c);
     chars.extend(text.char_indices().map(narrow));
     drop(reservation);
@@ -97,6 +99,7 @@ fn is_word_part(c: char) -> bool {
     is_word_start(c) || c == '$' || c.is_ascii_digit()
 }
 
+/// A syntax error at the character with the 0-based index `at`.
 fn syntax(message: String, at: usize) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message).at(at + 1)
 }
@@ -118,6 +121,7 @@ impl Lexer<'_> {
         self.chars.get(self.at + ahead).map(|(_, c)| *c)
     }
 
+    /// The byte offset of the character with the index `at`.
     fn byte(&self, at: usize) -> usize {
         self.chars
             .get(at)
@@ -279,12 +283,14 @@ impl Lexer<'_> {
         }))
     }
 
+    /// Consumes the single character that spells `token`.
     fn one(&mut self, token: Token) -> Token {
         self.at += 1;
         token
     }
 
-    /// A string in single quotes, with its continuations on later lines.
+    /// A string in single quotes, with its continuations on later lines. `escapes`: a backslash starts an
+    /// escape sequence, as in `E'...'`.
     fn quoted(&mut self, start: usize, escapes: bool) -> Result<Token, SqlError> {
         let mut out = String::new();
         self.at += 1;

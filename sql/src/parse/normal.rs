@@ -1,7 +1,8 @@
 //! Normalizes statements for `pg_stat_statements` by removing their constants.
 //!
-//! It works on tokens, where PostgreSQL works on the analyzed tree: two tables of one name count as one, two
-//! spellings of one table as two, and NULL, TRUE and FALSE are not constants.
+//! It works on tokens, where PostgreSQL works on the analyzed tree: statements with the same text share an
+//! entry even if `t` resolves to different tables, `t` and `public.t` give separate entries,
+//! and NULL, TRUE and FALSE are not constants.
 
 use std::fmt::Write;
 
@@ -63,7 +64,8 @@ fn pieces(tokens: &[Lexed]) -> impl Iterator<Item = Piece<'_>> {
     })
 }
 
-/// A hash of the tokens of a statement in `sql` (FNV-1a, which is the same on all nodes and releases).
+/// A hash of the tokens of a statement in `sql`, in which all constants count as equal. It is FNV-1a, which
+/// is the same on all nodes and releases.
 pub(super) fn fingerprint(sql: &str, tokens: &[Lexed]) -> i64 {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x100_0000_01b3;
@@ -79,7 +81,7 @@ pub(super) fn fingerprint(sql: &str, tokens: &[Lexed]) -> i64 {
     hash.cast_signed()
 }
 
-/// [`super::Parsed::fingerprint`] of one statement.
+/// Tokenizes one statement and returns its [`fingerprint`].
 pub(crate) fn fingerprint_of_text(sql: &str) -> Result<i64, SqlError> {
     Ok(fingerprint(sql, &lex(sql)?))
 }

@@ -188,7 +188,7 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
     }
     let parsed = p.attempt(|p| {
         let mut ty = super::type_name::simple_type(p)?;
-        // `char` without a length is `char(1)` everywhere but here.
+        // `char` without a length is `char(1)` except in a typed literal, where any length is allowed.
         if matches!(word, "character" | "char" | "nchar" | "national")
             && p.previous().token != Token::RParen
             && let DataType::Custom(_, length) = &mut ty
@@ -343,7 +343,7 @@ pub(super) fn call(p: &mut Parser<'_>, name: ObjectName) -> Parse<Function> {
     Ok(out)
 }
 
-/// Parses the `[...]` after ARRAY, or a nested `[...]`.
+/// Parses the `[...]` after the keyword ARRAY (`named` is true), or a nested `[...]` without it.
 pub(super) fn array(p: &mut Parser<'_>, named: bool) -> Parse<Expr> {
     if !p.eat_token(&Token::LBracket) {
         return p.unexpected();

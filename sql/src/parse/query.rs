@@ -33,8 +33,9 @@ pub(super) fn paren_is_query(p: &Parser<'_>) -> bool {
     paren_query(p, false)
 }
 
-/// Looks through nested parentheses for a query, then checks the token after each closing one from the inside
-/// out; includes the outermost if `checks_outermost`.
+/// Whether the next tokens are opening parentheses and a query that is not merely an operand within them:
+/// true for `((SELECT 1) UNION SELECT 2)`, false for `((SELECT 1) + 2)`. The token after each closing
+/// parenthesis decides; the one after the outermost counts only if `checks_outermost`.
 fn paren_query(p: &Parser<'_>, checks_outermost: bool) -> bool {
     let start = p.index();
     let mut inner = start;
@@ -91,7 +92,7 @@ fn paren_query(p: &Parser<'_>, checks_outermost: bool) -> bool {
     }
 }
 
-fn empty_query(with: Option<With>, body: SetExpr) -> Query {
+fn bare_query(with: Option<With>, body: SetExpr) -> Query {
     Query {
         with,
         body: Box::new(body),
@@ -182,7 +183,7 @@ fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
 /// The rest of a query whose WITH has been read.
 pub(super) fn query_after_with(p: &mut Parser<'_>, with: Option<With>) -> Parse<Box<Query>> {
     let body = set_operations(p, 0)?;
-    let mut out = empty_query(with, body);
+    let mut out = bare_query(with, body);
     if p.eat(&["order", "by"]) {
         out.order_by = Some(OrderBy {
             kind: OrderByKind::Expressions(order_by_list(p)?),
@@ -310,7 +311,7 @@ fn lock(p: &mut Parser<'_>, locks: &mut Vec<LockClause>) -> Parse<()> {
     Ok(())
 }
 
-/// UNION, INTERSECT, EXCEPT; INTERSECT binds tighter.
+/// Parses the set operations with a binding power above `min`: 1 for UNION and EXCEPT, 2 for INTERSECT.
 fn set_operations(p: &mut Parser<'_>, min: u8) -> Parse<SetExpr> {
     with_stack(|| {
         let mut left = simple_query(p)?;
@@ -683,7 +684,8 @@ fn frame_bound(p: &mut Parser<'_>) -> Parse<WindowFrameBound> {
     Ok(WindowFrameBound::Following(offset))
 }
 
-/// Parses an optional table alias with column names or definitions.
+/// Parses an optional table alias with column names or definitions. After a function (`function`), the form
+/// `AS (a int, ...)` is allowed too; its alias has an empty name.
 pub(super) fn table_alias(p: &mut Parser<'_>, function: bool) -> Parse<Option<TableAlias>> {
     let explicit = p.eat(&["as"]);
     if explicit && function && matches!(p.peek().token, Token::LParen) {

@@ -1,4 +1,4 @@
-//! Statements that change the catalog, as syntax: names unresolved. No logic.
+//! The AST of statements that change the catalog, and of SPLIT AT. Names are unresolved.
 
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::{DataType, Expr, Ident, Query};
@@ -79,7 +79,7 @@ pub struct ColumnDef {
     pub identity: Option<IdentityDef>,
     /// GENERATED ALWAYS AS (...) STORED.
     pub generated: Option<Expr>,
-    /// PRIMARY KEY, UNIQUE, CHECK, REFERENCES of this column (with `columns` holding it).
+    /// PRIMARY KEY, UNIQUE, CHECK, REFERENCES of this column, as table constraints: `UNIQUE (column)`.
     pub constraints: Vec<Constraint>,
 }
 
@@ -227,7 +227,7 @@ pub struct Drop {
 /// ALTER TABLE.
 #[derive(Debug, Clone)]
 pub struct AlterTable {
-    /// TABLE, VIEW, INDEX, SEQUENCE.
+    /// TABLE, VIEW, MATERIALIZED VIEW, INDEX or SEQUENCE.
     pub kind: ObjectKind,
     /// The relation.
     pub name: Name,
@@ -254,7 +254,7 @@ pub struct SplitAt {
 /// The split points to add or remove.
 #[derive(Debug, Clone)]
 pub enum SplitPoints {
-    /// SPLIT AT: values of the leading key columns, a row for each range.
+    /// SPLIT AT: values of the leading key columns, a row for each boundary.
     Split(Box<Query>),
     /// UNSPLIT AT, likewise.
     Unsplit(Box<Query>),
@@ -283,9 +283,9 @@ pub enum AlterAction {
     },
     /// RENAME TO.
     Rename(Ident),
-    /// RENAME COLUMN.
+    /// RENAME COLUMN old TO new.
     RenameColumn(Ident, Ident),
-    /// RENAME CONSTRAINT.
+    /// RENAME CONSTRAINT old TO new.
     RenameConstraint(Ident, Ident),
     /// ADD constraint.
     AddConstraint(Constraint),
@@ -319,18 +319,18 @@ pub enum AlterAction {
     },
     /// ALTER COLUMN ADD GENERATED AS IDENTITY.
     AddIdentity(Ident, IdentityDef),
-    /// ALTER COLUMN SET GENERATED (always) and sequence options.
+    /// ALTER COLUMN of an identity column: SET GENERATED, RESTART, or SET of a sequence option.
     SetIdentity {
         /// The column.
         name: Ident,
-        /// SET GENERATED ALWAYS / BY DEFAULT.
+        /// SET GENERATED ALWAYS (true) or BY DEFAULT (false).
         always: Option<bool>,
         /// Options of the sequence.
         options: SequenceOptions,
     },
-    /// ALTER COLUMN DROP IDENTITY (IF EXISTS).
+    /// ALTER COLUMN DROP IDENTITY; true with IF EXISTS.
     DropIdentity(Ident, bool),
-    /// ALTER COLUMN DROP EXPRESSION (IF EXISTS).
+    /// ALTER COLUMN DROP EXPRESSION; true with IF EXISTS.
     DropExpression(Ident, bool),
     /// OWNER TO.
     Owner(String),
@@ -488,7 +488,7 @@ pub struct Truncate {
 /// The object of COMMENT ON.
 #[derive(Debug, Clone)]
 pub enum CommentTarget {
-    /// TABLE, VIEW, INDEX, SEQUENCE, SCHEMA.
+    /// A relation, schema or type.
     Object(ObjectKind, Name),
     /// COLUMN table.column.
     Column(Name),

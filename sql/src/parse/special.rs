@@ -23,6 +23,7 @@ fn named(word: &str, span: Span) -> ObjectName {
     })])
 }
 
+/// A call with an unqualified name and no clauses, such as `CURRENT_DATE` or `ARRAY(SELECT ...)`.
 fn bare_function(word: &str, span: Span, args: FunctionArguments) -> Expr {
     Expr::Function(Function {
         name: named(word, span),
@@ -36,7 +37,8 @@ fn bare_function(word: &str, span: Span, args: FunctionArguments) -> Expr {
     })
 }
 
-/// Parses the expression that this word starts, if any; otherwise consumes nothing.
+/// Parses the expression that `word`, the next token, starts, if any; otherwise consumes nothing. DEFAULT
+/// becomes the unquoted identifier `default`, which the binder recognizes.
 #[expect(clippy::too_many_lines, reason = "one arm for each keyword")]
 pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
     let value = |value: Value| Some(Expr::Value(ValueWithSpan { value, span }));

@@ -1,4 +1,5 @@
-//! Splits a query string at semicolons, checks the nesting depth and parses each statement.
+//! The parser's entry points. [`split`] splits a query string at semicolons, checks the nesting depth and
+//! parses each statement; [`expression`] and [`query_text`] parse SQL stored in the catalog.
 
 use std::sync::Arc;
 
@@ -40,6 +41,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         }
         memory_limit::track_allocation(size_of::<Parsed>())?;
         depth::check(part)?;
+        // AS OF SYSTEM TIME is parsed apart; the grammar sees the remaining tokens.
         let as_of = past::extract_as_of(sql, part)?;
         let tokens = as_of.as_ref().map_or(part, |(rest, _)| rest);
         let statement = match as_of

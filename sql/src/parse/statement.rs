@@ -22,8 +22,8 @@ pub struct Parsed {
     pub statement: Statement,
     /// The expression of AS OF SYSTEM TIME, which gives the read timestamp.
     pub as_of: Option<Expr>,
-    /// Characters of the whole string before it. Positions in errors are already counted from
-    /// the start of the whole string, as PostgreSQL counts them.
+    /// The number of characters before it in the query string. Error positions include this offset already:
+    /// they count from the start of the query string, as in PostgreSQL.
     pub offset: usize,
     /// Notices from parsing, for the client.
     pub notices: Vec<SqlError>,
@@ -41,7 +41,7 @@ impl std::ops::Drop for Parsed {
     }
 }
 
-/// A name of one or more parts (`schema.table`), folded.
+/// A name of one or more parts (`schema.table`); unquoted parts are folded to lower case.
 pub type Name = ObjectName;
 
 /// A statement.
@@ -88,7 +88,7 @@ pub enum Statement {
     },
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
-    /// CREATE ROLE postgres.
+    /// CREATE ROLE postgres, which pg_dumpall emits. It fails as a duplicate, because that role is built in.
     CreatePostgresRole,
     /// CREATE EXTENSION pg_stat_statements, which is built in.
     CreateStatementsExtension {
@@ -104,7 +104,7 @@ pub enum Statement {
         /// DEFERRED rather than IMMEDIATE.
         deferred: bool,
     },
-    /// SET name TO value (also SET TIME ZONE, NAMES, SCHEMA, ROLE ... by their variables).
+    /// SET name TO value. SET TIME ZONE, NAMES, SCHEMA and the like become a SET of the equivalent variable.
     Set(Set),
     /// RESET name; `None` for ALL.
     Reset(Option<String>),
@@ -134,7 +134,7 @@ pub enum Statement {
     Lock(LockTable),
     /// LISTEN.
     Listen(String),
-    /// NOTIFY with its payload.
+    /// NOTIFY channel, payload.
     Notify(String, String),
     /// UNLISTEN; `None` for `*`.
     Unlisten(Option<String>),
@@ -242,7 +242,7 @@ pub enum SchemaChange {
     Refresh(Refresh),
     /// TRUNCATE.
     Truncate(Truncate),
-    /// UNDROP TABLE.
+    /// UNDROP TABLE, which restores a dropped table from MVCC history. Not in PostgreSQL.
     Undrop(Name),
     /// COMMENT ON.
     Comment(Comment),
@@ -321,9 +321,9 @@ pub enum Overriding {
 pub struct OnConflict {
     /// The conflict target.
     pub target: Option<ConflictTarget>,
-    /// DO UPDATE; `None`: DO NOTHING.
+    /// The SET list and WHERE condition of DO UPDATE; `None` for DO NOTHING.
     pub update: Option<(Vec<SetClause>, Option<Expr>)>,
-    /// Position of the clause.
+    /// The character position of the clause in the query string, for errors.
     pub position: usize,
 }
 
@@ -515,9 +515,9 @@ pub struct Copy {
     pub subject: CopySubject,
     /// FROM rather than TO.
     pub from: bool,
-    /// STDIN / STDOUT (`None`), or a file or program, to be refused.
+    /// The file name or PROGRAM command, which execution rejects; `None` for STDIN and STDOUT.
     pub file: Option<String>,
-    /// Options: name (folded) and value; lists have their own form.
+    /// Options: name (folded) and value.
     pub options: Vec<(String, CopyOption)>,
     /// WHERE.
     pub filter: Option<Expr>,

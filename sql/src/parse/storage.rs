@@ -1,4 +1,5 @@
-//! Parses storage parameters and the other storage clauses of a table.
+//! Parses storage parameters and the other storage clauses of tables and indexes, and handles TEMPORARY:
+//! ON COMMIT and the names of the temporary schema.
 
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::ObjectNamePart;
@@ -125,7 +126,7 @@ pub enum OnCommit {
     Drop,
 }
 
-/// The name of a session's temporary schema.
+/// The name of the temporary schema. All sessions use the same name, because each sees only its own objects.
 pub const TEMPORARY_SCHEMA_NAME: &str = "pg_temp_1";
 
 /// The alias of the temporary schema in statements.

@@ -18,6 +18,7 @@ use super::storage::{as_temporary, index_options, on_commit, parenthesized, stor
 use super::type_name::type_name;
 use crate::error::{SqlError, SqlState};
 
+/// Fails at the next token, reporting `what` as an unsupported feature.
 pub(super) fn refuse<T>(p: &Parser<'_>, what: &str) -> Parse<T> {
     Err(SqlError::unsupported(what).at(p.position()).into())
 }
@@ -196,6 +197,7 @@ fn column(p: &mut Parser<'_>) -> Parse<ColumnDef> {
     }
 }
 
+/// Parses one constraint, DEFAULT, GENERATED or COLLATE clause into `out`; false if none is next.
 fn column_constraint(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<bool> {
     let position = p.position();
     let conflict = |what: &str, name: &Ident| {
@@ -362,7 +364,7 @@ fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
     })
 }
 
-/// Parses the rest of ALTER TABLE | VIEW | INDEX.
+/// Parses the rest of ALTER TABLE | VIEW | MATERIALIZED VIEW | INDEX.
 pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
     p.eat(&["only"]);
@@ -618,16 +620,16 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
 
 /// Turns `SELECT ... INTO` into CREATE TABLE AS; a query without INTO stays a query.
 pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement> {
-    fn leftmost(body: &mut sqlparser::ast::SetExpr) -> Option<sqlparser::ast::SelectInto> {
+    fn take_leftmost_into(body: &mut sqlparser::ast::SetExpr) -> Option<sqlparser::ast::SelectInto> {
         use sqlparser::ast::SetExpr;
         match body {
             SetExpr::Select(s) => s.into.take(),
-            SetExpr::SetOperation { left, .. } => leftmost(left),
-            SetExpr::Query(q) => leftmost(&mut q.body),
+            SetExpr::SetOperation { left, .. } => take_leftmost_into(left),
+            SetExpr::Query(q) => take_leftmost_into(&mut q.body),
             _ => None,
         }
     }
-    let Some(into) = leftmost(&mut q.body) else {
+    let Some(into) = take_leftmost_into(&mut q.body) else {
         return Ok(Statement::Query(q));
     };
     let create = Statement::Ddl(SchemaChange::CreateTableAs(Box::new(CreateTableAs {

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Parse, Parser};
 use super::keywords;
 
-/// A type of pg_catalog, located in the statement where `source` is.
+/// The type `pg_catalog.name`. It takes the span of `source`, so that errors point at that word.
 pub(super) fn named(name: &str, source: &Ident, modifiers: Vec<String>) -> DataType {
     let ident = Ident {
         value: name.to_owned(),
@@ -54,7 +54,7 @@ fn modifier(p: &mut Parser<'_>) -> Parse<String> {
     }
 }
 
-/// WITH / WITHOUT TIME ZONE.
+/// Parses an optional WITH or WITHOUT TIME ZONE; true for WITH.
 fn with_zone(p: &mut Parser<'_>) -> Parse<bool> {
     if p.at(&["with", "time"]) {
         p.expect_words(&["with", "time", "zone"])?;

@@ -21,7 +21,7 @@ pub enum AlterType {
     Owner(String),
 }
 
-/// The operands of ADD VALUE.
+/// The operands of ADD VALUE, which adds a label to an enum type.
 #[derive(Debug, Clone)]
 pub struct NewLabel {
     pub(crate) label: String,

@@ -81,6 +81,7 @@ fn variable(p: &mut Parser<'_>) -> Parse<String> {
     Ok(name)
 }
 
+/// A SET of the variable `name` to one value; `None` stands for DEFAULT.
 fn set_statement(name: &str, local: bool, value: Option<SetValue>) -> Statement {
     Statement::Set(Set {
         name: name.to_owned(),
@@ -132,7 +133,7 @@ pub(super) fn set(p: &mut Parser<'_>) -> Parse<Statement> {
     set_keyword_or_variable(p, local)
 }
 
-/// Parses SET after its scope, for the settings with a syntax of their own and for all others.
+/// Parses SET after LOCAL or SESSION, for the settings with a syntax of their own and for all others.
 fn set_keyword_or_variable(p: &mut Parser<'_>, local: bool) -> Parse<Statement> {
     if p.eat(&["session", "authorization"]) {
         let value = if p.eat(&["default"]) {
@@ -196,6 +197,7 @@ fn set_variable(p: &mut Parser<'_>, local: bool) -> Parse<Statement> {
     }))
 }
 
+/// Parses a value of SET or of an option: a word, a string or a signed number.
 pub(super) fn set_value(p: &mut Parser<'_>) -> Parse<SetValue> {
     let token = p.next_token();
     Ok(match token.token {
@@ -298,7 +300,7 @@ pub(super) fn declare(p: &mut Parser<'_>) -> Parse<Statement> {
 }
 
 /// Parses the rest of FETCH or MOVE.
-pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
+pub(super) fn fetch(p: &mut Parser<'_>, is_move: bool) -> Parse<Statement> {
     let from = |p: &mut Parser<'_>| {
         if !p.eat(&["from"]) {
             p.eat(&["in"]);
@@ -362,7 +364,7 @@ pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parse<Statement> {
     Ok(Statement::Fetch(Fetch {
         cursor,
         direction,
-        is_move: moves,
+        is_move,
     }))
 }
 

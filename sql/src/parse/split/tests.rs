@@ -77,7 +77,7 @@ fn deep_nesting_is_refused_not_overflowed() {
     ] {
         assert_eq!(error(&sql).0, "54001", "{}", &sql[..40]);
     }
-    // Long but flat is fine, also when dropped.
+    // Long OR chains and IN lists parse, and dropping their trees does not overflow the stack.
     let flat = format!("select 1 where a = 0{}", " or a = 1".repeat(n));
     assert_eq!(split(&flat).expect("parses").len(), 1);
     let list = format!("select 1 where a in (0{})", ", 1".repeat(n));
