@@ -6,7 +6,7 @@
 use super::tree::{CastKind, Expr, Subquery};
 use crate::types::are_identical;
 
-/// Whether two expressions are the same, column for column.
+/// Whether two expressions are structurally equal. Columns are compared by id.
 pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Const(x, t), Expr::Const(y, u)) => t == u && are_identical(x, y),
@@ -142,7 +142,8 @@ fn same_cast(a: &CastKind, b: &CastKind) -> bool {
     }
 }
 
-/// Whether two subqueries are copies or structurally equal.
+/// Whether two subqueries are copies or structurally equal. Binding the same text twice assigns different
+/// ids, so the trees are compared by their `Debug` output with those ids renumbered.
 fn same_subquery(a: &Subquery, b: &Subquery) -> bool {
     a.ty == b.ty && (a.id == b.id || renumbered(a) == renumbered(b))
 }
@@ -158,9 +159,10 @@ const ID_PREFIXES: [(&str, &str); 3] = [
 struct PrintedId<'t> {
     /// Which of [`ID_PREFIXES`] it is.
     kind: usize,
+    /// Byte offset of `digits` in the output.
     at: usize,
     digits: &'t str,
-    /// Whether it is defined here.
+    /// Whether this occurrence defines the id rather than refers to it.
     defined: bool,
 }
 

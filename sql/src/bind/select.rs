@@ -38,7 +38,7 @@ pub(crate) struct TargetEntry {
 }
 
 impl TargetEntry {
-    /// Coerces an unknown-typed literal to text and trims the trailing blanks of a `KEEPS_BLANKS_TYPMOD` value.
+    /// Coerces an unknown-typed literal to text and trims the trailing blanks of a `bpchar`, for comparison.
     fn resolve_output_type(&mut self, binder: &mut Binder<'_>) -> Result<(), SqlError> {
         let expr = std::mem::replace(&mut self.expr, Expr::Row(Vec::new(), None));
         self.expr = trimmed_for_comparison(binder.resolve_unknown(expr)?);
@@ -52,7 +52,8 @@ fn field_name(names: Option<&RowNames>, index: usize) -> Arc<str> {
     name.unwrap_or_else(|| format!("f{}", index + 1).into())
 }
 
-/// Checks that ORDER BY is compatible with DISTINCT or DISTINCT ON.
+/// Checks that ORDER BY is compatible with DISTINCT or DISTINCT ON (`on`). Each key of `order` comes with its
+/// position in the statement's text.
 fn check_order(
     items: &[TargetEntry],
     order: &[(SortKey, usize)],
@@ -150,6 +151,9 @@ fn check_clauses(s: &Select) -> Result<(), SqlError> {
 }
 
 impl Binder<'_> {
+    /// Binds a SELECT with the ORDER BY, LIMIT and locking clauses in `tail`. `parent` is the scope of the
+    /// enclosing query. With `resolves_unknown`, untyped literals in the select list become text; otherwise
+    /// the caller assigns their type.
     pub(crate) fn select(
         &mut self,
         s: &Select,
@@ -333,7 +337,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// Records the expansion of `*`, if the query text is to be stored.
+    /// In a view definition, records that the `*` at characters `start..end` is stored as a column list.
     fn note_star(
         &mut self,
         start: usize,
@@ -516,7 +520,7 @@ impl Binder<'_> {
         self.resolve_unknown(bound)
     }
 
-    /// Coerces an unknown-typed key to text, along with the matching output columns.
+    /// Coerces an unknown-typed sort or grouping key to text, along with the select-list items equal to it.
     pub(crate) fn resolve_listed_key(
         &mut self,
         key: Expr,
@@ -530,6 +534,7 @@ impl Binder<'_> {
         self.resolve_unknown(key)
     }
 
+    /// Binds ORDER BY: the keys without duplicates, each with its position in the statement's text.
     fn order_by(
         &mut self,
         keys: &[OrderByExpr],
@@ -569,7 +574,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// Applies the select list, DISTINCT, ORDER BY and LIMIT to `rel`.
+    /// Applies the select list, DISTINCT, ORDER BY, LIMIT and row locks to `rel`.
     #[expect(clippy::too_many_arguments, reason = "the clauses of one SELECT")]
     fn project(
         &mut self,

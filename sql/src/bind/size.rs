@@ -4,7 +4,8 @@
 //! each reference. Nested, they double the bound tree at each level: a statement of a few hundred characters
 //! would exhaust memory.
 //!
-//! FROM and WITH lists are flat in the text but chains in the tree, and a view adds its own depth.
+//! FROM and WITH lists are flat in the text but become *chains* in the tree: each item nests it one level
+//! deeper. A view adds its own depth.
 //!
 //! Invariant: a tree that leaves the binder is at most [`DEPTH_MAX`] deep, so recursion over it fits a stack.
 
@@ -17,7 +18,7 @@ use crate::parse::depth::{too_deep, too_repetitive, with_stack};
 
 /// Nodes of all counted copies in a statement.
 const COPIED_NODES_MAX: usize = 1_000_000;
-/// Smaller copies are not counted: together they grow with the text of the statement only.
+/// Copies with fewer nodes are not counted: their total size is linear in the length of the statement.
 const COUNTED_NODES_MIN: usize = 256;
 /// Expansions of views in a statement.
 const EXPANDED_VIEWS_MAX: usize = 10_000;
@@ -35,6 +36,7 @@ pub(crate) struct TreeSize {
     chained_items: usize,
     /// Expressions that were bound.
     expressions: usize,
+    /// Checks the memory limit as `expressions` grows.
     growth: GrowthCheck,
 }
 
@@ -60,8 +62,9 @@ impl Binder<'_> {
         memory_limit::track_allocation(nodes * size_of::<Expr>())
     }
 
-    /// Counts an expression that was bound: the definition of a window is bound for each use. Checks for
-    /// cancellation, too, since each level above a large copy takes time in proportion to it.
+    /// Counts a bound expression against the memory limit. The statement's length does not limit their
+    /// number, since a named window is bound again for each use. Also checks for cancellation, more often
+    /// the more nodes were copied: binding an expression takes time in proportion to the copies inside it.
     pub(crate) fn count_expression(&mut self) -> Result<(), SqlError> {
         self.size.expressions += 1;
         self.size

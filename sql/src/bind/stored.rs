@@ -14,8 +14,8 @@ use crate::error::{SqlError, SqlState};
 use crate::types::NoUserTypes;
 use crate::types::{Oid, PgType};
 
-/// Binds a stored expression (a check, a generated column) against the columns of its table, which
-/// the caller numbers.
+/// Binds a stored expression (a check, a generated column) against the columns of its table. The caller
+/// assigns their column ids.
 pub fn expression_text(
     cx: &BindContext<'_>,
     sql: &str,
@@ -38,6 +38,7 @@ pub fn default_value(
     bound.map_err(without_position)
 }
 
+/// Clears an error's position, which refers to the stored text and not to the client's statement.
 fn without_position(mut e: SqlError) -> SqlError {
     e.0.position = None;
     e
@@ -150,7 +151,7 @@ fn immutable(e: &Expr) -> bool {
             kind: super::tree::CastKind::Function(f),
             ..
         } => f.volatility == Volatility::Immutable,
-        // The labels of an enum can be renamed.
+        // A cast from or to an enum is not immutable, because its labels can be renamed.
         Expr::Cast { arg, ty, .. } => ty
             .oid
             .user_element()
@@ -215,9 +216,11 @@ fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize
     (rest.first() != Some(&'\'')).then_some(position + literal.len())
 }
 
-/// Validates the query of a view. Returns its dependencies besides the relations that it reads (primary key
-/// indexes for GROUP BY, and relations named by literals), and text that is independent of the search path
-/// and of added columns: relations are schema-qualified and `*` is expanded.
+/// Validates the query of a view. Returns:
+/// - its dependencies besides the relations that it reads: relations named by literals, and the indexes of
+///   primary keys whose presence in GROUP BY permits ungrouped columns;
+/// - text that is independent of the search path and of added columns: relations are schema-qualified and
+///   `*` is expanded.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), SqlError> {
     let query = crate::parse::query_text(sql)?;
     let mut binder = Binder::new(cx);

@@ -16,6 +16,7 @@ use crate::types::elements::ElementSetCache;
 use crate::types::registry::Operator;
 use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
+/// The operator's name and its position in the statement's text.
 fn operator_of(op: &BinaryOperator) -> Result<(String, usize), SqlError> {
     match op {
         BinaryOperator::PGCustomBinaryOperator(parts) => Ok(super::position::of_operator(parts)),
@@ -23,7 +24,7 @@ fn operator_of(op: &BinaryOperator) -> Result<(String, usize), SqlError> {
     }
 }
 
-fn needs_bool(op: &Operator, at: usize) -> Result<(), SqlError> {
+fn check_yields_bool(op: &Operator, at: usize) -> Result<(), SqlError> {
     if op.function.result == Oid::BOOL {
         return Ok(());
     }
@@ -123,7 +124,7 @@ impl Binder<'_> {
         })))
     }
 
-    /// `left op ANY|ALL (subquery)`, row-wise.
+    /// `left op ANY|ALL (subquery)`, row-wise. `name` is the operator, `at` the text position for errors.
     fn compare_subquery(
         &mut self,
         left: Vec<Expr>,
@@ -201,7 +202,7 @@ impl Binder<'_> {
         let at = position_of(e);
         let left = self.left_side(e, level)?;
         if negated {
-            // NOT IN is NOT (= ANY): row-wise `<> ALL` would compare rows as unequal too early.
+            // For rows, NOT IN is bound as NOT (= ANY): two rows differ as soon as one pair of fields does.
             if left.len() > 1 {
                 let any = self.compare_subquery(left, "=", q, false, at, level)?;
                 return Ok(Expr::Not(Box::new(any)));
@@ -211,6 +212,7 @@ impl Binder<'_> {
         self.compare_subquery(left, "=", q, false, at, level)
     }
 
+    /// Binds the left operand of a comparison with a subquery: the fields of a row, or one value.
     fn left_side(&mut self, e: &Ast, level: &Level<'_>) -> Result<Vec<Expr>, SqlError> {
         match row_items(e) {
             Some(items) => items.iter().map(|i| self.expr(i, level)).collect(),
@@ -266,7 +268,7 @@ impl Binder<'_> {
             },
         };
         let op = self.operator(name, left.ty().oid, element, at)?;
-        needs_bool(op, at)?;
+        check_yields_bool(op, at)?;
         let declared = [op.left, op.right];
         let actual = [left.ty().oid, element];
         let Some((targets, _)) = self.polymorphic(&declared, &actual, Oid::BOOL) else {
@@ -425,7 +427,8 @@ impl Binder<'_> {
         types.into_iter().enumerate().map(field).collect()
     }
 
-    /// Wraps a volatile operand so that its copies share one evaluation, except in text to be stored.
+    /// Wraps a volatile operand in a subquery, whose copies share one evaluation per row. An expression that
+    /// is bound for storage in the catalog (`fold` is off) stays as written.
     pub(crate) fn computed_once(&mut self, e: Expr) -> Expr {
         if !self.fold || !is_volatile(&e) {
             return e;

@@ -21,6 +21,7 @@ const ATTNUM: i16 = -6;
 #[derive(Clone, Debug)]
 pub(crate) struct TableOid {
     pub(crate) column: NamedColumn,
+    /// Shared with the column's [`Reserved`] entry; `None` for a plain constant, which reserves nothing.
     used: Option<Arc<AtomicBool>>,
 }
 

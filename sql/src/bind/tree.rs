@@ -49,12 +49,12 @@ pub enum CastKind {
     Array(Box<CastKind>),
 }
 
-/// A scalar expression. All but subqueries can be sent to other nodes.
+/// A scalar expression. All variants but `Subquery` can be serialized for other nodes of the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Expr {
     /// A constant.
     Const(Datum, PgType),
-    /// Parameter `$n`, from 0.
+    /// A parameter by index: 0 is `$1`.
     Param(usize, PgType),
     /// A column, of this query or an enclosing one.
     Column(ColId, PgType),
@@ -212,7 +212,8 @@ pub enum SubqueryKind {
     Scalar,
     /// Whether there is a row.
     Exists,
-    /// `left op ANY|ALL (subquery)`, row-wise for several; IN is `= ANY`, NOT IN is `<> ALL`.
+    /// `left op ANY|ALL (subquery)`, row-wise for several columns. IN is `= ANY`; NOT IN is `<> ALL` for one
+    /// column, and a negated `= ANY` for several.
     Compare {
         /// Left operands, as many as `columns`.
         left: Vec<Expr>,
@@ -334,7 +335,8 @@ pub enum Rel {
     /// One row without columns.
     Unit,
     /// A stored table. `columns` are the live (not dropped) columns that the query may use, by
-    /// position in [`TableDesc::columns`]; for writes and row locks also the hidden row id.
+    /// position in [`TableDesc::columns`]; for writes and row locks also the hidden row id, which is the
+    /// key of a table created without a primary key.
     Scan {
         /// The table.
         table: Arc<TableDesc>,
@@ -395,7 +397,7 @@ pub enum Rel {
         left: Box<Rel>,
         /// Right input.
         right: Box<Rel>,
-        /// Condition; none is true.
+        /// The condition; `None` matches every pair of rows.
         on: Option<Expr>,
         /// The right side refers to columns of the left.
         lateral: bool,
@@ -508,7 +510,7 @@ pub struct BoundQuery {
     pub columns: Vec<Column>,
     /// Their description for the client.
     pub output: Arc<[OutputColumn]>,
-    /// It has a [`Rel::Lock`], perhaps in a subquery.
+    /// Whether the query has a [`Rel::Lock`], perhaps in a subquery.
     pub takes_locks: bool,
 }
 
@@ -578,7 +580,7 @@ pub struct BoundUpdate {
     /// The table.
     pub table: Arc<TableDesc>,
     /// Produces the old row and the new values (and what RETURNING needs of other tables). A row
-    /// that comes twice is updated once.
+    /// that a join produces twice is updated once.
     pub source: Rel,
     /// The old row: every live column (and the hidden row id), by position in the descriptor.
     pub old: Vec<(usize, Column)>,

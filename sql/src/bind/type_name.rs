@@ -19,7 +19,7 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// A checked number as a typmod.
+/// Narrows a number whose range the caller has checked. The typmod -1 means no modifier.
 fn to_typmod(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(-1)
 }
@@ -29,7 +29,7 @@ pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlE
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
             let element = resolve_type(element, scope)?;
-            // Arrays of arrays are arrays.
+            // `int[][]` is the same type as `int[]`.
             if super::coerce::category(element.oid) == 'A' {
                 return Ok(element);
             }
@@ -80,7 +80,8 @@ fn built_in(name: &str) -> Option<Oid> {
     find(name).or_else(|| array_of(find(name.strip_prefix('_')?)?))
 }
 
-/// The type of that name.
+/// The type of that name. Also accepts `pg_type."<oid>"` and `pg_value."<oid>"`, by which SQL stored in the
+/// catalog names a user-defined type.
 pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid, SqlError> {
     let idents = name.0.iter().filter_map(|part| part.as_ident());
     let parts: Vec<&str> = idents.map(|ident| &*ident.value).collect();
@@ -107,6 +108,7 @@ pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid
     })
 }
 
+/// Resolves a type name together with its modifiers, as in `numeric(10, 2)`.
 fn named(
     name: &ObjectName,
     modifiers: &[String],
@@ -165,6 +167,7 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
     }
 }
 
+/// The typmod of char or varchar: the length plus 4 (PostgreSQL's `VARHDRSZ`).
 fn length_modifier(oid: Oid, numbers: &[i64]) -> Result<i32, SqlError> {
     let name = if oid == Oid::VARCHAR {
         "varchar"
@@ -183,6 +186,7 @@ fn length_modifier(oid: Oid, numbers: &[i64]) -> Result<i32, SqlError> {
     }
 }
 
+/// The typmod of numeric: the precision in the high 16 bits and the scale in the low 11, plus `VARHDRSZ`.
 fn numeric_modifier(numbers: &[i64]) -> Result<i32, SqlError> {
     let (precision, scale) = match numbers {
         [p] => (*p, 0),
@@ -202,7 +206,8 @@ fn numeric_modifier(numbers: &[i64]) -> Result<i32, SqlError> {
     Ok(to_typmod(((precision << 16) | (scale & 0x7ff)) + 4))
 }
 
-/// `(p)` or fields: precision in the low half (0xFFFF for none), a mask of fields above it.
+/// The typmod of `interval(p)`, or of fields such as `day to second(p)`: the precision in the low 16 bits
+/// (0xFFFF for none), a mask of the fields above them.
 fn interval_modifier(modifiers: &[String]) -> Result<i32, SqlError> {
     const FULL_RANGE: i32 = 0x7FFF;
     const FULL_PRECISION: i32 = 0xFFFF;

@@ -20,7 +20,7 @@ use crate::parse::statement::{Delete, SetClause, Update};
 use crate::types::Datum;
 
 impl Binder<'_> {
-    /// The clauses of SET: positions and values.
+    /// Binds SET: each assigned column's position in `t.columns`, and its new value.
     pub(super) fn assignments(
         &mut self,
         t: &TableDesc,
@@ -83,6 +83,7 @@ impl Binder<'_> {
         let c = column(t, position)?;
         if is_default(e) {
             if c.generated.is_some() {
+                // A placeholder: generated columns are computed after SET.
                 return Ok((position, Expr::Const(Datum::Null, c.ty)));
             }
             return Ok((position, self.default_of(t, position)?));
@@ -96,7 +97,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// The columns that one row of a subquery sets.
+    /// Binds `SET (a, b) = (SELECT ...)`.
     fn assign_row(
         &mut self,
         t: &TableDesc,
@@ -145,7 +146,7 @@ impl Binder<'_> {
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
-            // RETURNING sees only those columns of these tables that the row source outputs.
+            // RETURNING sees only the source's output: hide `tableoid`, keep outer joins' match markers.
             for table in &mut others.tables {
                 table.table_oid = None;
                 table.presence.iter().for_each(Presence::mark_used);
@@ -197,7 +198,7 @@ impl Binder<'_> {
         for (position, value) in values {
             let c = column(t, position)?;
             let column = self.new_column(c.name.as_str(), c.ty);
-            // A generated column may have been set to DEFAULT.
+            // Replaces the placeholder of a generated column that was set to DEFAULT.
             new.retain(|(other, _)| *other != position);
             new.push((position, column.clone()));
             exprs.push((value, column));
@@ -243,7 +244,8 @@ impl Binder<'_> {
         })
     }
 
-    /// A scan of all live columns and the hidden row id.
+    /// A scan of all columns that are not dropped, including the row id of a table without a primary key.
+    /// Also returns these columns with their positions in `t.columns`.
     fn target_scan(&mut self, t: &Arc<TableDesc>) -> (Rel, Vec<(usize, Column)>) {
         let (rel, _) = self.scan(t, true);
         let old = match &rel {

@@ -1,4 +1,4 @@
-//! Walking bound trees.
+//! Visitors of bound trees, and the analyses built on them: volatility, size, used columns and CTEs.
 
 use super::tree::{ColId, Expr, FrameBound, Rel, SubqueryKind, WindowCall};
 use crate::types::registry::{Function, Volatility};
@@ -171,7 +171,7 @@ macro_rules! walkers {
 walkers!(children, parts, window, iter,);
 walkers!(children_mut, parts_mut, window_mut, iter_mut, mut);
 
-/// Calls `f` for every relation in an expression's subqueries (not below them).
+/// Calls `f` for the root operator of each subquery of an expression, without descending into that operator.
 fn subqueries_mut(e: &mut Expr, f: &mut dyn FnMut(&mut Rel)) {
     if let Expr::Subquery(s) = e {
         f(&mut s.rel);
@@ -284,7 +284,7 @@ pub(crate) fn used_columns(e: &mut Expr, out: &mut Vec<ColId>) {
 /// Whether an expression is volatile: repeating, skipping or moving its evaluation is observable.
 pub(crate) fn is_volatile(e: &Expr) -> bool {
     let own = match e {
-        Expr::Call { function, .. } => calls_volatile(function),
+        Expr::Call { function, .. } => is_volatile_function(function),
         Expr::Subquery(query) => is_volatile_rel(&query.rel),
         _ => false,
     };
@@ -299,8 +299,8 @@ pub(crate) fn is_volatile(e: &Expr) -> bool {
 /// Whether a relation contains a volatile expression.
 pub(crate) fn is_volatile_rel(rel: &Rel) -> bool {
     let mut found = match rel {
-        Rel::FunctionScan { function, .. } => calls_volatile(function),
-        Rel::ProjectSet { sets, .. } => sets.iter().any(|(f, _, _)| calls_volatile(f)),
+        Rel::FunctionScan { function, .. } => is_volatile_function(function),
+        Rel::ProjectSet { sets, .. } => sets.iter().any(|(f, _, _)| is_volatile_function(f)),
         _ => false,
     };
     crate::parse::depth::with_stack(|| {
@@ -312,6 +312,6 @@ pub(crate) fn is_volatile_rel(rel: &Rel) -> bool {
     found
 }
 
-fn calls_volatile(function: &Function) -> bool {
+fn is_volatile_function(function: &Function) -> bool {
     function.volatility == Volatility::Volatile
 }

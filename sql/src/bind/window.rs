@@ -16,6 +16,7 @@ use crate::parse::lexer::char_position;
 use crate::types::registry::FunctionBody;
 use crate::types::{Oid, PgType};
 
+/// Unit, start and end of a window frame; `None` without a frame clause.
 type Frame = Option<(FrameUnit, FrameBound, FrameBound)>;
 
 /// A window definition with references to named windows resolved.
@@ -26,7 +27,9 @@ struct Definition {
     frame: Frame,
 }
 
-/// Whether OVER names an undefined window. This is reported at once; other window errors are deferred.
+/// Whether OVER names an undefined window. This is reported at once. Other errors of SQLSTATE class 42 in a
+/// window definition wait in `Level::window_error` until the other clauses are bound, because PostgreSQL
+/// analyzes window definitions last.
 fn is_undefined_window(over: &WindowType, level: &Level<'_>) -> bool {
     let WindowType::NamedWindow(name) = over else {
         return false;
@@ -368,7 +371,7 @@ impl Binder<'_> {
     }
 }
 
-/// Whether two calls are the same over the same window.
+/// Whether two calls can share a result: they are equal, window included, and no argument is volatile.
 fn same_call(a: &WindowCall, b: &WindowCall) -> bool {
     let all = |a: &[Expr], b: &[Expr]| {
         a.len() == b.len() && a.iter().zip(b).all(|(x, y)| super::same::same(x, y))

@@ -44,7 +44,8 @@ pub(super) fn column(t: &TableDesc, position: usize) -> Result<&ColumnDesc, SqlE
         .ok_or_else(|| SqlError::internal("column position"))
 }
 
-/// The scope entry for a table under `alias`, over the caller's columns.
+/// The scope entry for a table under `alias`. `columns` pairs positions in `t.columns` with the bound columns
+/// that their names resolve to. The hidden row id (attnum 0) is left out.
 pub(super) fn scope_entry(
     t: &Arc<TableDesc>,
     alias: &str,
@@ -74,6 +75,7 @@ pub(super) fn scope_entry(
 
 impl Binder<'_> {
     /// Resolves the target table of a write. `what` starts the error for a view, as in "INSERT into".
+    /// The tables that its foreign keys may read or write become dependencies of the statement.
     pub(super) fn writable(
         &self,
         name: &ObjectName,

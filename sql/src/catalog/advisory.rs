@@ -7,7 +7,8 @@ use crate::types::advisory::AdvisoryLock;
 /// Prefix byte of advisory locks in the store's lock namespace.
 const KIND: u8 = b'a';
 
-/// The name of a lock in the store.
+/// The name of a lock in the store. `class`, `object` and `key_count` are `classid`, `objid` and `objsubid`
+/// of pg_locks. The database's OID follows, except for `postgres`.
 pub(crate) fn name(lock: AdvisoryLock, database: Oid) -> Vec<u8> {
     let mut name = vec![KIND];
     name.extend_from_slice(&lock.class.to_be_bytes());
@@ -24,12 +25,12 @@ pub(crate) fn decode_key(key: &[u8]) -> Option<(AdvisoryLock, Oid)> {
     let name = pontoon_kv::keys::session_lock_name(key)?;
     let (class, rest) = name.strip_prefix(&[KIND])?.split_first_chunk()?;
     let (object, rest) = rest.split_first_chunk()?;
-    let (numbers, rest) = rest.split_first()?;
+    let (key_count, rest) = rest.split_first()?;
     let database = rest.first_chunk().map(|oid| Oid(u32::from_be_bytes(*oid)));
     let lock = AdvisoryLock {
         class: u32::from_be_bytes(*class),
         object: u32::from_be_bytes(*object),
-        key_count: *numbers,
+        key_count: *key_count,
     };
     Some((lock, database.unwrap_or(POSTGRES_DATABASE)))
 }

@@ -1,9 +1,12 @@
 //! Caches catalog snapshots by version, and bootstraps the catalog of a new store.
 //!
 //! A transaction depends on the descriptors of the tables that its statements reference: a concurrent change
-//! to one of them invalidates its reads. [`CatalogCache::require_unchanged`] extends this to writers at isolation levels
-//! without read validation. Until the timestamp oracle signals a catalog change, nothing is read. After that,
-//! the version row is read, and the descriptors are scanned only if the version is new.
+//! to one of them invalidates its reads. [`CatalogCache::require_unchanged`] extends this to writers at
+//! isolation levels without read validation.
+//!
+//! With each timestamp, the timestamp oracle reports when the catalog last changed. If it has not changed
+//! since the cached snapshot was loaded, nothing is read. Otherwise the *version row*, a counter that every
+//! catalog change increments, is read, and the descriptors are scanned only if the version differs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,7 +27,7 @@ use crate::types::Oid;
 
 /// The bootstrap role.
 pub const POSTGRES_ROLE: Oid = Oid(10);
-/// Lowest version of a snapshot that contains uncommitted changes.
+/// Versions from this one on identify snapshots with uncommitted changes; committed versions are lower.
 pub const UNCOMMITTED_VERSIONS: u64 = 1 << 63;
 
 /// Number of caches at which those that no session uses are evicted.
@@ -70,7 +73,7 @@ impl Catalogs {
         Ok(Arc::clone(&snapshot.databases))
     }
 
-    /// The most recently loaded list; it may be stale.
+    /// The newest list of databases that this node has loaded; it may be stale.
     pub fn latest_databases(&self) -> Arc<Databases> {
         Arc::clone(&self.databases.lock().1)
     }
@@ -170,7 +173,8 @@ impl CatalogCache {
     }
 }
 
-/// The schemas of a new database. They are initially stored as rows only in `postgres`.
+/// The schemas of a new database. [`bootstrap`] stores them as rows for `postgres`; in other databases they
+/// exist without a row until they are changed.
 pub(crate) fn initial_schemas() -> [SchemaDesc; 3] {
     let schemas = [
         (PG_CATALOG, "pg_catalog", Some("system catalog schema")),

@@ -1,8 +1,8 @@
 //! Descriptors of databases.
 //!
-//! A database is a row of the catalog and a prefix for the descriptors of its objects. Tables of all
-//! databases share the ranges, so a database costs nothing but these rows. `postgres`, `template0` and
-//! `template1` exist without a row until they are changed.
+//! A database is a row of the catalog and a key prefix for the descriptors of its objects. Tables of all
+//! databases share one key space, so a database needs no range or raft group of its own. `postgres`,
+//! `template0` and `template1` exist without a row until they are changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -51,7 +51,8 @@ pub enum Identity {
 /// A column of a table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ColumnDesc {
-    /// attnum, from 1; never used twice within a table. The hidden row id has 0.
+    /// attnum, from 1; never used twice within a table. 0 marks the *hidden row id*: the generated key of a
+    /// table created without a primary key.
     pub attnum: i16,
     /// Its name.
     pub name: String,
@@ -69,8 +70,8 @@ pub struct ColumnDesc {
     pub sequence: Option<Oid>,
     /// Dropped: no statement sees it, old rows may still hold it.
     pub dropped: bool,
-    /// The value of rows written before the column was added (attmissingval), in the text form of
-    /// [`crate::types::reference::value_text`].
+    /// The value of rows written before the column was added (attmissingval), as text that renaming an enum
+    /// label does not affect ([`crate::types::reference::value_text`]).
     pub missing: Option<String>,
     /// COMMENT.
     pub comment: Option<String>,
@@ -207,7 +208,7 @@ pub struct TableDesc {
     /// The key columns of the primary storage, by position: the primary key's, or the hidden row
     /// id. They do not change with a later ADD PRIMARY KEY, which makes a unique index.
     pub storage_key: Vec<usize>,
-    /// Table id in keys; TRUNCATE gives a new one.
+    /// The table id that prefixes the keys of its rows and index entries; TRUNCATE assigns a new one.
     pub storage: u32,
     /// Indexes; the one with id 1, if any, is the primary storage.
     pub indexes: Vec<Arc<IndexDesc>>,
@@ -219,7 +220,8 @@ pub struct TableDesc {
     pub owner: Oid,
     /// The query of a view, as SQL text. A table that has one is a materialized view.
     pub view: Option<String>,
-    /// The relations that a view reads or names, and the indexes of the primary keys that its GROUP BY needs.
+    /// The relations that a view reads or names, and the indexes of the primary keys whose presence in its
+    /// GROUP BY permits ungrouped columns.
     #[serde(default)]
     pub depends: Vec<Oid>,
     /// COMMENT.
@@ -233,8 +235,8 @@ pub struct TableDesc {
     /// The tables whose foreign keys refer to this one.
     #[serde(default, with = "super::stored_only")]
     pub children: Vec<Oid>,
-    /// DISABLE TRIGGER ALL: the foreign keys, on either side, and the deferrable keys that writes of this
-    /// table do not check.
+    /// DISABLE TRIGGER ALL: the constraints that writes of this table do not check. These are foreign keys
+    /// from or to it, and deferrable unique or primary keys.
     #[serde(default, with = "super::stored_only")]
     pub disabled_constraints: Vec<Oid>,
     /// COMMENT ON CONSTRAINT, by constraint OID.
@@ -356,8 +358,8 @@ pub struct SequenceDesc {
     pub owned_by: Option<(Oid, usize)>,
     /// Role that owns it.
     pub owner: Oid,
-    /// Storage id of the sequence's counter. RESTART assigns a new one, so that it rolls back with the
-    /// transaction, unlike `nextval`.
+    /// Storage id of the sequence's counter. RESTART assigns a new one, so that a rollback returns to the old
+    /// counter; changes to a counter itself, as by `nextval`, do not roll back.
     pub storage: u32,
     /// COMMENT.
     #[serde(default)]
@@ -390,7 +392,7 @@ pub struct CatalogSnapshot {
     /// Incremented by every committed change; plan caches compare it. A snapshot with uncommitted changes has
     /// a unique version.
     pub version: u64,
-    /// Version of the session's temporary objects; 0 if there are none.
+    /// Version of the session's temporary objects; 0 until the first is created.
     pub temporary_version: u64,
     /// The database.
     pub database: Oid,

@@ -25,6 +25,8 @@ pub(crate) trait Descriptor: Serialize + DeserializeOwned {
     fn all_in(snapshot: &mut CatalogSnapshot) -> &mut BTreeMap<Oid, Arc<Self>>;
 }
 
+/// Implements [`Descriptor`] and defines `load_all`. For each type, `rows` is its [`RowKind`], `snapshot` its
+/// map in [`CatalogSnapshot`], and `schema` its field that [`Descriptor::schema`] returns.
 macro_rules! descriptors {
     ($($ty:ty { rows: $kind:ident, snapshot: $field:ident, schema: $schema:ident })*) => {
         $(impl Descriptor for $ty {
@@ -58,7 +60,8 @@ descriptors! {
     TypeDesc { rows: Type, snapshot: types, schema: schema }
 }
 
-/// Merges the stored descriptors of a span into the built-in ones, and removes those marked as dropped.
+/// Merges the stored descriptors of a span into `objects`. A row that holds JSON `null` removes its object:
+/// this records the drop of a built-in object, which exists without a row.
 pub(super) async fn scan_into<T: DeserializeOwned>(
     objects: &mut BTreeMap<Oid, Arc<T>>,
     txn: &Txn,

@@ -1,7 +1,8 @@
-//! Descriptors of foreign keys, and the tables that they connect.
+//! Descriptors of foreign keys, the tables that they connect, and the column types that they can compare.
 //!
 //! A foreign key is part of the descriptor of its child (referencing) table. The parent (referenced) table
-//! lists its children, so a new foreign key conflicts with concurrent writers of either table.
+//! lists its children, so a new foreign key changes both descriptors and thereby conflicts with concurrent
+//! writers of either table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ impl CatalogSnapshot {
             .filter(|(_, key)| key.parent == parent.oid)
     }
 
-    /// The tables that a write of `table` may read or write for foreign keys, and that table.
+    /// The tables that a write of `table` may read or write for foreign keys, including `table` itself.
     pub fn foreign_key_closure(&self, table: &TableDesc) -> BTreeSet<Oid> {
         let mut written = BTreeSet::from([table.oid]);
         let (mut related, mut pending) = (written.clone(), vec![table]);
@@ -88,6 +89,7 @@ pub(crate) fn indexed_as(ty: Oid) -> Oid {
     if ty == Oid::VARCHAR { Oid::TEXT } else { ty }
 }
 
+/// Whether `from` is `to` or has an implicit cast to it.
 pub(crate) fn is_implicit(from: Oid, to: Oid) -> bool {
     let cast = registry().cast(from, to);
     from == to || cast.is_some_and(|cast| cast.context == CastContext::Implicit)

@@ -103,6 +103,7 @@ pub(crate) fn uses_sequence(
     catalog: &CatalogSnapshot,
 ) -> bool {
     // DROP TABLE calls this for every column, so rule most out without a catalog lookup.
+    // Quotes are doubled in the text, so only the part of the name before the first one appears verbatim.
     let start = sequence.name.split(['\'', '"']).next().unwrap_or_default();
     let names_it =
         |text: &String| text.contains(start) && named_in(text, catalog).contains(&sequence.oid);

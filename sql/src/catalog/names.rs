@@ -65,7 +65,7 @@ pub(crate) fn split(
     }
 }
 
-/// The schemas in which a name is looked for.
+/// The schemas in which a name is looked for: the temporary one first, unless the search path lists it.
 pub(crate) fn path_schemas<'a>(
     catalog: &'a CatalogSnapshot,
     search_path: &'a [String],
@@ -78,7 +78,7 @@ pub(crate) fn path_schemas<'a>(
         .chain(listed_schemas(catalog, search_path))
 }
 
-/// The schemas of a search path that exist.
+/// The schemas of a search path that exist. `$user` always stands for `postgres`.
 pub(crate) fn listed_schemas<'a>(
     catalog: &'a CatalogSnapshot,
     search_path: &'a [String],
@@ -102,7 +102,7 @@ pub(crate) fn find(
     catalog.relation(oid)
 }
 
-/// `42P01` (or `3F000` for the schema), with PostgreSQL's message.
+/// The error for a missing relation (`42P01`) or schema (`3F000`). `what` is the kind, such as "table".
 pub(crate) fn missing(
     catalog: &CatalogSnapshot,
     what: &str,
@@ -142,7 +142,7 @@ pub(crate) fn table(
     }
 }
 
-/// `table_column_label`, shortened to the limit of names like PostgreSQL's makeObjectName.
+/// `<table>_<column>_<label>`, as in `t_a_key`, cut to [`NAME_BYTES_MAX`] like PostgreSQL's makeObjectName.
 pub(crate) fn object_name(table: &str, column: Option<&str>, label: &str) -> String {
     let clip = |s: &str, n: usize| {
         let mut end = n.min(s.len());

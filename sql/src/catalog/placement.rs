@@ -1,4 +1,5 @@
-//! Derives the placement rule of a table from its storage parameters.
+//! Derives the placement rule of a table from its storage parameters (`WITH (...)`): the number and location
+//! of its replicas, and how long its old row versions are kept.
 
 use pontoon_kv::cluster::Rule;
 
@@ -27,7 +28,7 @@ pub(crate) fn retention_ms(text: &str) -> Option<u64> {
 
 /// The placement rule of a table; `None` if no such parameter is set.
 ///
-/// Values are validated when they are set.
+/// Parse errors are ignored here, because DDL validates the values.
 pub(crate) fn rule_of(table: &TableDesc) -> Option<Rule> {
     let rule = Rule {
         replicas: table.option(REPLICAS).and_then(|n| n.parse().ok()),

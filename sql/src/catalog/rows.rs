@@ -11,17 +11,18 @@
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
-//! state   ‖ 'u' ‖ oid (4)       name of a dropped table; the commit timestamp is the time of the drop
-//! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   a dropped table or index that may still have old versions
+//! state   ‖ 'u' ‖ oid (4)       name of a dropped table, for UNDROP TABLE; its timestamp is the drop's
+//! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   history marker of a dropped table or index
 //! ```
 //!
 //! `catalog`, `state` and `jobs` are key prefixes. `storage` is the id under which a table's rows or a
 //! sequence's counter are stored; unlike the OID, it changes with TRUNCATE or RESTART. A removal marker
-//! records that the data of a dropped object has yet to be deleted.
+//! records that the data of a dropped object has yet to be deleted; a history marker, that its old MVCC
+//! versions may still exist.
 //!
 //! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`,
-//! `'s'` and `'y'` of the catalog, and `database (4)` follows the OID in a `'u'` key. An object that exists
-//! without a row is dropped by a row that holds `null`.
+//! `'s'` and `'y'` of the catalog, and `database (4)` follows the OID in a `'u'` key. Some built-in objects,
+//! such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
 //!
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
 //! conversion. An unknown format byte is an error, never a guess.

@@ -1,7 +1,8 @@
 //! Serializes a field of a descriptor for the catalog (JSON) and omits it between nodes.
 //!
-//! Plan fragments carry their table's descriptor in an encoding without field names. Fields that only writes
-//! need are omitted, so that nodes of different releases stay compatible.
+//! Plan fragments carry their table's descriptor in an encoding without field names, so a node of an older
+//! release could not decode an added field. Fields that fragments do not need are therefore omitted, and the
+//! receiver sees their default.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -28,7 +28,8 @@ pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
     }
 }
 
-/// Key of the version row, which every change updates.
+/// Key of the version row, which every DDL on a temporary object updates. The temporary catalog is stored
+/// under the table id `PRIVATE_TABLES` itself: this row as index 0, descriptors as one index per kind.
 pub(crate) fn version_key() -> Key {
     keys::table_prefix(PRIVATE_TABLES, 0).into()
 }
@@ -53,7 +54,7 @@ pub(crate) fn add_schema(snapshot: &mut CatalogSnapshot) {
     snapshot.schemas.insert(TEMPORARY, Arc::new(schema));
 }
 
-/// The version of the temporary objects that a transaction sees; 0 before the first.
+/// The version of the temporary objects that a transaction sees; 0 until the first is created.
 pub(crate) async fn version(txn: &Txn) -> Result<u64, SqlError> {
     let stored = txn.get(&version_key()).await?;
     stored.map_or(Ok(0), |bytes| rows::decode_u64(&bytes))

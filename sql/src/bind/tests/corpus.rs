@@ -1,5 +1,5 @@
-//! Binds every statement of test files in sqllogictest form; run where `PONTOON_BIND_CORPUS` names a
-//! folder of them. Prints what fails to bind although it is expected to work, most frequent first.
+//! Binds every statement of test files in sqllogictest form. Does nothing unless `PONTOON_BIND_CORPUS` names
+//! such a file or a folder of them. Prints the unexpected errors, most frequent first; it asserts nothing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -68,6 +68,7 @@ fn corpus() {
         paths.push(PathBuf::from(&folder));
     }
     files(Path::new(&folder), &mut paths);
+    // By error text: the number of statements, and the first of them.
     let mut failures: BTreeMap<String, (usize, String)> = BTreeMap::new();
     let (mut total, mut good) = (0usize, 0usize);
     for path in paths {

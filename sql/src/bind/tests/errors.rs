@@ -1,4 +1,4 @@
-//! Errors: code, message, position.
+//! Tests the SQLSTATE, message and position of binder errors, and that valid statements bind.
 
 use super::fixture::Fixture;
 
@@ -7,6 +7,7 @@ const DDL: &str = "create table t (id serial primary key, a int, b text, n numer
     i int generated always as identity); \
     create table u (id int primary key, a int, c varchar(5)); create view v as select * from t;";
 
+/// Each case: statement, SQLSTATE (empty if it must bind), message, error position (0 if not checked).
 #[test]
 fn errors_are_postgresqls() {
     let f = Fixture::new(DDL);

@@ -1,4 +1,4 @@
-//! An in-memory catalog that supports simple DDL.
+//! Binds test statements against an in-memory catalog that supports simple DDL.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ pub(crate) const FIXED_CONTEXT: FixedContext = FixedContext {
 
 pub(crate) struct Fixture {
     pub(crate) catalog: CatalogSnapshot,
-    path: Vec<String>,
+    search_path: Vec<String>,
     last_oid: u32,
 }
 
-fn last(name: &Name) -> String {
+fn unqualified(name: &Name) -> String {
     name.0
         .last()
         .and_then(|p| p.as_ident())
@@ -54,7 +54,7 @@ impl Fixture {
         }
         let mut out = Self {
             catalog,
-            path: vec!["public".to_owned()],
+            search_path: vec!["public".to_owned()],
             last_oid: 16_384,
         };
         for statement in crate::parse::split(ddl).expect("fixture parses") {
@@ -66,7 +66,7 @@ impl Fixture {
     pub(crate) fn context(&self) -> BindContext<'_> {
         BindContext {
             catalog: &self.catalog,
-            search_path: &self.path,
+            search_path: &self.search_path,
             params: &[],
             eval: &FIXED_CONTEXT,
             virtual_table: crate::pg_catalog::find,
@@ -92,7 +92,7 @@ impl Fixture {
         }
     }
 
-    fn oid(&mut self) -> Oid {
+    fn next_oid(&mut self) -> Oid {
         self.last_oid += 1;
         Oid(self.last_oid)
     }
@@ -123,12 +123,12 @@ impl Fixture {
                         None => (col.name.to_string(), col.ty),
                     })
                     .collect();
-                self.add(&c.name, RelationKind::Table, columns, None)
+                self.add_relation(&c.name, RelationKind::Table, columns, None)
             }
             Statement::Ddl(SchemaChange::CreateView(v)) => self.create_view(v),
             Statement::Ddl(SchemaChange::CreateSequence(q)) => {
-                let oid = self.oid();
-                let name = last(&q.name);
+                let oid = self.next_oid();
+                let name = unqualified(&q.name);
                 self.catalog.names.insert((PUBLIC, name.clone()), oid);
                 let desc = SequenceDesc {
                     oid,
@@ -151,7 +151,7 @@ impl Fixture {
                 Ok(())
             }
             Statement::Ddl(SchemaChange::CreateSchema(c)) => {
-                let oid = self.oid();
+                let oid = self.next_oid();
                 let name = c.name.clone();
                 let schema = SchemaDesc {
                     oid,
@@ -164,7 +164,7 @@ impl Fixture {
             }
             Statement::Ddl(SchemaChange::Drop(d)) if d.kind != ObjectKind::Schema => {
                 for n in &d.names {
-                    if let Some(oid) = self.catalog.names.remove(&(self.schema_of(n), last(n))) {
+                    if let Some(oid) = self.catalog.names.remove(&(self.schema_of(n), unqualified(n))) {
                         self.catalog.tables.remove(&oid);
                         self.catalog.sequences.remove(&oid);
                     }
@@ -173,7 +173,7 @@ impl Fixture {
             }
             Statement::Ddl(SchemaChange::AlterTable(a)) => {
                 for action in &a.actions {
-                    self.alter(self.schema_of(&a.name), &last(&a.name), action)?;
+                    self.alter(self.schema_of(&a.name), &unqualified(&a.name), action)?;
                 }
                 Ok(())
             }
@@ -252,7 +252,7 @@ impl Fixture {
                 None => (c.name.to_string(), c.ty),
             })
             .collect();
-        self.add(
+        self.add_relation(
             &v.name,
             RelationKind::View,
             columns,
@@ -260,21 +260,21 @@ impl Fixture {
         )
     }
 
-    fn add(
+    fn add_relation(
         &mut self,
         name: &Name,
         kind: RelationKind,
         columns: Vec<(String, PgType)>,
         view: Option<String>,
     ) -> Result<(), SqlError> {
-        let oid = self.oid();
+        let oid = self.next_oid();
         let schema = self.schema_of(name);
         let schema_name = self
             .catalog
             .schemas
             .get(&schema)
             .map_or_else(String::new, |s| s.name.clone());
-        let name = last(name);
+        let name = unqualified(name);
         let mut columns: Vec<ColumnDesc> = columns
             .into_iter()
             .enumerate()
@@ -375,7 +375,7 @@ impl Fixture {
                 ty: d.ty,
             })
             .collect();
-        let table = last(&c.name);
+        let table = unqualified(&c.name);
         for (i, def) in defaults {
             let cx = self.context();
             let Some(desc) = columns.get_mut(i) else {
@@ -391,7 +391,7 @@ impl Fixture {
             }
         }
         let pairs = columns.iter().map(|d| (d.name.clone(), d.ty)).collect();
-        self.add(&c.name, RelationKind::Table, pairs, None)?;
+        self.add_relation(&c.name, RelationKind::Table, pairs, None)?;
         let schema = self.schema_of(&c.name);
         let Some(oid) = self.catalog.names.get(&(schema, table.clone())).copied() else {
             return Ok(());

@@ -1,4 +1,6 @@
-//! Tests which calls are folded during binding and which are left to the threads for long statements.
+//! Tests how constant folding depends on the thread that binds ([`Place`]). A *long* call, one of a function
+//! that may run for long, is folded only on the pool for long statements: on a session thread it would block
+//! other sessions.
 
 use std::task::Poll;
 
@@ -8,7 +10,7 @@ use crate::interrupt::{CancelHandle, Interrupts};
 use crate::scheduling::{self, Place};
 
 /// Returns whether the statement is flagged as long-running, and whether a call remains unfolded.
-fn bound(sql: &str, place: Place) -> (bool, bool) {
+fn long_and_unfolded(sql: &str, place: Place) -> (bool, bool) {
     let f = Fixture::new("create table t (id int primary key, v text)");
     let parsed = crate::parse::split(sql).unwrap();
     let cx = f.context();
@@ -26,13 +28,13 @@ fn bound(sql: &str, place: Place) -> (bool, bool) {
 #[test]
 fn a_cancelled_statement_leaves_a_long_call_unfolded() {
     let sql = "select lpad('x', 3000000)";
-    assert_eq!(bound(sql, Place::Pool), (false, false));
+    assert_eq!(long_and_unfolded(sql, Place::Pool), (false, false));
     let interrupts = Interrupts {
         cancel: CancelHandle::default(),
         deadline: None,
     };
     interrupts.cancel.cancel();
-    let flags = interrupts.sync_scope(|| bound(sql, Place::Pool));
+    let flags = interrupts.sync_scope(|| long_and_unfolded(sql, Place::Pool));
     assert_eq!(flags, (true, true), "the call ends the statement");
 }
 
@@ -44,13 +46,13 @@ fn long_calls_are_not_folded_on_a_session_thread() {
         "select 'aab' ~ '(a*)*b'",
         "select power(2::numeric, 10)",
     ] {
-        assert_eq!(bound(sql, Place::SessionThread), (true, true), "{sql}");
-        assert_eq!(bound(sql, Place::Pool), (false, false), "{sql}");
+        assert_eq!(long_and_unfolded(sql, Place::SessionThread), (true, true), "{sql}");
+        assert_eq!(long_and_unfolded(sql, Place::Pool), (false, false), "{sql}");
     }
     for place in [Place::SessionThread, Place::Pool] {
         let short = "select 1 + 1, power(2::float8, 10), upper('a')";
-        assert_eq!(bound(short, place), (false, false));
-        assert_eq!(bound("select id + 1 from t", place), (false, true));
-        assert_eq!(bound("select lpad(v, 9) from t", place), (true, true));
+        assert_eq!(long_and_unfolded(short, place), (false, false));
+        assert_eq!(long_and_unfolded("select id + 1 from t", place), (false, true));
+        assert_eq!(long_and_unfolded("select lpad(v, 9) from t", place), (true, true));
     }
 }
