@@ -3,7 +3,8 @@
 //! [`execute`] takes the compiled key access of [`crate::exec::point`] where there is one; else a query
 //! is planned ([`crate::plan`]) and run row by row ([`rows`]) or through DataFusion ([`vector`]),
 //! and a write is such a query whose rows are materialised first and then applied ([`write`]).
-//! Nothing here begins or ends transactions.
+//! After a write, [`integrity`] checks foreign keys and deferrable unique keys against its row changes
+//! ("events"). Nothing here begins or ends transactions.
 
 pub mod context;
 pub mod error;

@@ -51,7 +51,7 @@ impl Executable {
         }
     }
 
-    /// Compiled key access.
+    /// The statement compiled to direct key access, which bypasses the planner; `None` if it needs a plan.
     pub fn point(&self) -> Option<&PointPlan> {
         let compiled = || crate::exec::point::compile(&self.statement);
         self.point.get_or_init(compiled).as_ref()
@@ -78,8 +78,9 @@ impl Executable {
     }
 }
 
-/// Whether an array may be long and is the same for all rows, as in `x IN ($1, ..., $100)` and
-/// `x = ANY ($1::int[])`. A constant or bare parameter needs no folding.
+/// Whether an array expression is a candidate for folding into a constant: it may be long and is the same for
+/// all rows, as in `x IN ($1, ..., $100)`. False for a constant or a bare parameter, which already is a
+/// value.
 fn is_parameter_array(array: &Expr) -> bool {
     fn depends_on_rows(expr: &Expr) -> bool {
         let mut found = matches!(expr, Expr::Column(..) | Expr::Subquery(_));

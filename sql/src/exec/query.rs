@@ -1,4 +1,4 @@
-//! Chooses the engine for a query and returns its result stream.
+//! Runs a query on the row engine or, if it is large, on DataFusion, and streams or collects its rows.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ const SMALL_LIMIT: i64 = 1_000;
 /// Whether a plan only scans, so that the row engine stops when it has enough rows.
 pub fn is_scan(plan: &Plan) -> bool {
     match &plan.op {
-        // A fragment's scan must count the rows it reads.
+        // A plan fragment's scan (`Part`) reports how many rows it read; only DataFusion's scan counts them.
         Op::Scan(scan) => !matches!(scan.access, Access::Part(_)),
         Op::Project { input, .. } => is_scan(input),
         _ => false,
@@ -177,6 +177,7 @@ pub async fn collect_by_batches(
                 vector::rows_of(&columns, rows, wanted, &mut out)?;
             }
         }
+        // A rough estimate: 24 bytes per row and 24 per value.
         if out.len().saturating_mul(24 + wanted.len() * 24) > cx.runtime.memory_max() {
             return Err(SqlError::new(
                 crate::SqlState::OUT_OF_MEMORY,

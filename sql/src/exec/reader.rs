@@ -9,7 +9,7 @@ use crate::memory_limit;
 use crate::plan::access::Keys;
 use crate::table::key;
 
-/// Keys of one batched read.
+/// Maximum keys of one batched get.
 const GET_BATCH: usize = 1_024;
 /// Rows in the first batched get, before the row size is known.
 const FIRST_GET_ROWS: usize = 128;
@@ -61,6 +61,7 @@ pub struct RowReader {
     /// How many of `rows` the next read takes.
     rows_per_get: usize,
     spans: VecDeque<Span>,
+    /// The scan of the current span.
     running: Option<Scan>,
     saw_newer_version: bool,
     options: ScanOptions,

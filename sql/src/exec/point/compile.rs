@@ -29,6 +29,7 @@ pub fn compile(statement: &BoundStatement) -> Option<PointPlan> {
 /// A stack of projections and filters over one scan, with everything expressed over the scan.
 struct Shape<'a> {
     table: &'a Arc<crate::catalog::desc::TableDesc>,
+    /// The scan's columns, each with its position in the table's descriptor.
     columns: &'a [(usize, Column)],
     conditions: Vec<Expr>,
     /// The definition of each projected column over the scan's columns.
@@ -81,16 +82,17 @@ impl Shape<'_> {
         free::substitute(expr, &|id| self.defined.get(&id).cloned())
     }
 
-    /// The keyed read, with at least the columns of `used` decoded.
+    /// The read by unique key; `None` if the conditions give none. It decodes `all_columns`, or only those
+    /// that `used` and the remaining conditions reference.
     fn read<'e>(
         mut self,
         used: impl Iterator<Item = &'e Expr>,
         all_columns: bool,
     ) -> Option<PointRead> {
-        let local: BTreeMap<ColId, usize> = self.columns.iter().map(|(p, c)| (c.id, *p)).collect();
+        let position_of: BTreeMap<ColId, usize> = self.columns.iter().map(|(p, c)| (c.id, *p)).collect();
         let (access, _) = access::choose(
             self.table,
-            &local,
+            &position_of,
             &mut self.conditions,
             access::UNKNOWN_ROWS,
         );
@@ -115,7 +117,7 @@ impl Shape<'_> {
             .filter(|(_, c)| all_columns || needed.contains(&c.id))
             .collect();
         let columns: Vec<Column> = kept.iter().map(|(_, c)| c.clone()).collect();
-        if !needed.iter().all(|id| local.contains_key(id)) {
+        if !needed.iter().all(|id| position_of.contains_key(id)) {
             return None;
         }
         Some(PointRead {
@@ -184,6 +186,7 @@ fn values(insert: &BoundInsert) -> Option<PointPlan> {
 
 /// The rows of a VALUES below projections, in the order of the insert's columns.
 fn rows_of(rel: &Rel, insert: &BoundInsert) -> Option<Vec<Vec<Expr>>> {
+    /// For each row of `rel`, the expression of each column.
     fn defined(rel: &Rel) -> Option<Vec<BTreeMap<ColId, Expr>>> {
         match rel {
             Rel::Unit => Some(vec![BTreeMap::new()]),
@@ -250,12 +253,12 @@ fn update_by_key(update: &BoundUpdate) -> Option<PointPlan> {
     if !Arc::ptr_eq(shape.table, &update.table) && shape.table.oid != update.table.oid {
         return None;
     }
-    // The old row must be the scan's own columns.
     let set: Vec<(usize, Expr)> = update
         .set
         .iter()
         .map(|(p, c)| Some((*p, shape.defined.get(&c.id)?.clone())))
         .collect::<Option<_>>()?;
+    // The old row must be the scan's own columns.
     let old_row_is_scanned = update.old.iter().all(|(p, c)| {
         matches!(shape.defined.get(&c.id), Some(Expr::Column(id, _))
             if shape.columns.iter().any(|(q, s)| p == q && s.id == *id))

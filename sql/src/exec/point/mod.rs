@@ -3,8 +3,8 @@
 //! [`compile`] recognises, once for each bound statement, reads of rows by the whole primary key
 //! or a unique index, inserts of VALUES, and updates and deletes by key; [`run`] executes them
 //! with a handful of allocations. Everything is expressed in the bound tree's own expressions and
-//! evaluated by [`crate::eval`], so both paths share their semantics; the tests run random
-//! statements on both.
+//! evaluated by [`crate::eval`], so this path and the planned one share their semantics; the tests run
+//! random statements on both.
 
 mod compile;
 mod run;
@@ -23,7 +23,7 @@ use crate::plan::node::KeyAccess;
 pub struct PointRead {
     table: Arc<TableDesc>,
     access: KeyAccess,
-    /// Positions of the columns that are decoded.
+    /// Positions, in the table's descriptor, of the columns that are decoded.
     positions: Vec<usize>,
     /// Maps those columns to slots in the decoded row.
     slots: Slots,
@@ -57,7 +57,7 @@ pub enum PointPlan {
     Update {
         /// The rows.
         read: PointRead,
-        /// Position and new value, over the decoded row.
+        /// Each assigned column's position in the table, and its new value over the decoded row.
         set: Vec<(usize, Expr)>,
         /// RETURNING over the decoded row and the new one.
         returning: Option<Returning>,

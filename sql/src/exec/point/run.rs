@@ -179,6 +179,7 @@ impl PointPlan {
     pub fn rows_to_prefetch(&self, cx: &ExecContext) -> Option<Vec<PrefetchRow>> {
         let (read, lock) = match self {
             Self::Select { read, .. } => (read, PrefetchLock::None),
+            // Foreign keys refer to the table: the weaker lock does not block inserts of referencing rows.
             Self::Update { read, .. } if !read.table.children.is_empty() => {
                 (read, PrefetchLock::NoKeyUpdate)
             }
@@ -190,6 +191,7 @@ impl PointPlan {
         }
         let mut keys = read.keys(cx).ok()?;
         keys.sort_unstable();
+        // For index entries, the prefix that turns an entry's value into the key of its row.
         let through = read.access.index.as_ref();
         let through = through.map(|_| key::row_key_of_entry(read.table.storage, &[]));
         let wanted = |key| PrefetchRow {

@@ -29,7 +29,8 @@ pub struct DistributedScan {
     /// Rows read so far by all fragments.
     pub rows_read: Arc<AtomicUsize>,
     pub(super) read_at: Timestamp,
-    /// Each fragment returns its read set.
+    /// Each fragment returns its read set for validation at commit. An index scan needs this, because the
+    /// rows that it fetches lie outside its spans.
     returns_read_set: bool,
     /// The broadcast inputs.
     exchange_inputs: Vec<ExchangeInput>,
@@ -50,6 +51,7 @@ struct Run {
     /// `None` for this node or an unknown leader.
     leader: Option<NodeId>,
     spans: Vec<Span>,
+    /// Ids of the ranges that hold `spans`.
     ranges: Vec<u64>,
 }
 
@@ -123,7 +125,8 @@ fn spans_of(executor: &Executor, scan: &TableScan) -> Result<Option<Vec<Span>>, 
 }
 
 impl DistributedScan {
-    /// Distributes `operators` over a scan's spans, and records the spans as read, except in a dry run.
+    /// Distributes `operators` over a scan's spans, and records the spans as read, except in a dry run
+    /// (EXPLAIN without execution).
     pub(super) fn new(
         executor: &Executor,
         sql_peers: SqlPeers,

@@ -72,6 +72,7 @@ impl SpansByLeader {
         Ok(spans.filter(|spans| spans.others().next().is_some()))
     }
 
+    /// The other nodes that lead some of the spans.
     fn others(&self) -> impl Iterator<Item = NodeId> {
         let leader_spans = match self {
             Self::Scan(leader_spans) => std::slice::from_ref(leader_spans),
@@ -149,8 +150,8 @@ fn draft_with_spans<'p>(
     broadcast_state: &Broadcasts,
 ) -> Result<Option<(SqlPeers, Draft<'p>, SpansByLeader)>, SqlError> {
     let cx = &executor.cx;
-    // Only the gateway sees the transaction's writes, including schema changes. A fragment is never
-    // distributed again.
+    // Only the gateway sees the transaction's writes, including schema changes. An executor with exchange
+    // inputs runs a fragment, which is never distributed again.
     let may_distribute =
         cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
     let Some(sql_peers) = cx.runtime.sql_peers().filter(|_| may_distribute) else {
@@ -206,6 +207,8 @@ async fn collect_broadcast(
     encode_batches(&batches).map(Some)
 }
 
+/// Assigns a draft's fragments to nodes. A shuffle has one partition on this node and one on each other
+/// leader.
 fn distributed(
     executor: &Executor,
     sql_peers: SqlPeers,

@@ -13,7 +13,8 @@
 //!
 //! A draft follows a plan down to one scan. At each join on that path, every fragment needs the entire other
 //! side. A small side is executed first and broadcast. Otherwise both sides become separate drafts and are
-//! shuffled by the join keys. A draft contains at most one shuffle.
+//! shuffled by the join keys. A draft contains at most one shuffle, whose number of partitions is 0 until
+//! nodes are assigned.
 //!
 //! Partial aggregates with many groups are shuffled by grouping key, and each node finalizes a share. That
 //! choice is made at run time, from the size of the partial results.
@@ -63,7 +64,7 @@ pub(super) struct Branch<'p> {
 }
 
 impl<'p> Branch<'p> {
-    /// Branch `number` of the operator.
+    /// The branch for `plan`, which is input `number` of this branch's operator.
     fn below(&self, number: u8, plan: &'p Plan) -> Self {
         let mut place = self.path.clone();
         place.push(number);
@@ -94,7 +95,7 @@ pub enum RequestedResult {
 
 /// The broadcast limit and the results of broadcast candidates executed so far.
 pub(super) struct Broadcasts {
-    /// The transaction validates its reads.
+    /// The transaction validates its reads at commit, which restricts shuffles ([`Draft::may_be_shuffled`]).
     validates: bool,
     /// Maximum size of a broadcast input, in bytes.
     max: usize,
@@ -360,7 +361,7 @@ impl<'p> Draft<'p> {
             }
             has_undistributable_side = true;
         }
-        // A shuffle needs drafts of both sides. A second attempt would double the work at each join.
+        // A shuffle needs drafts of both sides. Drafting the failed side again would only fail again.
         if has_undistributable_side {
             return None;
         }
@@ -395,8 +396,9 @@ impl<'p> Draft<'p> {
         shuffled + self.broadcasts.len()
     }
 
-    /// Whether its rows come from a scan and may be shuffled. Reads through an index return to the gateway
-    /// with the rows, for validation, but shuffled rows bypass the gateway.
+    /// Whether its rows come from a scan and may be shuffled. An index scan may not if the transaction
+    /// validates its reads: its read set travels to the gateway with its rows, and shuffled rows bypass the
+    /// gateway.
     fn may_be_shuffled(&self, broadcast_state: &Broadcasts) -> bool {
         match &self.base {
             Base::Scan(scan) => !(broadcast_state.validates && scan.through_index()),

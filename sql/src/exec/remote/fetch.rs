@@ -1,4 +1,5 @@
-//! Opens remote plan fragments and fetches their results.
+//! Opens remote plan fragments and fetches their results page by page, for the operators [`gather`] and
+//! [`in_order`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -66,9 +67,10 @@ pub(super) struct SharedReadState {
     pub(super) runtime: Arc<Runtime>,
     /// The transaction that records the fragments' reads. Shuffled rows carry no read set.
     pub(super) txn: Option<Txn>,
+    /// Table rows read so far by all fragments.
     pub(super) rows_read: Arc<AtomicUsize>,
     pub(super) schema: SchemaRef,
-    /// The table's storage id, if this is a full scan.
+    /// For a full scan, the table's id in keys: `rows_read` becomes that table's row count estimate.
     pub(super) full_scan_storage: Option<u32>,
 }
 
@@ -323,7 +325,8 @@ impl Pages {
         batches.boxed()
     }
 
-    /// Queues the batches of a received page and records its reads.
+    /// Queues the batches of a received page and records its read set. Only the last page has `read`, the
+    /// number of table rows read.
     fn take(&mut self, (page, bytes): (Page, usize)) -> Result<(), SqlError> {
         let batches = decode_batches(&page.batches, &self.read_state.schema)?;
         if let Some(fragment_stats) = &self.cursor.fragment_stats {

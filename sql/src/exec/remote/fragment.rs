@@ -19,16 +19,17 @@ use crate::exec::vector::lower::{lower, with_columns};
 use super::serve::FragmentId;
 use crate::exec::remote::operators::FragmentOperators;
 
-/// A plan fragment: spans of a table and the operators to run on their rows.
+/// A plan fragment: operators and their input, which is spans of a table or the output of other fragments.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PlanFragment {
     /// The operators.
     pub operators: Arc<FragmentOperators>,
     /// The read timestamp.
     pub read_at: Timestamp,
-    /// Its pages carry their read set, because the spans do not cover all reads.
+    /// The fragment returns its read set with its rows, for validation at commit. An index scan needs this,
+    /// because the rows that it fetches lie outside `spans`.
     pub returns_read_set: bool,
-    /// The key spans, in order.
+    /// The key spans to scan, in order; empty for the consumer of a shuffle.
     pub spans: Vec<Span>,
     /// The exchange inputs, which `operators` references by index.
     pub exchange_inputs: Vec<ExchangeInput>,

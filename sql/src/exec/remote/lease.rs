@@ -8,7 +8,8 @@ use super::SqlPeers;
 use super::serve::{FragmentId, PeerRequest, RENEW_INTERVAL};
 use super::wire::encode;
 
-/// Renews leases until dropped, because a fragment's readers may be slow or busy with other fragments.
+/// Renews leases until dropped. Fetching rows also renews a lease, but a reader that is slow or busy with
+/// other fragments may not fetch in time.
 pub(super) struct Renewal(JoinHandle<()>);
 
 impl Renewal {

@@ -16,7 +16,8 @@
 //! affects only speed: ranges may move, and the gateway runs a fragment whose node does not respond. The
 //! gateway records the reads for validation.
 //!
-//! [`FragmentStats`] collects fragment statistics for EXPLAIN (DIST).
+//! [`FragmentStats`] collects fragment statistics for EXPLAIN (DIST). The transport between nodes
+//! ([`SqlTransport`]) also carries requests for their sessions and statement statistics.
 //!
 //! Anything that depends on the session (time zone, settings, uncommitted writes, current time) runs on the
 //! gateway.

@@ -50,6 +50,7 @@ pub(super) struct TableRows {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Step {
     Filter(Vec<Expr>),
+    /// Expressions and the columns that they produce.
     Project(Vec<Expr>, Vec<Column>),
     Join(Box<Joined>),
 }
@@ -86,7 +87,8 @@ pub(super) struct Groups {
 pub enum AggregateStage {
     /// Aggregates the rows of one fragment.
     Partial,
-    /// Merges the partial results in the first exchange input by key.
+    /// Merges the partial results in the first exchange input by key. The fragment's source and steps only
+    /// determine the schema of those results.
     Final,
 }
 
@@ -104,17 +106,18 @@ pub struct Top {
 pub struct Shuffle {
     /// The keys.
     pub keys: Keys,
-    /// Bytes up to which a partial aggregate counts as small. If all are small, the gateway merges them
-    /// alone.
+    /// Bytes up to which a fragment's partial aggregate counts as small. If those of all fragments are small,
+    /// the gateway consumes all partitions itself. Unused for a join.
     pub small_bytes_max: usize,
-    /// Number of partitions.
+    /// Number of partitions; 0 until nodes are assigned.
     pub partitions: u32,
 }
 
 /// The partitioning key of a shuffle.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Keys {
-    /// Expressions, each with the form in which equal values have equal bytes.
+    /// Expressions, each with the representation to hash (such as its sort key), in which equal values have
+    /// equal bytes.
     Exprs(Vec<(Expr, Form)>),
     /// This many leading columns, whose equal values already have equal bytes.
     First(usize),
@@ -132,7 +135,7 @@ impl FragmentOperators {
         }
     }
 
-    /// The table's storage id, if the fragments together scan all of it.
+    /// The table's id in keys, if the fragments together scan all of it.
     pub fn whole_table(&self) -> Option<u32> {
         match &self.source {
             Source::Table(rows) => rows.covers_table.then_some(rows.table.storage),
@@ -290,6 +293,7 @@ impl Step {
 }
 
 impl Top {
+    /// Puts the sort and the limit above `plan`.
     fn of(&self, mut plan: Plan) -> Plan {
         let columns = plan.columns.clone();
         if !self.keys.is_empty() {

@@ -48,6 +48,7 @@ struct Partition {
 }
 
 impl<'a> Partitioner<'a> {
+    /// Creates one partition per sender. [`Self::shuffle_by`] must set the key before the first batch.
     pub(super) fn new(to: Vec<mpsc::Sender<PageResult>>, totals: &'a Mutex<Finished>) -> Self {
         let partition = |to| Partition {
             to: Some(to),
@@ -160,7 +161,8 @@ impl<'a> Partitioner<'a> {
 }
 
 impl Partition {
-    /// Sends the buffered batches as one page. `read` is `Some` on the last page.
+    /// Sends the buffered batches as one page. `read` is `Some(0)` to mark the last page; the real number of
+    /// table rows read reaches the gateway in `totals`.
     async fn send(&mut self, read: Option<u64>, totals: &Mutex<Finished>) -> Result<(), SqlError> {
         let batches = std::mem::take(&mut self.batches);
         self.bytes = 0;

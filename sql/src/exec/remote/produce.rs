@@ -31,7 +31,8 @@ pub(super) struct Progress {
     pub(super) begin: Notify,
     /// The statistics that the gateway fetches at the end.
     pub(super) finished: Mutex<Finished>,
-    /// Whether the partial aggregate fits [`Shuffle::small_bytes_max`], once known.
+    /// Whether the partial aggregate fits [`Shuffle::small_bytes_max`], once known. If that holds for all
+    /// producers, the gateway merges their output itself.
     pub(super) is_small: watch::Sender<Option<bool>>,
 }
 
@@ -118,6 +119,7 @@ async fn to_partitions(
         let read = Arc::new(AtomicUsize::new(0));
         let mut stream = batches_of(fragment, &cx, &read).await?;
         partitioner.shuffle_by(&cx, shuffle, &fragment.columns());
+        // Buffer a partial aggregate until it ends, and so is small, or exceeds the limit.
         let (mut first, mut bytes, mut is_small) = (Vec::new(), 0, false);
         while fragment.operators.stage().is_some() && bytes <= shuffle.small_bytes_max && !is_small
         {
@@ -149,7 +151,7 @@ async fn to_partitions(
         partitioner.end().await
     };
     if let Err(error) = shuffle_rows.await {
-        // Unblock the size request; the error is reported to page requests.
+        // The gateway may be waiting for `is_small`. Any value will do: the error follows with the pages.
         progress.is_small.send_replace(Some(true));
         partitioner.fail(error).await;
     }

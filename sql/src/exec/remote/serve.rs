@@ -1,4 +1,5 @@
-//! Serves plan fragments for other nodes and manages their lifetime.
+//! Serves plan fragments for other nodes and manages their lifetime. Also dispatches their requests for this
+//! node's sessions and statement statistics.
 //!
 //! Invariant: a fragment runs only while it is in the [`Registry`]. It is removed when it is closed or
 //! its lease expires. Unless it feeds a shuffle, it is also removed when its last page is fetched or a
@@ -50,7 +51,8 @@ pub(super) enum PeerRequest {
     RenewLease(FragmentId),
     /// Returns the final statistics and closes the fragment.
     Finish(FragmentId),
-    /// Starts the producer and returns whether its partial aggregate is small.
+    /// Starts the producer and returns whether its partial aggregate is small enough for the gateway to
+    /// merge.
     IsAggregateSmall(FragmentId),
     /// Counts or terminates the sessions of a database.
     Sessions(SessionsRequest),
@@ -82,7 +84,8 @@ struct Running {
     cursor: Arc<Cursor>,
     /// Aborts the producer task at an await point.
     producer: AbortHandle,
-    /// A separate task, because the producer might not yield.
+    /// The task that removes the fragment when its lease expires. It is separate from the producer, which
+    /// might not yield.
     expiry: JoinHandle<()>,
 }
 
@@ -98,15 +101,16 @@ impl Drop for Running {
 struct Cursor {
     /// One per partition, or a single one without a shuffle.
     output_queues: Vec<tokio::sync::Mutex<mpsc::Receiver<PageResult>>>,
-    /// A shuffle producer stays registered until it is closed.
+    /// The fragment feeds a shuffle, so it stays registered after the last page of a partition.
     shuffles: bool,
     progress: Arc<Progress>,
+    /// When the lease was last renewed.
     renewed: Mutex<Instant>,
     /// Interrupts a CPU-bound producer and the requests that wait for it.
     cancel: CancelHandle,
 }
 
-/// Removes a fragment when dropped, unless it has more pages for a reader.
+/// Removes fragment `id` when dropped; `id` is `None` if the fragment is to stay registered.
 struct Removal<'a> {
     registry: &'a Mutex<Registry>,
     id: Option<FragmentId>,
@@ -252,6 +256,7 @@ impl Cursors {
         };
         match cursor.next(partition).await {
             Some(Ok(page)) => {
+                // Keep the fragment if more pages follow: only the last one has `read`.
                 removal.id.take_if(|_| page.read.is_none());
                 Reply::Page(page)
             }
@@ -261,6 +266,7 @@ impl Cursors {
     }
 }
 
+/// The reply for a fragment that was closed or has expired.
 fn abandoned() -> Reply {
     Reply::Refused("the part of the query has been given up".into())
 }
@@ -310,7 +316,7 @@ impl Cursor {
             () = self.cancel.raised() => None,
         };
         self.renew();
-        // The `57014` of a producer that was ended here is not the statement's error.
+        // A stopped producer fails with `57014` (query canceled), which must not reach the client.
         result.filter(|_| !self.cancel.is_raised())
     }
 

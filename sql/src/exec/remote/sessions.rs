@@ -16,7 +16,7 @@ pub(crate) trait LocalSessions: Sync {
     fn count(&self, request: SessionsRequest) -> usize;
     /// Lists the matching client sessions, and signals them if requested.
     fn backends(&self, request: BackendsRequest) -> Vec<Backend>;
-    /// The statistics of the node's statements; none after a reset.
+    /// Returns the statistics of the node's statements; a reset request returns an empty list.
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
 }
 

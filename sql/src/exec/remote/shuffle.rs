@@ -3,6 +3,8 @@
 //! The gateway opens the producers, then one consumer per partition. Consumers pull pages directly from the
 //! producers, so only their output passes through the gateway. The gateway renews the producers' leases and
 //! closes them.
+//!
+//! A side is one shuffled scan: a join has two, an aggregate one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -76,7 +78,8 @@ struct Producers {
 }
 
 impl Producers {
-    /// The planned node of a consumer if it has accepted a producer, or else the gateway.
+    /// The node for a consumer: `planned` if it has accepted a producer and so is reachable, or else the
+    /// gateway.
     fn place_consumer(&self, planned: NodeId) -> NodeId {
         let has_answered = self.opened.iter().any(|producer| producer.node == planned);
         if has_answered {
@@ -194,7 +197,7 @@ async fn are_partials_small(
         .all(|is_small| is_small))
 }
 
-/// Builds the consumer fragment for `partitions`.
+/// Builds the consumer fragment for `partitions`. `from` lists the producers of each side.
 fn remote_fragment(
     shuffled: &Shuffled,
     from: &[Vec<(NodeId, FragmentId)>],
@@ -284,8 +287,9 @@ async fn open_producer(
 
 /// Scan statistics for one side's table.
 struct SideScanStats {
-    /// Its storage id, if this is a full scan.
+    /// For a full scan, the table's id in keys: `read` becomes that table's row count estimate.
     storage: Option<u32>,
+    /// Table rows read by all producers.
     read: Arc<AtomicUsize>,
     /// Every producer read its spans to the end.
     all: bool,

@@ -22,7 +22,7 @@ pub struct DistributionReport {
     pub title: String,
     /// This node.
     pub me: NodeId,
-    /// The ranges that this node reads itself.
+    /// Ids of the ranges that this node reads itself.
     pub local_ranges: Vec<u64>,
     /// Rows read by all fragments.
     read: Arc<AtomicUsize>,
@@ -34,7 +34,7 @@ pub struct DistributionReport {
 pub struct FragmentReport {
     /// The node it is assigned to.
     pub node: NodeId,
-    /// The ranges it reads.
+    /// Ids of the ranges it reads.
     pub ranges: Vec<u64>,
     begun: Mutex<Option<Instant>>,
     measured: Mutex<Measured>,

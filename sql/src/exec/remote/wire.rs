@@ -20,7 +20,7 @@ use crate::types::statistics::StatementStatistics;
 /// A reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
-    /// Rows.
+    /// Rows. An empty page also acknowledges a request that has no result.
     Page(Page),
     /// The fragment failed with an error that local execution would also raise.
     Failed(Failure),
@@ -28,7 +28,7 @@ pub(super) enum Reply {
     Refused(String),
     /// Final statistics of a shuffle producer.
     Finished(Finished),
-    /// Whether a producer's partial aggregate is small.
+    /// Whether a producer's partial aggregate is small enough for the gateway to merge.
     IsAggregateSmall(bool),
     /// How many sessions use a database.
     Sessions(usize),
@@ -62,13 +62,14 @@ pub(super) struct Page {
     pub(super) reads: Vec<ReadEntry>,
 }
 
-/// The message for a lost fragment, after the node's name. It is part of the wire format, which has no field for
-/// [`Recovery`].
+/// The end of the error message for a fragment that its node refuses or stops serving. The text is part of
+/// the wire format: [`Failure`] has no field for [`Recovery`], so the receiver recognises the error by it.
 pub(super) const UNFINISHED: &str = "did not finish its part of the query";
 
 /// A serializable SQL error.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Failure {
+    /// The SQLSTATE.
     state: [u8; 5],
     message: String,
     detail: Option<String>,

@@ -32,7 +32,7 @@ struct Running {
     state: Box<dyn AggregateState>,
     /// For DISTINCT, the encoded arguments so far.
     seen: Option<HashSet<Vec<u8>>>,
-    /// Arguments buffered for sorting.
+    /// For ORDER BY or DISTINCT, each input's encoded sort key and arguments, aggregated after sorting.
     unsorted: Vec<(Vec<u8>, Values)>,
 }
 
@@ -43,9 +43,11 @@ struct Group {
 
 /// The groups of an aggregation while its input arrives.
 pub struct Grouper {
+    /// The grouping sets, as indexes into the plan's keys; a plain GROUP BY has one.
     sets: Vec<Vec<usize>>,
     /// For each set the position of each group by key.
     index: Vec<HashMap<Vec<u8>, usize>>,
+    /// The groups of each set.
     groups: Vec<Vec<Group>>,
     slots: Slots,
 }
@@ -67,7 +69,7 @@ fn parts(plan: &Plan) -> Result<Parts<'_>, SqlError> {
 }
 
 impl Grouper {
-    /// No groups yet. `plan` is the same in all calls.
+    /// Starts without groups. [`Self::feed`] and [`Self::finish`] must be given the same `plan`.
     pub fn new(plan: &Plan) -> Result<Self, SqlError> {
         let (input, keys, ..) = parts(plan)?;
         let sets = match &plan.op {
@@ -115,8 +117,8 @@ impl Grouper {
                 .map(|k| executor.eval(k, &env))
                 .collect::<Result<Values, _>>()?;
             let mut inputs = Vec::with_capacity(calls.len());
-            for (call, own) in calls.iter().zip(&call_subqueries) {
-                inputs.push(executor.input(call, own, &env).await?);
+            for (call, arg_subqueries) in calls.iter().zip(&call_subqueries) {
+                inputs.push(executor.input(call, arg_subqueries, &env).await?);
             }
             for ((set, index), groups) in
                 self.sets.iter().zip(&mut self.index).zip(&mut self.groups)

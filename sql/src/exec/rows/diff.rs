@@ -21,10 +21,11 @@ use super::executor::Executor;
 struct HistoricalScan {
     table: Arc<TableDesc>,
     layout: Layout,
-    /// Length of the common key prefix.
+    /// Length of the table's key prefix, which is left out when the keys of two scans are compared.
     prefix: usize,
     scan: Scan,
     batch: KvBatch,
+    /// Index of the next row in `batch`.
     row: usize,
 }
 
@@ -124,7 +125,9 @@ fn json_of(value: &Datum, ty: crate::types::PgType, eval: &dyn EvalContext) -> S
 }
 
 impl Executor {
-    /// The rows of a table that differ between two timestamps. The second defaults to now.
+    /// The rows of a table that differ between two timestamps, as (change, old row, new row). The second
+    /// timestamp defaults to now; one up to a second ahead counts as now. For the memory limit, a result row
+    /// with its two JSON texts counts as 12 values.
     pub(super) async fn diff(&self, store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
         let eval = self.cx.eval.as_ref();
         let now = store.now().await?;

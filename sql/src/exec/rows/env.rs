@@ -6,10 +6,11 @@ use crate::bind::tree::{ColId, Column, Subquery, SubqueryId};
 use crate::eval::{Row, SubqueryRows};
 use crate::types::Datum;
 
-/// Position of each column in a row, by column number.
+/// Position of each column in a row, indexed by [`ColId`].
 #[derive(Clone, Debug, Default)]
 pub struct Slots(Vec<u16>);
 
+/// The entry of a column that is not in the row.
 const NONE: u16 = u16::MAX;
 
 impl Slots {
@@ -37,7 +38,7 @@ impl Slots {
     }
 }
 
-/// A row and its enclosing rows.
+/// A row and its enclosing rows: the current rows of outer queries or of a join's left side.
 #[derive(Clone, Copy)]
 pub struct Env<'a> {
     /// Positions of the row's columns.

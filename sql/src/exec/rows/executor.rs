@@ -46,12 +46,13 @@ pub struct Executor {
     pub exchange_inputs: Vec<ExchangeInput>,
     /// Planned subqueries by id.
     pub(super) subplans: Mutex<HashMap<SubqueryId, Arc<SubPlan>>>,
+    /// Computed CTEs by id.
     ctes: Mutex<HashMap<u32, CteRows>>,
     next_generation: AtomicU64,
     reserved_bytes: AtomicUsize,
     /// The cluster overview for virtual tables, fetched at most once.
     pub(super) cluster: Cluster,
-    /// Nesting depth in vectorized subqueries.
+    /// How many subqueries that run on DataFusion enclose this executor; 0 for the statement's own.
     pub(super) depth: usize,
 }
 
@@ -84,7 +85,8 @@ impl Executor {
         })
     }
 
-    /// Accounts for rows held until the running operator ends; fails at the statement's memory limit.
+    /// Accounts for rows of `width` values that are held until the running operator ends, at a rough 24 bytes
+    /// per row and 24 per value. Fails at the statement's memory limit.
     pub fn reserve_rows(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
@@ -125,7 +127,8 @@ impl Executor {
             self.pause().await?;
             let before = self.reserved_bytes.load(Ordering::Relaxed);
             let rows = self.run_op(plan, outer, wanted).await?;
-            // Release the operator's memory. Its result must fit; a caller that keeps it accounts for it.
+            // Release the operator's memory. Then reserve its result only to check it against the limit: a
+            // caller that keeps the rows reserves them itself.
             self.reserved_bytes.fetch_min(before, Ordering::Relaxed);
             self.reserve_rows(rows.len(), plan.columns.len())?;
             self.reserved_bytes.fetch_min(before, Ordering::Relaxed);

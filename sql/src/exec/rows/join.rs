@@ -17,7 +17,7 @@ use super::executor::{Executor, Subqueries};
 /// The right side of a join and its hash table.
 struct BuildSide<'a> {
     rows: &'a [Values],
-    /// Positions by key; `None` without keys: every row.
+    /// Indexes into `rows` by encoded join key; `None` if the join has no keys, so every row is a candidate.
     by_key: Option<HashMap<Vec<u8>, Vec<u32>>>,
 }
 
@@ -228,6 +228,8 @@ fn emit(
     Ok(matches!(kind, JoinType::Semi | JoinType::Anti))
 }
 
+/// Unless it `matched`, emits a left row: padded with NULLs for a left or full join, as it is for an anti
+/// join.
 fn unmatched_left(
     kind: JoinType,
     matched: bool,

@@ -1,6 +1,7 @@
 //! FOR UPDATE, FOR SHARE and their variants: locks the rows that the input returns.
 //!
-//! A lock on a row that has changed moves the transaction's snapshot, and the statement runs again.
+//! Locking a row that changed after the transaction's snapshot advances that snapshot. The rows read so far
+//! may then be stale, so the statement runs again.
 
 use std::collections::HashSet;
 
@@ -58,7 +59,7 @@ impl Executor {
         Ok(kept.split_off(as_count(offset).min(kept.len())))
     }
 
-    /// Returns the rows that were locked in all tables.
+    /// Takes each of `locks`, one per table, for each row. Returns the rows that SKIP LOCKED does not skip.
     async fn lock_rows(
         &self,
         mut rows: Vec<Values>,
@@ -73,6 +74,7 @@ impl Executor {
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
             let requested: Vec<Key> = keys.iter().flatten().cloned().collect();
             let wait = match lock.wait {
+                // Neither NOWAIT nor SKIP LOCKED: the session's `lock_timeout` applies.
                 LockWait::Wait(None) => lock_wait(self.cx.eval.as_ref()),
                 wait => wait,
             };
@@ -94,7 +96,7 @@ impl Executor {
         Ok(rows)
     }
 
-    /// `None` where an outer join has found no row of the table.
+    /// The key that `lock` locks for a row; `None` where an outer join has found no row of the table.
     fn locked_key(&self, lock: &RowLock, row: &Env<'_>) -> Result<Option<Key>, SqlError> {
         let mut bytes = key::prefix(lock.table.storage, key::PRIMARY);
         for column in &lock.key {

@@ -18,6 +18,7 @@ pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlE
     let mut key = Vec::with_capacity(row.len() * 9);
     for (value, column) in row.iter().zip(columns) {
         match value {
+            // Such `bpchar` values keep their trailing blanks for output only; equality ignores them.
             Datum::Text(text) if column.ty.typmod == KEEPS_BLANKS_TYPMOD => {
                 let trimmed = Datum::text(text.trim_end_matches(' '));
                 group_key(&trimmed, column.ty.oid, &mut key);
@@ -37,6 +38,7 @@ pub struct RowFilter {
     columns: Vec<Column>,
     /// Right-side row count per key. With ALL, each match decrements it.
     right: HashMap<Vec<u8>, usize>,
+    /// Without ALL, the keys of the rows returned so far.
     kept: HashSet<Vec<u8>>,
 }
 

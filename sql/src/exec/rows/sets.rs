@@ -156,7 +156,7 @@ impl Executor {
     }
 
     /// How many rows of a recursive CTE the body needs. A LIMIT directly above the reference stops an
-    /// otherwise infinite recursion.
+    /// otherwise infinite recursion. `usize::MAX` means all rows.
     pub(super) async fn rows_needed(
         &self,
         body: &Plan,
@@ -182,6 +182,8 @@ impl Executor {
         Ok(usize::try_from(enough).unwrap_or(usize::MAX))
     }
 
+    /// Computes a recursive CTE, `first UNION step` or with `all` `first UNION ALL step`, until a step adds
+    /// no row or there are `enough` rows.
     pub(super) async fn recursive(
         &self,
         cte: u32,

@@ -35,11 +35,11 @@ use crate::types::array::write_datum;
 /// Cached results per subquery at which the cache is cleared.
 const CACHED_RESULTS_MAX: usize = 10_000;
 
-/// Levels of subqueries that DataFusion runs. One that fails is run again by the row engine, so the work
-/// may double at each level.
+/// Maximum nesting of subqueries on DataFusion. A DataFusion plan runs its subqueries in advance; after a
+/// data error the row engine runs one again if a row needs it, so the work may double at each level.
 const VECTORIZED_DEPTH_MAX: usize = 3;
 
-/// Results of subqueries for one row, by their numbers.
+/// Results of subqueries for one row, by subquery id.
 pub(super) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
 /// A planned subquery.
@@ -51,7 +51,9 @@ pub(super) struct SubPlan {
     free: Vec<ColId>,
     /// CTEs that it reads and that are computed outside of it.
     ctes: Vec<u32>,
-    /// Whether the same enclosing values give the same result.
+    /// Whether a result is reused for the same enclosing values: the subquery is not volatile, or is
+    /// uncorrelated. A [`SubqueryKind::Operand`] is the binder's wrapper around a volatile operand, and runs
+    /// for each row.
     is_cacheable: bool,
     results: Mutex<SubqueryCache>,
 }
@@ -59,6 +61,7 @@ pub(super) struct SubPlan {
 /// Cached results by outer column values, valid for one generation of the CTEs.
 #[derive(Default)]
 struct SubqueryCache {
+    /// The generation of each of [`SubPlan::ctes`], which changes whenever that CTE is recomputed.
     generations: Vec<Option<u64>>,
     rows: HashMap<Vec<u8>, Arc<SubqueryRows>>,
 }
@@ -171,6 +174,7 @@ impl Executor {
         let plan = &subplan.plan;
         let wanted = match query.kind {
             SubqueryKind::Exists => Some(1),
+            // A second row is an error.
             SubqueryKind::Scalar => Some(2),
             _ => None,
         };
@@ -243,6 +247,7 @@ impl Executor {
         })
     }
 
+    /// Like [`Self::gather`], but skips an expression without subqueries.
     async fn gather_within(
         &self,
         expr: &Expr,

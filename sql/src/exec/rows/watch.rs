@@ -1,9 +1,11 @@
 //! `pontoon_internal.watch` and `pontoon_internal.revision`: cluster metadata and its changes, as rows.
+//! Also dispatches `pontoon_diff`.
 //!
-//! The last row of a watch has no id and carries the revision to resume from. These functions are not
+//! The last row of a watch has no id and carries the revision to resume from. `watch` and `revision` are not
 //! transactional: they return the current state.
 //!
-//! A revision is an MVCC timestamp; a watch returns the changes after the one it is given.
+//! A revision is an MVCC timestamp; a watch returns the changes after the one it is given. For revision 0,
+//! or one that is garbage-collected or unknown ("compacted"), it returns a snapshot instead.
 
 use std::time::Duration;
 
@@ -82,6 +84,8 @@ async fn watch(store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
     }
 }
 
+/// The result of a watch on topic `what`, in six columns: revision, kind, topic, id, new value, old value.
+/// Marker rows, which have only the first three, announce a compacted revision and end the result.
 fn rows(watched: &WatchResponse, what: &str) -> Result<Vec<Values>, SqlError> {
     let mark = |kind: &str| {
         let mut row = vec![

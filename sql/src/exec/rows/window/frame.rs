@@ -32,6 +32,7 @@ pub(super) struct Frame {
     unit: FrameUnit,
     start: Bound,
     end: Bound,
+    /// This and `nulls_first` describe the first ORDER BY key, to which RANGE offsets apply.
     descending: bool,
     nulls_first: bool,
 }
@@ -176,7 +177,8 @@ impl<'a> Frames<'a> {
         group.cloned().unwrap_or(rows..rows)
     }
 
-    /// The first row from `from` on that lies within the bound (`start`), or beyond it.
+    /// Finds a RANGE bound for the row at `at`, searching from `from`: with `start` the frame's first row,
+    /// otherwise the first row after the frame.
     fn by_value(
         &self,
         frame: &Frame,

@@ -25,10 +25,11 @@ const PAUSE_ROWS: usize = 1_024;
 
 /// A row's partition and sort keys.
 struct RowKeys {
-    /// Partition and order as bytes.
+    /// The encoded PARTITION BY values.
     partition: Vec<u8>,
+    /// The ORDER BY values, encoded so that they sort as bytes.
     order: Vec<u8>,
-    /// The value of the first key in ORDER BY.
+    /// The value of the first key in ORDER BY, to which RANGE offsets apply.
     key: Datum,
     /// Position of the row in the input.
     row: usize,
@@ -36,11 +37,11 @@ struct RowKeys {
 
 /// One sorted partition.
 struct Partition {
-    /// Positions of the rows in order.
+    /// The rows' positions in the input, in window order.
     rows: Vec<usize>,
     /// For each of them the number of its peer group.
     peers: Vec<usize>,
-    /// The bounds of each peer group.
+    /// The bounds of each peer group, as indexes into `rows`.
     groups: Vec<Range<usize>>,
     /// For each row the value of the first key in ORDER BY.
     keys: Vec<Datum>,
@@ -164,14 +165,14 @@ impl Executor {
                 first.get_or_insert(value);
             }
             memory_limit::track_allocation(order.len())?;
-            let owned = order.capacity();
+            let heap_bytes = order.capacity();
             let place = RowKeys {
                 partition: self.key_of(&call.partition, &env)?,
                 order,
                 key: first.unwrap_or_default(),
                 row: i,
             };
-            memory_limit::push(&mut keyed, place, owned)?;
+            memory_limit::push(&mut keyed, place, heap_bytes)?;
         }
         Ok(keyed)
     }
@@ -186,7 +187,7 @@ impl Executor {
     ) -> Result<Vec<Option<Values>>, SqlError> {
         let slots = Slots::new(columns);
         let needed = Subqueries::of(call.filter.iter());
-        let needed_by_args = Subqueries::of(call.args.iter());
+        let arg_subqueries = Subqueries::of(call.args.iter());
         let mut args = Vec::with_capacity(rows.len());
         for (i, row) in rows.iter().enumerate() {
             if i % PAUSE_ROWS == 0 {
@@ -200,7 +201,7 @@ impl Executor {
                 None => true,
             };
             args.push(if passes_filter {
-                let arg_results = needed_by_args.run(self, &env).await?;
+                let arg_results = arg_subqueries.run(self, &env).await?;
                 let env = env.with(&arg_results);
                 let values = call.args.iter().map(|a| self.eval(a, &env));
                 Some(values.collect::<Result<Values, _>>()?)
