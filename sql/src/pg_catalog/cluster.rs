@@ -1,4 +1,5 @@
-//! pontoon_internal: nodes, ranges, replicas and moves in progress, from the coordinator's current view.
+//! The pontoon_internal views of nodes, ranges, replicas, moves (range changes in progress) and placement
+//! rules. Their source is the [`Overview`] of the coordinator, the node that receives all heartbeats.
 //!
 //! Unreported state is shown as missing, never omitted: the range rows cover the whole keyspace, with
 //! explicit gaps where no node reports a range.
@@ -85,6 +86,7 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
 /// A reported range, or a span for which no node reports a range.
 enum SpanReport<'a> {
     Range(&'a RangeReport),
+    /// The start key and the exclusive end key.
     Gap(&'a [u8], &'a [u8]),
 }
 
@@ -163,6 +165,9 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
     Ok(rows)
 }
 
+/// A row for each change in progress, each learner, each range that is not `settled` (its membership is
+/// changing, or it is frozen for a merge), each `stuck` range (no node can take a missing replica) and each
+/// gap.
 fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext) -> Rows {
     let storages = TablesByStorage::of(catalog);
     let mut rows = Vec::new();
@@ -320,7 +325,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Three nodes, one newly joined, and a span without a reported range.
+    /// Three nodes (node 1 is dead, node 3 has only learners) and two ranges with a gap between them.
     pub(in crate::pg_catalog) fn overview() -> Overview {
         let status = |node: u64| NodeStatus {
             row: NodeRow {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::definitions::{default_text, referenced_columns};
-use super::extension::{self, EXTENSION, PG_EXTENSION};
+use super::extension::{self, PG_EXTENSION, PONTOON_EXTENSION};
 use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
@@ -40,7 +40,9 @@ pub(super) fn key_attnums(table: &TableDesc, index: &IndexDesc) -> Vec<i16> {
 struct Constraint<'a> {
     oid: Oid,
     name: &'a str,
+    /// `contype`.
     kind: &'a str,
+    /// `conindid`: the index of a primary key or unique constraint, or the one that a foreign key references.
     index: Oid,
     columns: Vec<i16>,
     expr: Option<&'a str>,
@@ -71,8 +73,8 @@ fn action_code(action: ReferentialAction) -> &'static str {
     }
 }
 
-/// The equality operator for each column of a foreign key. `sides` chooses its argument types from the
-/// parent's and the child's.
+/// The equality operator for each column of a foreign key. `sides` maps the types of the referenced (parent)
+/// and the referencing (child) column to the operator's left and right types.
 fn equalities(
     child: &TableDesc,
     (key, parent): (&ForeignKeyDesc, &TableDesc),
@@ -218,7 +220,7 @@ fn edge_row(e: Edge) -> Row {
 }
 
 pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let member = |(class, oid)| (class, oid, 0, PG_EXTENSION, EXTENSION, 0, "e");
+    let member = |(class, oid)| (class, oid, 0, PG_EXTENSION, PONTOON_EXTENSION, 0, "e");
     let mut edges: Vec<Edge> = extension::members().map(member).collect();
     for table in s.tables.values() {
         table_edges(s, table, &mut edges);
@@ -266,7 +268,8 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(edges.into_iter().map(edge_row).collect())
 }
 
-/// The dependencies of user-defined types, and on them.
+/// Adds the dependencies of user-defined types, and those of columns, defaults, checks and views on such
+/// types.
 fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for ty in s.types.values() {
         edges.push((PG_TYPE, ty.oid, 0, PG_NAMESPACE, ty.schema, 0, "n"));
@@ -302,6 +305,8 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     }
 }
 
+/// Adds the dependencies of a table or view and of its rule, defaults, indexes, keys and checks. A view's
+/// `depends` lists relations, and the primary key indexes that its GROUP BY relies on.
 fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
     edges.push((PG_CLASS, table.oid, 0, PG_NAMESPACE, table.schema, 0, "n"));
     if table.view.is_some() {

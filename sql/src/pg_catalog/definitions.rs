@@ -1,4 +1,6 @@
-//! SQL text of definitions, in PostgreSQL's layout.
+//! Prints views, indexes and constraints in PostgreSQL's layout, and finds the columns that a stored
+//! expression references. The catalog stores an expression as canonical text: SQL with every operation in
+//! parentheses.
 
 use super::pretty::pretty;
 use crate::bind::{BindContext, Binder};
@@ -30,8 +32,8 @@ pub(super) fn default_text(column: &ColumnDesc) -> Option<&str> {
     column.generated.as_deref().or(column.default.as_deref())
 }
 
-/// The query of a view for pg_get_viewdef. It uses the view's column names, since a dump has no other source
-/// for them.
+/// The query of a view for pg_get_viewdef. If the view's column names differ from the query's, an outer
+/// SELECT renames them, because pg_dump writes CREATE VIEW without a column list.
 pub(super) fn view_definition(
     view: &TableDesc,
     catalog: &CatalogSnapshot,
@@ -66,7 +68,8 @@ fn column_name(table: &TableDesc, position: usize) -> String {
         .unwrap_or_default()
 }
 
-/// A key column of an index with its non-default options.
+/// Column `i` of an index, from 0: a key column with its non-default ordering or, after those, an INCLUDE
+/// column.
 pub(super) fn index_column(table: &TableDesc, index: &IndexDesc, i: usize) -> Option<String> {
     let Some(key) = index.columns.get(i) else {
         let position = index.include.get(i.checked_sub(index.columns.len())?)?;
@@ -84,7 +87,7 @@ pub(super) fn index_column(table: &TableDesc, index: &IndexDesc, i: usize) -> Op
     Some(text)
 }
 
-fn included(table: &TableDesc, index: &IndexDesc) -> String {
+fn include_clause(table: &TableDesc, index: &IndexDesc) -> String {
     if index.include.is_empty() {
         return String::new();
     }
@@ -107,7 +110,7 @@ pub(super) fn index_definition(table: &TableDesc, index: &IndexDesc, name: &str)
         quoted(&index.name),
         name,
         keys.join(", "),
-        included(table, index),
+        include_clause(table, index),
         if index.nulls_not_distinct {
             " NULLS NOT DISTINCT"
         } else {
@@ -128,7 +131,7 @@ pub(super) fn key_constraint(table: &TableDesc, index: &IndexDesc) -> String {
         (_, true) => "UNIQUE NULLS NOT DISTINCT",
         (_, false) => "UNIQUE",
     };
-    let (included, deferral) = (included(table, index), deferral_text(index.deferral));
+    let (included, deferral) = (include_clause(table, index), deferral_text(index.deferral));
     format!("{what} ({}){included}{deferral}", keys.join(", "))
 }
 

@@ -1,4 +1,5 @@
-//! The functions that look objects up and print their definitions.
+//! PostgreSQL's catalog information functions: definitions (`pg_get_*`), comments, sizes and other properties
+//! of objects.
 
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
 use super::definitions::{
@@ -234,7 +235,7 @@ fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datu
     ))
 }
 
-/// The comment of an object, of any class when none is given.
+/// The comment of an object. `class` is the OID of its catalog, such as pg_class; `None` searches all.
 fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> {
     let of = |wanted: u32| class.is_none_or(|c| c == wanted);
     let relation = || {
@@ -249,7 +250,8 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         let mut comments = s.tables.values().flat_map(|x| &x.constraint_comments);
         comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
     };
-    let fixed = || match oid.0 {
+    // The rows of pg_am, whose own OID is 2601.
+    let access_method = || match oid.0 {
         2 => Some("heap table access method".to_owned()),
         403 => Some("b-tree index access method".to_owned()),
         _ => None,
@@ -260,7 +262,7 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         .or_else(|| of(PG_NAMESPACE).then(schema).flatten())
         .or_else(|| of(PG_CONSTRAINT).then(constraint).flatten())
         .or_else(|| s.types.get(&oid).filter(|_| of(PG_TYPE))?.comment.clone())
-        .or_else(|| of(2601).then(fixed).flatten())
+        .or_else(|| of(2601).then(access_method).flatten())
 }
 
 fn type_text(ty: Oid) -> String {
@@ -299,6 +301,7 @@ fn function_result(f: &'static Function) -> String {
     }
 }
 
+/// The result of `pg_describe_object`. `class` is the OID of the object's catalog.
 fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
     match class.0 {
         PG_CLASS => {

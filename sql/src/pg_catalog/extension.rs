@@ -1,6 +1,7 @@
-//! The built-in extensions. `pontoon` holds the schema pontoon_internal with its views and functions.
+//! pg_extension, which lists two built-in extensions: `pontoon` and `pg_stat_statements`.
 //!
-//! It exists for pg_dump, which leaves out built-in extensions (as `plpgsql`) and all of their members.
+//! The members of `pontoon` are the schema pontoon_internal, its views and its functions. That keeps them out
+//! of dumps: pg_dump omits built-in extensions (such as `plpgsql`) and all of their members.
 
 use super::constraints::PG_NAMESPACE;
 use super::relations::PG_CLASS;
@@ -16,9 +17,9 @@ use crate::types::registry::{EvalContext, registry};
 pub(super) const PG_EXTENSION: u32 = 3079;
 const PG_PROC: u32 = 1255;
 /// Below the user OIDs, which marks the extension as built in.
-pub(super) const EXTENSION: Oid = Oid(15_999);
+pub(super) const PONTOON_EXTENSION: Oid = Oid(15_999);
 /// Monitoring tools look for this extension before they read its view.
-const STATEMENTS: Oid = Oid(15_998);
+const STAT_STATEMENTS_EXTENSION: Oid = Oid(15_998);
 const SCHEMA: &str = "pontoon_internal";
 
 pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
@@ -35,13 +36,13 @@ pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<V
         ]
     };
     let built_in = [
-        (EXTENSION, "pontoon", "1.0"),
-        (STATEMENTS, "pg_stat_statements", "1.10"),
+        (PONTOON_EXTENSION, "pontoon", "1.0"),
+        (STAT_STATEMENTS_EXTENSION, "pg_stat_statements", "1.10"),
     ];
     Ok(built_in.map(row).into())
 }
 
-/// Catalog OID and object OID of each member.
+/// Catalog OID and object OID of each member of the extension `pontoon`.
 pub(super) fn members() -> impl Iterator<Item = (u32, Oid)> {
     let views = TABLES.iter().filter(|view| view.schema == SCHEMA);
     let functions = registry()

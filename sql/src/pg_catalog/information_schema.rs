@@ -21,7 +21,7 @@ use crate::types::{Datum, Oid, PgType};
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// Name of the database, the catalog of the standard.
+/// The name of the current database. The SQL standard calls a database a catalog.
 fn catalog(s: &CatalogSnapshot) -> Datum {
     Datum::text(s.database_name())
 }
@@ -116,10 +116,12 @@ fn tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 struct Shape {
     data_type: String,
     length: Datum,
+    /// `character_octet_length`.
     octets: Datum,
     precision: Datum,
     radix: Datum,
     scale: Datum,
+    /// `datetime_precision`.
     datetime: Datum,
 }
 
@@ -162,7 +164,7 @@ fn shape(ty: PgType) -> Shape {
             if ty.typmod >= 4 {
                 let packed = ty.typmod - 4;
                 s.precision = Datum::Int4(packed >> 16 & 0xffff);
-                // The scale has 11 bits and a sign.
+                // The scale is an 11-bit two's complement number.
                 s.scale = Datum::Int4(((packed & 0x7ff) ^ 1024) - 1024);
             }
         }
@@ -190,6 +192,7 @@ struct RelationColumn<'a> {
     name: &'a str,
     ordinal: i32,
     ty: PgType,
+    /// `None` for a column of a system catalog or system view.
     column: Option<&'a ColumnDesc>,
     writable: bool,
 }
@@ -291,7 +294,7 @@ fn column_row(
         x.datetime,
     ];
     row.extend(std::iter::repeat_n(NULL, 5));
-    // Only a collation other than the default one is named; name columns have C.
+    // Only a non-default collation is shown: "C" (OID 950), which columns of type `name` have.
     match collation_of(d.ty.oid) {
         950 => row.extend([catalog(s), Datum::text("pg_catalog"), Datum::text("C")]),
         _ => row.extend([NULL, NULL, NULL]),

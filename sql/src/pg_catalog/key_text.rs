@@ -1,4 +1,5 @@
-//! Formats store keys for display: `table 105, index 1, 17`.
+//! Formats store keys and spans for display, by ids (`table 105, index 1, 17`, where 17 is the value of the
+//! first key column) or by names (`inventory (17)`).
 //!
 //! A range boundary can fall anywhere, even within a value. Bytes that are not a complete value of a known
 //! column type are shown in hexadecimal, as are keys outside any table.
@@ -47,6 +48,7 @@ pub(crate) fn name_spans(
 /// The decoded prefix of a table key.
 struct TableKeyPrefix {
     storage: u32,
+    /// The index id; `None` if the key ends after the storage id.
     index: Option<u32>,
 }
 
@@ -187,6 +189,7 @@ fn hex(key: &[u8]) -> String {
     text
 }
 
+/// Appends a value to `to`, quoted unless it is NULL, a boolean or an integer.
 fn shown(value: &Datum, ty: PgType, eval: &dyn EvalContext, to: &mut String) {
     if value.is_null() {
         to.push_str("NULL");
@@ -208,7 +211,7 @@ fn shown(value: &Datum, ty: PgType, eval: &dyn EvalContext, to: &mut String) {
 struct KeyColumn {
     ty: PgType,
     descending: bool,
-    /// The value is preceded by a NULL marker.
+    /// A leading byte tells whether the value is NULL, as in all secondary indexes.
     has_null_marker: bool,
 }
 
@@ -263,7 +266,8 @@ impl KeyColumn {
     }
 }
 
-/// Decodes a string of `types::sort_key`: 0 is encoded as 0 0xFF, the terminator as 0 0.
+/// Decodes an escaped string and advances `from`. A zero byte is encoded as 0 0xFF, the terminator as 0 0; in
+/// a descending column (`desc`) all bits are inverted.
 fn bytes(from: &mut &[u8], desc: bool) -> Option<Vec<u8>> {
     let flip = |byte: u8| if desc { !byte } else { byte };
     let mut read = Vec::new();

@@ -32,7 +32,7 @@ fn advisory_mode(strength: LockStrength) -> &'static str {
     }
 }
 
-/// PostgreSQL's name for the strength of the lock on a key.
+/// The `mode` column for a lock on `key`: an advisory lock if `decode_key` accepts the key, else a row lock.
 pub(crate) fn lock_mode(key: &[u8], strength: LockStrength) -> &'static str {
     match decode_key(key) {
         Some(_) => advisory_mode(strength),

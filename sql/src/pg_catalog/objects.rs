@@ -1,5 +1,6 @@
-//! Schemas, databases, comments, and the fixed objects: access methods, operator classes,
-//! collations, languages, tablespaces.
+//! The catalog rows of schemas, databases and comments, and of the built-in access methods, operator classes,
+//! collations, languages and tablespaces. Literal OIDs are PostgreSQL's: 10 is the role `postgres`, 6171 the
+//! role `pg_database_owner`.
 
 use std::sync::LazyLock;
 

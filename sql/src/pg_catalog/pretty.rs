@@ -1,8 +1,9 @@
 //! Pretty-prints an expression by removing the parentheses that PostgreSQL omits in pretty mode (used by
 //! psql's `\d`).
 //!
-//! Works on the canonical text, in which every operator is parenthesized: each pair is kept or dropped
-//! depending on its content and context, following `isSimpleNode` in PostgreSQL's `ruleutils.c`.
+//! The input is canonical text, the form in which the catalog stores expressions: every operation is in
+//! parentheses. Each pair is kept or dropped depending on its content and context, following `isSimpleNode`
+//! in PostgreSQL's `ruleutils.c`.
 
 /// A piece of canonical text.
 #[derive(Debug)]
@@ -45,7 +46,7 @@ enum Place {
     Cast,
     /// Before `[`.
     Subscript,
-    /// An operand; `left` if it is the first of a binary operator.
+    /// An operand of an operation of kind `of`; `left` if it is the first of a binary operator.
     Operand { of: Kind, left: bool },
 }
 
@@ -99,6 +100,7 @@ fn tokens<'a>(rest: &mut &'a str) -> Vec<Token<'a>> {
     found
 }
 
+/// The length in bytes of the longest prefix whose characters satisfy `belongs`.
 fn run(text: &str, belongs: impl Fn(char) -> bool) -> usize {
     text.find(|c| !belongs(c)).unwrap_or(text.len())
 }
@@ -175,8 +177,8 @@ fn is_simple(kind: Kind, place: Place) -> bool {
     }
 }
 
-/// Whether an operation is cast to text. That is an I/O cast, which PostgreSQL treats as simple only if its
-/// operand is.
+/// Whether parentheses that hold `kind` are an operation, and the tokens after them (`rest`) cast it to text.
+/// PostgreSQL puts such an I/O cast in its own parentheses when it is an operand: `((a + b)::text) = t`.
 fn casts_to_text(rest: &[Token<'_>], kind: Kind) -> bool {
     matches!(kind, Kind::Binary(_) | Kind::Unary)
         && matches!(

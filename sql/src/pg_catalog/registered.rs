@@ -14,8 +14,8 @@ use crate::types::registry::{
 };
 use crate::types::{Datum, Oid};
 
-/// Of PostgreSQL 15's pg_type: oid, input, output, receive, send, modifier in, modifier out and
-/// subscript functions, storage, collation.
+/// One line per type, from PostgreSQL 15's pg_type: oid; seven function OIDs (typinput, typoutput,
+/// typreceive, typsend, typmodin, typmodout, typsubscript); typstorage; typcollation.
 const TYPE_IO: &str = include_str!("type_io.tsv");
 
 struct TypeIo {
@@ -60,6 +60,7 @@ fn io_of(ty: Oid) -> Option<&'static TypeIo> {
     };
     match ty.user_element() {
         Some(_) if ty.is_enum() => Some(&ENUM),
+        // An array of a user type has the same generic array functions as oid[].
         Some(_) => IO.get(&Oid::OID_ARRAY.0),
         None => IO.get(&ty.0),
     }

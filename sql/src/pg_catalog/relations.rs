@@ -1,4 +1,6 @@
-//! Rows about tables, views, indexes and sequences: pg_class, pg_attribute and their views.
+//! The catalogs that describe tables, views, indexes and sequences (pg_class, pg_attribute, pg_attrdef,
+//! pg_index, pg_sequence, pg_rewrite), and the system views over them, such as pg_tables and
+//! pg_stat_user_tables.
 
 use super::definitions::{default_text, index_definition, qualified, view_definition};
 use super::registered::{collation_of, storage_of, type_facts};
@@ -24,8 +26,8 @@ pub(super) const PG_REWRITE: u32 = 2618;
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// A synthetic OID for an object without a stored one (a default, a rule): stable for the table's lifetime
-/// and distinct from table OIDs.
+/// A synthetic OID for an object without a stored one: the default of the column with attnum `n`, or a view's
+/// rule if `n` is 0. It is stable for the table's lifetime; the top bit distinguishes it from table OIDs.
 pub(super) fn derived_oid(table: Oid, n: i16) -> Oid {
     let n = u32::from(n.unsigned_abs()) & 0x3ff;
     Oid(0x8000_0000 | (table.0 << 10) & 0x7fff_fc00 | n)
@@ -48,12 +50,14 @@ struct Class<'a> {
     name: &'a str,
     schema: Oid,
     owner: Oid,
+    /// `relam`: 2 is heap, 403 is btree, 0 is none.
     access_method: u32,
     has_index: bool,
     kind: &'a str,
     columns: usize,
     checks: usize,
     has_rules: bool,
+    /// The table has constraints that PostgreSQL enforces with triggers, such as foreign keys.
     has_triggers: bool,
     is_populated: bool,
     options: &'a [String],
@@ -308,7 +312,7 @@ fn numbered<T>(items: impl Iterator<Item = T>) -> impl Iterator<Item = (i16, T)>
     (1..=i16::MAX).zip(items)
 }
 
-/// attnum, name and type of the columns that every table has.
+/// attnum, name and type OID of PostgreSQL's system columns, which pg_attribute lists for every table.
 const SYSTEM_COLUMNS: &[(i16, &str, u32)] = &[
     (-1, "ctid", 27),
     (-2, "xmin", 28),
@@ -459,6 +463,7 @@ fn views(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
         .filter(|t| t.kind == RelationKind::View)
 }
 
+/// The relations that store rows: tables and materialized views.
 fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
     s.tables
         .values()

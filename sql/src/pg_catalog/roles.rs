@@ -42,17 +42,18 @@ pub(super) fn role_oid(name: &str) -> Option<Oid> {
         .map(|(oid, _)| Oid(*oid))
 }
 
-/// superuser, inherit, create role, create database, log in, replication, bypass row security.
+/// The attributes of a role: superuser, inherit, create role, create database, log in, replication, bypass
+/// row security.
 fn rights(oid: u32) -> [Datum; 7] {
-    let all = oid == 10;
+    let is_superuser = oid == 10;
     [
-        Datum::Bool(all),
+        Datum::Bool(is_superuser),
         Datum::Bool(true),
-        Datum::Bool(all),
-        Datum::Bool(all),
-        Datum::Bool(all),
-        Datum::Bool(all),
-        Datum::Bool(all),
+        Datum::Bool(is_superuser),
+        Datum::Bool(is_superuser),
+        Datum::Bool(is_superuser),
+        Datum::Bool(is_superuser),
+        Datum::Bool(is_superuser),
     ]
 }
 

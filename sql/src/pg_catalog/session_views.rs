@@ -76,7 +76,8 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
     ]
 }
 
-/// SHOW prints "1min" where pg_settings has the number in the variable's unit.
+/// Converts a value as SHOW prints it ("1min") to a number in the variable's unit ("60000" for ms), as
+/// pg_settings has it. `None` if the value has no known unit suffix.
 fn bare_value(v: &Variable, shown: &str) -> Option<String> {
     if v.unit.is_empty() {
         return None;

@@ -18,6 +18,7 @@ use crate::types::{Datum, Oid};
 pub(super) const COLUMNS: &str = "c sizes 15006 v\tkind:text schema_name:name table_name:name \
 index_name:name row_bytes:int8 history_bytes:int8";
 
+/// OID and name of each tablespace, and the data that counts as its size.
 const TABLESPACES: [(Oid, &str, StoredObject); 2] = [
     (Oid(1663), "pg_default", StoredObject::Tables),
     (Oid(1664), "pg_global", StoredObject::Catalog),
@@ -28,6 +29,7 @@ fn secondary(table: &TableDesc) -> impl Iterator<Item = &IndexDesc> {
     indexes.filter(|index| index.id != PRIMARY)
 }
 
+/// The size of the index `id` of a table; that of `PRIMARY` is the size of the rows.
 fn measure(cx: &dyn EvalContext, table: &TableDesc, id: u32) -> Result<StoredBytes, SqlError> {
     let storage = table.storage;
     cx.stored_bytes(StoredObject::Index { storage, id })
@@ -122,7 +124,7 @@ pub(super) fn tablespace_size(
     }
 }
 
-/// A row for each table and index of the database, and one for all dropped objects.
+/// A row for each table and index of the database, and one for the remaining data of dropped ones.
 pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     let row = |kind: &str, table: Option<&TableDesc>, index: Option<&str>, bytes: StoredBytes| {
         vec![

@@ -1,4 +1,5 @@
-//! All virtual tables: columns from `columns.tsv`, rows from the functions of this module.
+//! The list of all virtual tables (system catalogs and views, computed when read). It pairs the columns from
+//! `columns.tsv` and the `COLUMNS` of sibling modules with the functions that compute the rows.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -72,7 +73,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
     })
 }
 
-/// The type of that name; unsupported types, such as inet, map to text.
+/// The type of that name; any type not listed here, such as inet, maps to text.
 fn column_type(name: &str) -> Oid {
     match name {
         "bool" => Oid::BOOL,

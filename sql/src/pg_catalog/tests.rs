@@ -21,7 +21,7 @@ fn column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
     }
 }
 
-fn computed(table: &VirtualTable, s: &CatalogSnapshot) -> Vec<Vec<Datum>> {
+fn rows_of(table: &VirtualTable, s: &CatalogSnapshot) -> Vec<Vec<Datum>> {
     match table.rows {
         VirtualRowSource::Catalog(rows) => rows(s, &CONTEXT).unwrap(),
         VirtualRowSource::Cluster(rows) => {
@@ -196,7 +196,7 @@ fn rows_fit_their_columns() {
     let s = sample();
     let mut filled = 0;
     for table in TABLES.iter() {
-        let rows = computed(table, &s);
+        let rows = rows_of(table, &s);
         filled += usize::from(!rows.is_empty());
         for row in &rows {
             assert_eq!(row.len(), table.columns.len(), "{table:?}");
@@ -218,10 +218,11 @@ fn oids_are_unique() {
     assert!(find("public", "pg_class").is_none());
 }
 
+/// The value of `column` in the row of a pg_catalog table whose column `key.0` holds the OID `key.1`.
 fn cell(table: &str, column: &str, key: (&str, Oid)) -> Datum {
     let table = find("pg_catalog", table).unwrap();
     let at = |name: &str| table.columns.iter().position(|(n, _)| *n == name).unwrap();
-    let rows = computed(table, &sample());
+    let rows = rows_of(table, &sample());
     let row = rows
         .into_iter()
         .find(|r| matches!(r[at(key.0)], Datum::Oid(o) if o == key.1));
@@ -229,7 +230,7 @@ fn cell(table: &str, column: &str, key: (&str, Oid)) -> Datum {
 }
 
 #[test]
-fn keys_and_conditions_name_their_columns() {
+fn indexes_and_checks_list_their_columns() {
     let ints = |d: Datum| match d {
         Datum::Array(a) => a.items.iter().filter_map(Datum::as_i64).collect::<Vec<_>>(),
         _ => Vec::new(),
@@ -316,7 +317,7 @@ fn definitions() {
 #[test]
 fn settings_are_in_their_unit() {
     let table = find("pg_catalog", "pg_settings").unwrap();
-    let rows = computed(table, &sample());
+    let rows = rows_of(table, &sample());
     let row = rows
         .iter()
         .find(|r| r[0].as_str() == Some("statement_timeout"))

@@ -24,7 +24,8 @@ use super::node::{Access, KeyAccess, KeyRange, KeyTerm};
 
 /// Row estimate for a table of unknown size.
 pub const UNKNOWN_ROWS: f64 = 1_000.0;
-/// Combinations of IN lists beyond this are not turned into keys; an array value counts as five items.
+/// Limit on the product of the IN list lengths over the key columns. The list that exceeds it stays a filter.
+/// An array whose length is unknown at planning counts as five items.
 const COMBINATIONS_MAX: usize = 4_096;
 
 /// The constraint that a condition puts on one column. A bound's flag is true if it is inclusive.
@@ -42,12 +43,14 @@ fn is_text(oid: Oid) -> bool {
     matches!(oid, Oid::TEXT | Oid::VARCHAR)
 }
 
-/// Whether values of both types have, or can be given, the same sort key.
+/// Whether equal values of the two types have the same sort key (order-preserving byte encoding), for
+/// integers after conversion to one width.
 pub fn comparable(a: Oid, b: Oid) -> bool {
     a == b || (is_int(a) && is_int(b)) || share_keys(a, b)
 }
 
-/// Whether a value of one type has the same sort key as a value of the other, given that a cast relabels it.
+/// Whether both types encode their sort keys alike: text and varchar, or the types with [`TypeOps`] (inet and
+/// cidr).
 fn share_keys(a: Oid, b: Oid) -> bool {
     is_text(a) && is_text(b) || TypeOps::of(a).is_some() && TypeOps::of(b).is_some()
 }
@@ -208,6 +211,7 @@ pub fn choose(
     (Access::Key(access), rows)
 }
 
+/// A possible [`KeyAccess`], with the estimated `rows` that it reads.
 struct Candidate {
     index: Option<Arc<IndexDesc>>,
     equal: Vec<KeyTerm>,
@@ -218,6 +222,8 @@ struct Candidate {
     rows: f64,
 }
 
+/// The access through `index` (`None`: the primary storage), if it enforces any condition. `bounds` has the
+/// result of [`recognise`] for each condition. The selectivities are fixed guesses.
 fn candidate(
     table: &TableDesc,
     index: Option<&Arc<IndexDesc>>,
@@ -309,7 +315,7 @@ pub enum Keys {
     Spans(Vec<Span>),
 }
 
-/// A value in the type of a key column.
+/// The result of converting a value to the type of a key column, which may be a narrower integer.
 enum Fit {
     Value(Datum),
     /// Smaller than every value of the column's type.
@@ -339,7 +345,7 @@ fn fit(value: Datum, oid: Oid) -> Fit {
     }
 }
 
-/// Computes the keys of an access. `row` gives columns of enclosing rows.
+/// Computes the keys of an access. `row` supplies the values of outer references.
 pub fn resolve(
     table: &TableDesc,
     access: &KeyAccess,
@@ -422,6 +428,7 @@ pub fn resolve(
 
 struct KeyColumn {
     oid: Oid,
+    /// The column belongs to a secondary index, where each value begins with a NULL / NOT NULL marker byte.
     secondary: bool,
     descending: bool,
     nulls_first: bool,
@@ -485,7 +492,8 @@ impl KeyColumn {
             let mut bytes = Vec::new();
             self.append(&value, &mut bytes);
             let at_start = low != self.descending;
-            // The first key after all that begin with these bytes, or the first of them.
+            // A span includes its start and excludes its end, so an exclusive start or an inclusive end lies
+            // after all keys that begin with `bytes`.
             let after = inclusive != at_start;
             let bytes = if after {
                 let next = Span::prefix(&bytes).end;

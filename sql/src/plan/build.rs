@@ -1,9 +1,8 @@
 //! Builds a plan from a bound relation.
 //!
-//! Conditions are pushed down as conjuncts. A group of inner joins is flattened into leaves and conditions
-//! and reordered greedily: the next leaf is the smallest one connected by an equality. It uses a hash join,
-//! or a lookup join if the left side is small and the right side has a key. Every order is correct; row
-//! estimates affect only speed.
+//! Conditions are pushed down as conjuncts; correlated subqueries among them become semi joins where
+//! possible. Joins are planned in the `join` module. Row estimates are table sizes scaled by fixed guesses,
+//! and affect only speed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,6 +79,7 @@ pub(super) fn filter(mut input: Plan, conditions: Vec<Expr>, sizes: &RowEstimate
     filtered(input, last)
 }
 
+/// Semi or anti, the right input, the hash keys, and the residual conditions.
 type HashedSemi = (JoinType, Plan, Vec<JoinKey>, Vec<Expr>);
 
 /// The parts of a semi join if it has a key to hash.
@@ -123,7 +123,8 @@ fn filtered(input: Plan, conditions: Vec<Expr>) -> Plan {
     }
 }
 
-/// Builds a relation whose columns are taken by position.
+/// Builds a plan with exactly the columns of `rel` in their order, which join ordering may otherwise change.
+/// Set operations and CTEs match columns by position.
 fn build_positional(rel: &Rel, sizes: &RowEstimates<'_>) -> Plan {
     let wanted = rel.output();
     let plan = build(rel, Vec::new(), sizes);
@@ -424,8 +425,9 @@ fn distinct(input: &Rel, on: &[Expr], mut conditions: Vec<Expr>, sizes: &RowEsti
     with_conditions(op, columns, rows, conditions, sizes)
 }
 
-/// Row locks. As in PostgreSQL, rows that a condition of the query around it rejects are not locked,
-/// unless LIMIT has chosen them.
+/// Plans FOR UPDATE / FOR SHARE. As in PostgreSQL, conditions of the enclosing query are pushed below the
+/// lock, so the rows that they reject are not locked. With a LIMIT they stay above, and all its rows are
+/// locked.
 fn lock(
     input: &Rel,
     locks: &[RowLock],
@@ -443,7 +445,7 @@ fn sort(input: Plan, keys: &[SortKey]) -> Plan {
     let (columns, rows) = (input.columns.clone(), input.rows);
     let mut keys = keys.to_vec();
     if matches!(input.op, Op::Distinct { .. }) {
-        // As PostgreSQL, whose distinct rows come sorted by all columns.
+        // Break ties by the remaining columns, to match PostgreSQL, which sorts by all columns for DISTINCT.
         let named: Vec<_> = keys
             .iter()
             .filter_map(|k| match &k.expr {
@@ -504,7 +506,7 @@ fn project(
 ) -> Plan {
     let by: BTreeMap<_, _> = exprs.iter().map(|(e, c)| (c.id, e)).collect();
     let mut below = Vec::new();
-    // The select list of a query with LIMIT is computed for each row that LIMIT lets through.
+    // A volatile select list must run for every row that LIMIT returns, so no filter may come between them.
     let blocks_pushdown =
         matches!(input, Rel::Limit { .. }) && exprs.iter().any(|(e, _)| free::is_volatile(e));
     conditions.retain(|c| {

@@ -26,7 +26,7 @@ pub(super) fn factor(branches: &[Expr], out: &mut Vec<Expr>) {
         branch.retain(|c| !shared.iter().any(|s| same(s, c)));
     }
     out.extend(shared);
-    // A branch without more conditions is true where the shared ones are.
+    // An empty branch is true, and so is the rest of the OR: `a OR (a AND b)` is just `a`.
     if !branches.iter().any(Vec::is_empty) {
         out.push(Expr::Or(branches.into_iter().map(all_of).collect()));
     }

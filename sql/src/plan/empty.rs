@@ -6,9 +6,10 @@ use crate::parse::depth::with_stack;
 use super::node::{JoinType, Op, Plan};
 use super::prune;
 
-/// Replaces such joins in the whole plan. Returns whether the plan is known to have no rows.
+/// Replaces each provably empty join with [`Op::Empty`]. Returns whether the plan is known to have no rows.
 ///
-/// Other operators stay: LIMIT and window frames check their arguments without rows too.
+/// Other empty operators stay, because an invalid LIMIT or window frame offset must raise its error even
+/// without input rows.
 pub(super) fn remove_empty_joins(plan: &mut Plan) -> bool {
     let inputs = prune::children_mut(plan).into_iter();
     let mut inputs = inputs.map(|input| with_stack(|| remove_empty_joins(input)));

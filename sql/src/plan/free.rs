@@ -1,5 +1,6 @@
-//! Free-variable analysis: the outer columns that an expression or relation references, and whether an
-//! expression may be moved.
+//! Free-variable analysis: the columns and CTEs that an expression or relation references but does not
+//! produce. Also the rewrites that moving a condition needs: splitting into conjuncts, and substituting
+//! columns.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::parse::depth::with_stack;
 
 use super::disjunction;
 
-/// Columns that are used and columns that are produced below some point.
+/// The columns used and produced by the expressions and relations visited so far.
 #[derive(Default)]
 pub struct Usage {
     /// Referenced by expressions.
@@ -52,7 +53,7 @@ pub fn of_expr(expr: &Expr) -> BTreeSet<ColId> {
     &usage.used - &usage.produced
 }
 
-/// The outer references of a subquery, excluding its left operands.
+/// The outer references of a subquery, excluding the `x` of `x IN (subquery)` or `x = ANY (subquery)`.
 pub fn of_subquery(query: &Subquery) -> BTreeSet<ColId> {
     let mut usage = Usage::default();
     usage.rel(&query.rel);
@@ -112,12 +113,12 @@ pub fn conjuncts(expr: &Expr, out: &mut Vec<Expr>) {
     }
 }
 
-/// Nodes that a substitution may add. Through subqueries that each name a column twice, a condition
-/// doubles at every level.
+/// Limit on the expression nodes that a substitution adds. Without it, a condition pushed through nested
+/// subqueries like `SELECT x + x AS x` would double in size at every level.
 const ADDED_NODES_MAX: usize = 2_000;
 
-/// Replaces columns by expressions; `None` if it has a subquery that names one of them, or would grow
-/// too much.
+/// Replaces each column for which `by` returns an expression. `None` if a subquery in `expr` references such
+/// a column, or if `expr` would grow by more than `ADDED_NODES_MAX`.
 pub fn substitute(expr: &Expr, by: &dyn Fn(ColId) -> Option<Expr>) -> Option<Expr> {
     let (mut failed, mut added) = (false, 0);
     let mut out = expr.clone();

@@ -1,5 +1,6 @@
-//! Join planning: flattens a group of inner joins into leaves and conditions, orders them greedily, and
-//! chooses a hash, lookup or nested-loop join for each pair.
+//! Join planning: flattens a group of inner joins into leaves and conditions, orders the leaves greedily
+//! (next is the smallest one connected by an equality), and chooses a hash, lookup or nested-loop join for
+//! each pair. Outer and lateral joins keep their written order.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use crate::bind::tree::{ColId, Expr, JoinKind, Rel};
 use crate::interrupt;
 use crate::types::registry::Comparison;
 
-/// Plans a group of inner joins and filters. Its leaves are the inputs that are neither.
+/// Plans a group of inner joins and filters. Its leaves are the inputs that are any other operator.
 pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let mut leaves = Vec::new();
     flatten(rel, &mut leaves, &mut conditions);
@@ -85,14 +86,14 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstim
         };
         let output = outputs.get(next).cloned().unwrap_or_default();
         let both = &joined_columns | &output;
-        let mut usable = Vec::new();
+        let mut join_conditions = Vec::new();
         pending.retain(|(c, used)| {
             let is_usable = !used.is_empty()
                 && used.is_subset(&both)
                 && !c.has_subquery()
                 && !free::is_volatile(c);
             if is_usable {
-                usable.push(c.clone());
+                join_conditions.push(c.clone());
             }
             !is_usable
         });
@@ -102,7 +103,7 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstim
             leaf_filter,
             right,
             (&joined_columns, &output),
-            usable,
+            join_conditions,
             sizes,
         );
         joined_columns = both;
@@ -270,19 +271,21 @@ pub(super) fn equality(
     }
 }
 
-/// Joins the next leaf of a group. `joined_columns` are the columns of `current`, `output` those of the leaf.
+/// Joins `current` with the next leaf, `rel`, on `join_conditions`. `right` is the plan of `rel` with
+/// its own conditions, `leaf_filter`; a lookup join plans it again with both sets of conditions.
+/// `joined_columns` are the columns of `current`, `output` those of the leaf.
 fn combine(
     current: Plan,
     rel: &Rel,
     mut leaf_filter: Vec<Expr>,
     right: Plan,
     (joined_columns, output): (&BTreeSet<ColId>, &BTreeSet<ColId>),
-    usable: Vec<Expr>,
+    join_conditions: Vec<Expr>,
     sizes: &RowEstimates<'_>,
 ) -> Plan {
     // Look-up: the right side's scan takes its key from the left row.
-    if matches!(rel, Rel::Scan { .. }) && !usable.is_empty() && current.rows <= 100.0 {
-        leaf_filter.extend(usable.iter().cloned());
+    if matches!(rel, Rel::Scan { .. }) && !join_conditions.is_empty() && current.rows <= 100.0 {
+        leaf_filter.extend(join_conditions.iter().cloned());
         let lookup = build(rel, leaf_filter, sizes);
         if is_lookup(&lookup) && lookup.rows * current.rows < right.rows {
             let columns = [current.columns.as_slice(), &lookup.columns].concat();
@@ -299,7 +302,7 @@ fn combine(
         }
     }
     let (mut keys, mut residual) = (Vec::new(), Vec::new());
-    for condition in usable {
+    for condition in join_conditions {
         match equality(&condition, joined_columns, output) {
             Some(key) => keys.push(key),
             None => residual.push(condition),

@@ -25,7 +25,7 @@ pub struct Plan {
 impl Clone for Plan {
     fn clone(&self) -> Self {
         Self {
-            // A plan is as deep as its bound tree.
+            // Cloning recurses as deep as the query nests, so the stack may have to grow.
             op: crate::parse::depth::with_stack(|| self.op.clone()),
             columns: self.columns.clone(),
             rows: self.rows,
@@ -72,7 +72,7 @@ pub enum Op {
     Virtual {
         /// The table.
         table: &'static VirtualTable,
-        /// Positions of the columns.
+        /// The position in the table of each output column.
         positions: Vec<usize>,
     },
     /// Rows of expressions.
@@ -126,11 +126,12 @@ pub enum Op {
     Aggregate {
         /// Input.
         input: Box<Plan>,
-        /// Keys; the first columns.
+        /// Grouping keys; the first output columns.
         keys: Vec<Expr>,
         /// Grouping sets as positions in `keys`.
         sets: Option<Vec<Vec<usize>>>,
-        /// GROUPING() calls; the columns after the keys.
+        /// The arguments of each GROUPING() call, as positions in `keys`. The results follow the keys in the
+        /// output.
         grouping: Vec<Vec<usize>>,
         /// Aggregates; the last columns.
         calls: Vec<AggCall>,
@@ -164,12 +165,12 @@ pub enum Op {
         limit: Option<Expr>,
         /// OFFSET.
         offset: Option<Expr>,
-        /// WITH TIES.
+        /// WITH TIES: the sort keys that define a tie.
         with_ties: Option<Vec<SortKey>>,
     },
     /// Locks the rows that pass.
     Lock {
-        /// Input. With SKIP LOCKED, a LIMIT here counts only the rows that were locked.
+        /// Input. If it is a `Limit`, the rows that SKIP LOCKED skips do not count towards the limit.
         input: Box<Plan>,
         /// One for each table.
         locks: Vec<RowLock>,
@@ -193,7 +194,7 @@ pub enum Op {
         query: Box<Plan>,
         /// Recursive part, and whether UNION ALL.
         recursive: Option<(Box<Plan>, bool)>,
-        /// Columns in the order in which references see them.
+        /// The CTE's columns, in the order that the `positions` of a `CteRef` refer to.
         order: Vec<ColId>,
         /// The plan that references the CTE.
         body: Box<Plan>,
@@ -205,7 +206,8 @@ pub enum Op {
         /// Which of its columns.
         positions: Vec<usize>,
     },
-    /// An exchange input of a plan fragment, by index.
+    /// In a fragment of a distributed plan: the rows received through the fragment's exchange input of this
+    /// index.
     ExchangeInput(usize),
 }
 

@@ -1,7 +1,8 @@
 //! Removes sorts whose order the underlying scan already provides.
 //!
-//! The primary storage returns rows in key order, an index in the order of its columns. Columns that the
-//! access fixes to one value are ignored. A sort in exactly the opposite order reverses the scan.
+//! The primary storage (the table's rows) is ordered by primary key or row id, an index by its columns.
+//! Leading key columns that the scan fixes to one value are left out of its order. A sort in exactly the
+//! opposite order reverses the scan.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Prunes unused columns top-down, so that scans decode only the needed ones.
+//! Prunes unused columns top-down, so that scans decode only the needed ones. Also has the accessors for an
+//! operator's inputs and expressions, which other passes over a plan use too.
 
 use std::collections::BTreeSet;
 
@@ -40,11 +41,11 @@ pub fn access_exprs(access: &Access) -> Vec<&Expr> {
 }
 
 /// Collects the columns that a plan references and produces. The difference is its outer references.
-fn outer_of(plan: &Plan, used: &mut Needed, produced: &mut Needed) {
+fn collect_column_usage(plan: &Plan, used: &mut Needed, produced: &mut Needed) {
     produced.extend(plan.columns.iter().map(|c| c.id));
     for_each_expr(plan, &mut |e| used.append(&mut free::of_expr(e)));
     for child in children(plan) {
-        outer_of(child, used, produced);
+        collect_column_usage(child, used, produced);
     }
 }
 
@@ -155,7 +156,7 @@ pub fn prune(plan: &mut Plan, needed: &Needed) {
     with_stack(|| pruned(plan, needed));
 }
 
-/// The body of [`prune`], which provides the stack for the recursion.
+/// Prunes one operator. It recurses through [`prune`], which grows the stack when needed.
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn pruned(plan: &mut Plan, needed: &Needed) {
     let mut input_needs = needed.clone();
@@ -210,7 +211,7 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
         } => {
             if *lateral {
                 let (mut used, mut produced) = (Needed::new(), Needed::new());
-                outer_of(right, &mut used, &mut produced);
+                collect_column_usage(right, &mut used, &mut produced);
                 input_needs.append(&mut (&used - &produced));
             }
             prune(left, &input_needs);

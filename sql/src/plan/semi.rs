@@ -1,7 +1,7 @@
 //! Rewrites correlated EXISTS and IN subqueries as semi and anti joins.
 //!
 //! The rewrite applies only if the correlation is in filters above the subquery's joins and aggregates; the
-//! caller also requires a hashable condition. Any other one stays a subquery. NOT IN is never
+//! caller also requires a hashable condition. All other subqueries stay expressions. NOT IN is never
 //! rewritten: its NULL semantics differ from an anti join's.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use crate::types::{Oid, PgType};
 use super::free;
 use super::node::JoinType;
 
-/// A condition as a join.
+/// The join that replaces an EXISTS, NOT EXISTS or IN condition.
 pub struct SemiJoin {
     /// Semi or anti.
     pub kind: JoinType,
@@ -23,7 +23,7 @@ pub struct SemiJoin {
     pub conditions: Vec<Expr>,
 }
 
-/// Converts a WHERE condition to a join; `None` if it must stay a subquery.
+/// Converts a WHERE condition on rows with the columns `left` to a join; `None` if it must stay a subquery.
 pub fn semi_join(condition: &Expr, left: &[Column]) -> Option<SemiJoin> {
     let (query, negated) = match condition {
         Expr::Subquery(query) => (query, false),
@@ -115,7 +115,7 @@ fn decorrelate(
                 && conditions.is_empty()
                 && uncorrelated.is_empty() =>
             {
-                // Only a LIMIT with no conditions above it can be dropped: they must see only its rows.
+                // A positive LIMIT does not change EXISTS, unless a condition above it filters its rows.
                 rel = input;
             }
             Rel::Filter { input, predicate } => {
