@@ -21,7 +21,9 @@
 //! * None of them takes a session: they use the thread-local that [`Interrupts::sync_scope`] or
 //!   `Interrupts::run` sets. Without it, as in unit tests, they always succeed.
 //!
-//! A check only returns an error; the caller must propagate it to stop the statement.
+//! A check stops nothing itself; the caller must propagate its error.
+//!
+//! The same thread-local counts the statement's allocations, which pace its checks of the memory limit.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
@@ -108,7 +110,7 @@ impl InterruptCounter {
     }
 }
 
-/// [`check`] for code that [`catch_interrupt`] runs.
+/// Calls [`check`] and, on an interrupt, unwinds to [`catch_interrupt`]. Ignores the interrupt outside it.
 pub(crate) fn checkpoint() {
     if let Err(error) = check() {
         unwind(error);
@@ -187,6 +189,7 @@ pub struct CancelHandle(Arc<CancelState>);
 
 #[derive(Default)]
 struct CancelState {
+    /// A cancel was requested.
     raised: AtomicBool,
     changed: Notify,
     hung_up: OnceLock<DisconnectProbe>,
@@ -268,7 +271,8 @@ pub(crate) struct Interrupts {
 }
 
 impl Interrupts {
-    /// Fails if the statement is cancelled or past its deadline.
+    /// Fails if the statement is cancelled or past its deadline. Also polls for a client disconnect and, if
+    /// the statement has occupied this thread for long, moves the thread's other sessions to another one.
     pub(crate) fn check(&self) -> Result<(), SqlError> {
         if self.cancel.is_raised() {
             return Err(cancelled());
@@ -324,6 +328,7 @@ pub(crate) fn timed_out() -> SqlError {
 mod tests {
     use super::*;
 
+    /// The interrupts of a new statement with this deadline.
     fn bounds(deadline: Option<Instant>) -> Interrupts {
         Interrupts {
             cancel: CancelHandle::default(),
@@ -349,7 +354,7 @@ mod tests {
         let timed_out = bounds(Some(Instant::now()));
         let disconnected = bounds(None);
         disconnected.cancel.watch_client(Box::new(|| true));
-        let ended = |bounds: &Interrupts| bounds.sync_scope(endless).message.clone();
+        let ended = |statement: &Interrupts| statement.sync_scope(endless).message.clone();
         assert_eq!(ended(&cancelled), "canceling statement due to user request");
         let late = "canceling statement due to statement timeout";
         assert_eq!(ended(&timed_out), late);

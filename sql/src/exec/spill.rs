@@ -72,7 +72,8 @@ impl SpillFiles {
 }
 
 impl Shared {
-    /// Reserves disk space for a write.
+    /// Counts `bytes` against `bytes_max` before they are written. Fails at that limit or if the disk is
+    /// nearly full.
     fn take(&self, bytes: u64) -> Result<(), SqlError> {
         let disk_stats = (self.disk_stats)();
         // Commits are refused below the free-space floor; spilling stops at twice the floor.
@@ -125,7 +126,7 @@ fn io_error(action: &str, error: &io::Error) -> SqlError {
 impl TempFileFactory for SpillFiles {
     fn create_temp_file(&self, _: &str) -> DfResult<Arc<dyn SpillFile>> {
         let file = self.0.scratch.create();
-        let file = file.map_err(|error| external(io_error("create", &error)))?;
+        let file = file.map_err(|error| into_datafusion_error(io_error("create", &error)))?;
         Ok(Arc::new(Spilled(Arc::new(Contents {
             files: Arc::clone(&self.0),
             file: RwLock::new(file),
@@ -134,11 +135,11 @@ impl TempFileFactory for SpillFiles {
     }
 }
 
-fn external(error: SqlError) -> DataFusionError {
+fn into_datafusion_error(error: SqlError) -> DataFusionError {
     super::error::into_datafusion(error)
 }
 
-/// One file.
+/// DataFusion's handle of one spill file.
 struct Spilled(Arc<Contents>);
 
 /// The state of one file, shared with its writer and its readers.
@@ -185,7 +186,7 @@ impl SpillFile for Spilled {
                 let read = move || contents.file.read().read(at, length);
                 let read = tokio::task::spawn_blocking(read).await;
                 let read = read.map_err(io::Error::other).flatten();
-                let bytes = read.map_err(|error| external(io_error("read", &error)))?;
+                let bytes = read.map_err(|error| into_datafusion_error(io_error("read", &error)))?;
                 Ok::<_, DataFusionError>(Some((bytes, at + length as u64)))
             }
         })))

@@ -20,6 +20,7 @@ use crate::types::testing::FixedContext;
 
 use super::setup::*;
 
+/// Primary keys are drawn from `0..KEYS`.
 const KEYS: i32 = 120;
 
 fn row_of(a: i32, c: i64) -> Vec<Datum> {
@@ -32,7 +33,7 @@ struct Fixture {
     scan: TableScan,
     rng: SmallRng,
     /// The last value written to column `c`; each write has a new one.
-    next: i64,
+    last_c: i64,
 }
 
 impl Fixture {
@@ -52,15 +53,16 @@ impl Fixture {
             db,
             scan,
             rng: SmallRng::seed_from_u64(seed),
-            next: 0,
+            last_c: 0,
         }
     }
 
+    /// Puts or deletes a few random rows.
     fn write(&mut self, cx: &ExecContext) {
         for _ in 0..self.rng.random_range(1..6) {
             let a = self.rng.random_range(0..KEYS);
-            self.next += 1;
-            let row = row_of(a, self.next);
+            self.last_c += 1;
+            let row = row_of(a, self.last_c);
             let key = key::row_key(&self.scan.table, &row).expect("key");
             if self.rng.random_bool(0.3) {
                 cx.txn.delete(key).expect("delete");
@@ -72,7 +74,7 @@ impl Fixture {
         }
     }
 
-    fn span(&mut self) -> Span {
+    fn random_span(&mut self) -> Span {
         let whole = key::index_span(self.scan.table.storage, key::PRIMARY);
         let mut bound = |end: pontoon_kv::Key| {
             if self.rng.random_bool(0.5) {
@@ -110,7 +112,7 @@ impl Fixture {
 
     /// Compares a cached and an uncached read of a span.
     async fn check(&mut self, cx: &ExecContext) {
-        let span = self.span();
+        let span = self.random_span();
         let layout = cx.layout(&self.scan.table).expect("layout");
         let spans = || Keys::Spans(vec![span.clone()]);
         let found = self.read(cx, spans()).await;

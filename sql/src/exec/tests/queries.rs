@@ -1,4 +1,4 @@
-//! Queries, each by both engines.
+//! Hand-built queries and their plans. Most run on both the row engine and the vector engine (DataFusion).
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::types::registry::Comparison;
 use super::setup::*;
 use super::writes::{filled, insert, row};
 
-/// Runs a relation by the row engine and through DataFusion; both must give `expected` (sorted).
+/// Runs a relation on both engines. `expected` is sorted, with `|` between values and `-` for NULL.
 async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[&str]) {
     let cx = db.context(Vec::new()).await;
     let plan = Arc::new(build::plan(&rel, columns, &|_| None).unwrap());
@@ -24,7 +24,7 @@ async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[
     let mut by_rows: Vec<String> = rows.iter().map(|r| row_text(r)).collect();
     by_rows.sort();
     assert_eq!(by_rows, expected, "row engine: {plan:#?}");
-    // A fresh runtime has no table size estimates.
+    // A fresh runtime does not know that the tables are small, which would send the plan to the row engine.
     let mut cx = cx.clone();
     cx.runtime = Database::new().runtime;
     let executor = Executor::new(cx);
@@ -46,6 +46,7 @@ async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[
     assert_eq!(by_vector, expected, "vector engine: {plan:#?}");
 }
 
+/// `t(a int4 primary key, b text, c int8, d numeric)` and `h(x int4, y text)`, with four rows each.
 async fn two_tables() -> (Database, Arc<TableDesc>, Arc<TableDesc>) {
     let (db, t) = filled().await;
     let h = heap();
@@ -184,7 +185,7 @@ async fn unions_and_limits() {
     let (db, t) = filled().await;
     let mut ids = Ids::new();
     let ((l, lc), (r, rc)) = (ids.scan(&t), ids.scan(&t));
-    let (out, wide) = (ids.column("c", INT8), ids.column("w", INT8));
+    let (out, projected) = (ids.column("c", INT8), ids.column("w", INT8));
     let only = |rel, c: &Column, to: &Column| Rel::Project {
         input: Box::new(rel),
         exprs: vec![(col(c), to.clone())],
@@ -192,8 +193,8 @@ async fn unions_and_limits() {
     let make = |op, all| Rel::SetOp {
         op,
         all,
-        left: Box::new(only(l.clone(), &lc[2], &wide)),
-        right: Box::new(only(r.clone(), &rc[2], &wide)),
+        left: Box::new(only(l.clone(), &lc[2], &projected)),
+        right: Box::new(only(r.clone(), &rc[2], &projected)),
         columns: vec![out.clone()],
     };
     let columns = [out.clone()];

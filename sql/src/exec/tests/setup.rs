@@ -1,4 +1,5 @@
-//! A small database and short names for tree nodes.
+//! Test fixtures: an in-memory database, two table descriptors, results as text, and short constructors for
+//! bound expressions and relations.
 
 use std::sync::Arc;
 
@@ -144,6 +145,8 @@ impl Database {
         self.run_with(&statement.into(), Vec::new(), true).await
     }
 
+    /// [`Self::run`] with parameters. `fast_path` permits the shortcut for statements that access rows by
+    /// key.
     pub(crate) async fn run_with(
         &self,
         statement: &Executable,

@@ -1,6 +1,6 @@
-//! Differential tests: parses and binds SQL, runs it on both engines and the fast path for key access, and
-//! compares the results with each other and with a few known answers. The sqllogictest cases cover PostgreSQL
-//! compatibility.
+//! Differential tests: runs SQL on the row engine, the vector engine (DataFusion) and the fast path for key
+//! access, and compares the results with each other and with a few known answers. Also checks that equalities
+//! become join keys. The sqllogictest cases cover PostgreSQL compatibility.
 
 use std::sync::Arc;
 
@@ -67,7 +67,8 @@ async fn database() -> Database {
     db
 }
 
-/// All ways of running a query; `Err` texts count as answers.
+/// A query's rows or error text from four runs: as a statement with and without the fast path, on the row
+/// engine, and on the vector engine.
 async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
     let statement = bound(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
     let BoundStatement::Query(query) = &statement.statement else {
@@ -84,7 +85,8 @@ async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
     let texts = |rows: Vec<Vec<crate::types::Datum>>| rows.iter().map(|r| row_text(r)).collect();
     out.push(rows.map(texts).map_err(|e| e.to_string()));
     let by_vector = async {
-        // A fresh runtime has no table size estimates.
+        // A fresh runtime does not know that the tables are small, which would send the plan to the row
+        // engine.
         let mut cx = cx.clone();
         cx.runtime = Database::new().runtime;
         let executor = Executor::new(cx);

@@ -106,6 +106,7 @@ async fn violations_are_reported() {
     db.run(again(nulls)).await.expect("two NULLs");
 }
 
+/// `UPDATE t SET <column at position set> = value [WHERE a = where_a]`.
 fn update(t: &Arc<TableDesc>, set: usize, value: Expr, where_a: Option<Expr>) -> BoundUpdate {
     let mut ids = Ids::new();
     let (scan, columns) = ids.scan(t);
@@ -137,7 +138,7 @@ fn position(n: u32, ty: crate::types::PgType) -> Expr {
 
 #[tokio::test]
 async fn update_moves_rows_and_index_entries() {
-    for fast in [true, false] {
+    for fast_path in [true, false] {
         let (db, t) = filled().await;
         let by_key = update(
             &t,
@@ -148,7 +149,7 @@ async fn update_moves_rows_and_index_entries() {
         let by_key = BoundStatement::Update(by_key).into();
         let params = vec![crate::types::Datum::Int4(2)];
         assert_eq!(
-            db.run_with(&by_key, params, fast)
+            db.run_with(&by_key, params, fast_path)
                 .await
                 .expect("update")
                 .tag,
@@ -158,7 +159,7 @@ async fn update_moves_rows_and_index_entries() {
         let shift = update(&t, 0, op("+", position(0, INT4), int(1)), None);
         let shift = BoundStatement::Update(shift).into();
         assert_eq!(
-            db.run_with(&shift, Vec::new(), fast)
+            db.run_with(&shift, Vec::new(), fast_path)
                 .await
                 .expect("shift")
                 .tag,
@@ -181,7 +182,7 @@ async fn update_moves_rows_and_index_entries() {
 
 #[tokio::test]
 async fn delete_removes_index_entries() {
-    for fast in [true, false] {
+    for fast_path in [true, false] {
         let (db, t) = filled().await;
         let mut ids = Ids::new();
         let (scan, columns) = ids.scan(&t);
@@ -193,13 +194,13 @@ async fn delete_removes_index_entries() {
         });
         let delete = crate::exec::Executable::from(delete);
         assert_eq!(
-            db.run_with(&delete, Vec::new(), fast)
+            db.run_with(&delete, Vec::new(), fast_path)
                 .await
                 .expect("delete")
                 .tag,
             "DELETE 1"
         );
-        let shown = db.run_with(&delete, Vec::new(), fast).await.expect("again");
+        let shown = db.run_with(&delete, Vec::new(), fast_path).await.expect("again");
         assert_eq!(shown.tag, "DELETE 0");
         // Its unique value is free again.
         let again = insert(&t, vec![row(30, "three", 1, "1")]);
@@ -232,6 +233,7 @@ async fn on_conflict() {
     let with_update = |rows| {
         let mut statement = insert(&t, rows);
         let mut ids = Ids::new();
+        // Skip the column ids that `insert` has used.
         (0..10).for_each(|_| drop(ids.column("", INT4)));
         let existing: Vec<_> = t
             .live_columns()

@@ -1,4 +1,7 @@
 //! Lowers aggregates to DataFusion: single-stage, or partial and final when the input is distributed.
+//!
+//! An aggregate is *native* if DataFusion can run it with PostgreSQL's result. A grouping with any other
+//! aggregate runs on the row engine.
 
 use std::sync::Arc;
 
@@ -29,7 +32,7 @@ use super::lower::{
 };
 use super::sums::{self, SumKind};
 
-/// DataFusion's aggregate for a call, and the form of its argument.
+/// DataFusion's aggregate for a call, and the representation in which it takes its argument.
 fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
     let FunctionBody::Aggregate(body) = &call.function.body else {
         return None;
@@ -41,7 +44,7 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
     }
     let small_int = matches!(oid, Some(Oid::INT2 | Oid::INT4));
     let int = small_int || oid == Some(Oid::INT8);
-    let exact = matches!(oid, Some(Oid::INT8 | Oid::NUMERIC));
+    let sums_to_numeric = matches!(oid, Some(Oid::INT8 | Oid::NUMERIC));
     let temporal = matches!(
         oid,
         Some(Oid::DATE | Oid::TIMESTAMP | Oid::TIMESTAMPTZ | Oid::TIME)
@@ -58,8 +61,8 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
         "count" => Some((count::count_udaf(), Form::Plain)),
         "sum" if small_int => Some((sum::sum_udaf(), Form::Widened)),
         "sum" if oid == Some(Oid::FLOAT8) => Some((sum::sum_udaf(), Form::Plain)),
-        "sum" if exact => Some((sums::exact_aggregate(SumKind::Sum), Form::Plain)),
-        "avg" if exact || small_int => Some((sums::exact_aggregate(SumKind::Average), Form::Plain)),
+        "sum" if sums_to_numeric => Some((sums::exact_aggregate(SumKind::Sum), Form::Plain)),
+        "avg" if sums_to_numeric || small_int => Some((sums::exact_aggregate(SumKind::Average), Form::Plain)),
         "avg" if oid == Some(Oid::FLOAT8) => Some((average::avg_udaf(), Form::Plain)),
         "min" if int || temporal || text => Some((min_max::min_udaf(), Form::Plain)),
         "max" if int || temporal || text => Some((min_max::max_udaf(), Form::Plain)),
@@ -207,7 +210,8 @@ async fn partial_aggregate(
 
 type NativeAggregates = Vec<(Arc<AggregateUDF>, Form)>;
 
-/// DataFusion's aggregates for the calls of a plan, if it can do all of it.
+/// DataFusion's aggregate for each call of a plan; `None` if a call, a key type or grouping sets need the row
+/// engine.
 fn natives(plan: &Plan) -> Option<NativeAggregates> {
     let Op::Aggregate {
         keys,

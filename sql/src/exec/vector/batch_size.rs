@@ -32,7 +32,8 @@ pub const BATCH_BYTES: usize = 16 << 20;
 
 type Operator = Arc<dyn ExecutionPlan>;
 
-/// How many of `rows` make the next batch. Rows may share a long value; a batch has a copy for each.
+/// How many of `rows` make the next batch: at most `rows_max`, and about [`BATCH_BYTES`]. A value that rows
+/// share counts once per row, because the batch copies it for each.
 pub fn leading_rows<'a>(rows: impl IntoIterator<Item = &'a Vec<Datum>>, rows_max: usize) -> usize {
     let mut bytes = 0;
     let fits = |row: &&Vec<Datum>| {
@@ -118,7 +119,8 @@ async fn measure(
     };
     row_bytes += first.as_ref().map_or(0, row_bytes_max);
     let rows = (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS);
-    // A nested loop joins a row with a whole batch of its input, whatever the size of its own batches.
+    // A nested loop join pairs a row with a whole streamed batch, whatever its own batch size, so a join's
+    // streamed batches are sliced. A sort, which has no other input, needs no slicing.
     let slices_rows = if inputs.is_empty() { usize::MAX } else { rows };
     let batches = stream::iter(first).map(Ok).chain(streamed);
     let batches = batches.map_ok(move |batch| stream::iter(slices(batch, slices_rows)));

@@ -27,7 +27,7 @@ use super::batch_size::{BATCH_ROWS, leading_rows};
 use super::leaf::{CustomExec, schema_of};
 use super::stream::rows_of;
 
-/// Ids of the synthetic CTEs, in a range disjoint from the binder's.
+/// The id of the next synthetic CTE. The top bit sets these ids apart from those of the query's own CTEs.
 static NEXT_INPUT: AtomicU32 = AtomicU32::new(0x8000_0000);
 
 /// Replaces an input with a CTE reference and returns its id.
@@ -87,10 +87,13 @@ pub fn bridge(
 struct Running {
     executor: Arc<Executor>,
     plan: Arc<Plan>,
+    /// The synthetic CTE's id and the columns for each of `streams`.
     input_ctes: Arc<Vec<(u32, Vec<Column>)>>,
     streams: Vec<SendableRecordBatchStream>,
     by_batch: bool,
+    /// Without `by_batch`: the operator's single run has begun.
     started: bool,
+    /// Result rows not yet emitted.
     out: std::vec::IntoIter<Values>,
     schema: SchemaRef,
 }

@@ -5,7 +5,7 @@
 //! any time and needs no invalidation on writes.
 //!
 //! Eviction removes the least recently used table. A table larger than the budget keeps its first chunks;
-//! otherwise each scan would evict the chunks that the next one needs first.
+//! if it evicted its own, each scan would evict the chunks that the next one needs first.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -50,8 +50,8 @@ struct Table {
 pub enum ChunkLookup {
     /// A hit: the span starts in this chunk.
     Chunk(Arc<Chunk>),
-    /// A miss up to this key, where a chunk begins or the span ends.
-    Nothing(Key),
+    /// Nothing usable is cached up to this key, where a chunk begins or the span ends.
+    Miss(Key),
 }
 
 impl ColumnCache {
@@ -94,7 +94,8 @@ impl ColumnCache {
         self.cached.lock().memory
     }
 
-    /// Looks up a table's columns at the start of `span`, which must not be empty.
+    /// Looks for a chunk that covers the start of `span`, was decoded with the row format `layout`, and has
+    /// the table's columns at `positions`. `span` must not be empty.
     pub fn find(
         &self,
         storage: u32,
@@ -106,7 +107,7 @@ impl ColumnCache {
         cached.now += 1;
         let now = cached.now;
         let Some(table) = cached.tables.get_mut(&storage) else {
-            return ChunkLookup::Nothing(span.end.clone());
+            return ChunkLookup::Miss(span.end.clone());
         };
         table.last_used = now;
         let below = table.by_start.range::<Key, _>(..=&span.start).next_back();
@@ -119,10 +120,11 @@ impl ColumnCache {
         let mut later = table.by_start.range::<Key, _>(&span.start..&span.end);
         let next =
             later.find(|(start, chunk)| **start > span.start && chunk.serves(layout, positions));
-        ChunkLookup::Nothing(next.map_or(&span.end, |(start, _)| start).clone())
+        ChunkLookup::Miss(next.map_or(&span.end, |(start, _)| start).clone())
     }
 
-    /// The columns of a table's last chunk, which a new chunk should also include.
+    /// The column positions of a table's last chunk. A new chunk includes them too, so that scans of
+    /// different columns do not keep replacing each other's chunks.
     pub fn positions_of(&self, storage: u32) -> Vec<usize> {
         let cached = self.cached.lock();
         let chunks = cached.tables.get(&storage).map(|t| t.by_start.values());

@@ -82,11 +82,11 @@ pub struct Chunk {
 /// An insert, update or delete relative to a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChunkChange {
-    /// The chunk row that it precedes or replaces.
+    /// Index of the first chunk row whose key is not below the changed key.
     pub row: usize,
-    /// Whether it replaces.
+    /// That row has the changed key, so it is updated or deleted. Otherwise a new row goes before it.
     pub replaces: bool,
-    /// Its index among the new rows; `None` for a delete.
+    /// Index of the key's current row among the refetched rows; `None` if it has none.
     pub new: Option<usize>,
 }
 
@@ -171,7 +171,7 @@ impl Chunk {
     }
 
     /// Applies `changes` to rows `from..to`, which must be in one batch and cover the changes. `new` holds
-    /// the new rows' columns at `positions`.
+    /// the refetched rows' columns at `positions`. Returns the merged columns and their row count.
     pub fn merge(
         &self,
         positions: &[usize],
@@ -180,6 +180,7 @@ impl Chunk {
         new: &[ArrayRef],
     ) -> Result<(Vec<ArrayRef>, usize), SqlError> {
         let (columns, first) = self.batch(positions, from);
+        // For each output row, its source (0: the cached batch, 1: `new`) and its index there.
         let mut order: Vec<(usize, usize)> = Vec::with_capacity(to - from + changes.len());
         let mut next = from;
         for change in changes {
@@ -202,9 +203,10 @@ impl Chunk {
 #[derive(Debug)]
 pub struct ChunkBuilder {
     layout: Arc<Layout>,
-    /// In order.
+    /// The columns' positions in the table's descriptor, ascending.
     positions: Vec<usize>,
     keys: KeyList,
+    /// For each of `positions`, the arrays pushed so far.
     parts: Vec<Vec<ArrayRef>>,
 }
 

@@ -1,8 +1,11 @@
 //! [`ColumnReader`]: the rows of a table scan as columns, from the cache and from the store.
 //!
-//! Spans of the primary storage are served from the [`ColumnCache`] where possible. Misses are read from the
+//! Spans of the primary index are served from the [`ColumnCache`] where possible. Misses are read from the
 //! store and, during a full scan, added to the cache. Either way the reader returns the rows visible to the
 //! transaction, including its writes, in key order.
+//!
+//! The cache holds *chunks*: the rows of one span as of an earlier scan. A chunk's *watch* records the keys
+//! written since, and the reader fetches only those again.
 //!
 //! [`ColumnCache`]: super::cache::ColumnCache
 
@@ -156,7 +159,7 @@ impl ColumnReader {
                         self.runtime.column_cache().drop_chunk(self.storage, &chunk);
                     }
                 }
-                ChunkLookup::Nothing(end) => {
+                ChunkLookup::Miss(end) => {
                     let start = span.start;
                     // A watch covers only one range.
                     let end = match self.txn.range_end(&start) {
@@ -239,7 +242,8 @@ impl ColumnReader {
             .push(batch.iter().map(|(key, _)| key), &decoded);
         pending.bytes += batch.bytes();
         if store.rows.saw_newer_version() {
-            // The watch may have missed these newer commits.
+            // A commit after the read timestamp but before the watch began is in neither the scanned rows nor
+            // the watch, so later readers of the chunk would miss it.
             store.pending_chunk = None;
         } else if pending.builder.len() >= self.runtime.column_cache().chunk_rows()
             || pending.bytes >= CHUNK_BYTES_MAX
@@ -337,8 +341,8 @@ impl StoreRead {
 }
 
 impl PendingChunk {
-    /// Finishes a chunk ending at key `last`, and splits off the watch for the rest of the span. `None` if
-    /// nothing remains.
+    /// Finishes a chunk ending at key `last`, and keeps watching the rest of the span. Does nothing and
+    /// returns `None` if the span ends at `last`.
     fn close(&mut self, last: &[u8]) -> Result<Option<Chunk>, SqlError> {
         let Some(rest) = self.watch.split_after(last) else {
             return Ok(None);

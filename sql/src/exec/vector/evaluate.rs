@@ -35,9 +35,9 @@ pub type SubqueryResults = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 pub struct Evaluator {
     /// The execution context.
     pub cx: ExecContext,
-    /// Column positions.
+    /// Maps a column id to its position in the batch.
     pub slots: Slots,
-    /// Their types.
+    /// The column types, by position.
     pub types: Vec<Oid>,
     /// Subqueries that were run.
     pub subqueries: SubqueryResults,
@@ -103,7 +103,7 @@ impl Evaluator {
         })
     }
 
-    /// Sort keys of the values of an expression.
+    /// Encodes each value of an expression as bytes that compare as the value does in PostgreSQL.
     pub fn sort_keys(&self, expr: &Expr, batch: &RecordBatch) -> Result<ArrayRef, SqlError> {
         let array = self.array(expr, batch)?;
         let oid = expr.ty().oid;
@@ -283,7 +283,7 @@ impl Evaluator {
         build_array(oid, values.iter()).map(Value::Column)
     }
 
-    /// A comparison by a kernel of Arrow, where that compares as PostgreSQL does.
+    /// Compares with an Arrow kernel; `None` for types that Arrow does not compare as PostgreSQL does.
     fn compare(
         &self,
         comparison: Comparison,
@@ -292,6 +292,7 @@ impl Evaluator {
         batch: &RecordBatch,
     ) -> Result<Option<Value>, SqlError> {
         let (a, b) = (left.ty().oid, right.ty().oid);
+        // `FixedSizeBinary(12)` is timetz.
         let native = |oid: Oid| {
             !sort_key::needs_key(oid)
                 && !matches!(
@@ -312,17 +313,17 @@ impl Evaluator {
             let [l, r] = &columns;
             return compared(comparison, l, false, r, false).map(Some);
         }
-        let place = |value: Value, oid: Oid| -> Result<(ArrayRef, bool), SqlError> {
+        let operand = |value: Value, oid: Oid| -> Result<(ArrayRef, bool), SqlError> {
             Ok(match value {
                 Value::Column(array) => (array, false),
                 Value::Single(value) => (build_array(oid, std::iter::once(&value))?, true),
             })
         };
-        let ((l, l_single), (r, r_single)) = (place(left, a)?, place(right, b)?);
+        let ((l, l_single), (r, r_single)) = (operand(left, a)?, operand(right, b)?);
         compared(comparison, &l, l_single, &r, r_single).map(Some)
     }
 
-    /// AND (`decisive` false) or OR (`decisive` true).
+    /// AND or OR. `decisive` is the operand value that decides the result: false for AND, true for OR.
     fn connective(
         &self,
         items: &[Expr],
@@ -373,6 +374,7 @@ impl Evaluator {
         let rows = batch.num_rows();
         let null = build_array(oid, std::iter::once(&Datum::Null))?;
         let mut parts: Vec<ArrayRef> = vec![null];
+        // For each row, which of `parts` has its result and at what index; initially the NULL.
         let mut places = vec![(0_usize, 0_usize); rows];
         let mut unmatched: Vec<usize> = (0..rows).collect();
         let always = Expr::Const(Datum::Bool(true), crate::types::PgType::new(Oid::BOOL));
@@ -476,6 +478,7 @@ fn scattered(values: &ArrayRef, mask: &BooleanArray) -> Result<ArrayRef, SqlErro
     take(values.as_ref(), &indices, None).map_err(from_arrow)
 }
 
+/// Runs a comparison kernel. A side marked `_single` holds one value for all rows; at most one side is.
 fn compared(
     comparison: Comparison,
     left: &ArrayRef,
@@ -483,7 +486,7 @@ fn compared(
     right: &ArrayRef,
     right_single: bool,
 ) -> Result<Value, SqlError> {
-    // Zero and minus zero are equal, and NaN is larger than all: not Arrow's total order.
+    // In PostgreSQL -0 equals 0 and every NaN is the largest value; Arrow orders both by their sign.
     let (left, right) = (&canonical_floats(left), &canonical_floats(right));
     let kernel = match comparison {
         Comparison::Eq => cmp::eq,

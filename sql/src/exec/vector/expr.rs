@@ -23,11 +23,11 @@ use super::evaluate::Evaluator;
 pub enum Form {
     /// The values.
     Plain,
-    /// Their sort keys.
+    /// Each value encoded as bytes that compare as the value does in PostgreSQL.
     SortKey,
     /// Integers as int8.
     Widened,
-    /// True only where the value is true (for filters).
+    /// Booleans with NULL turned into false, for filters.
     Mask,
 }
 

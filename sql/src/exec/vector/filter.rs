@@ -1,6 +1,7 @@
 //! The operator that keeps the rows for which a condition is true.
 //!
-//! It filters batch by batch. DataFusion's filter collects 8,192 rows first, however long they are.
+//! It emits each filtered batch at once. DataFusion's own filter first collects 8,192 rows, which takes too
+//! much memory if they are wide.
 
 use std::sync::Arc;
 

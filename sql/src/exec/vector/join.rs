@@ -28,19 +28,22 @@ use super::lower::{
     Lowered, compares_natively, lower, on_row_engine, prepare_exprs, single_expr, unexpected,
 };
 
-/// The equi-join key pairs.
+/// The equi-join key pairs: (build side, probe side).
 type On = Vec<(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)>;
 /// An evaluator with expressions for it.
 type PreparedExprs = (Arc<Evaluator>, Vec<Arc<Expr>>);
 
 /// The conditions of a join with their subqueries run.
 struct Conditions {
+    /// The left operands of the equalities.
     left: PreparedExprs,
+    /// Their right operands.
     right: PreparedExprs,
+    /// All other conditions, as one AND.
     residual: PreparedExprs,
 }
 
-/// Lowers a local join.
+/// Lowers a join that runs on this node alone.
 pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowered, SqlError> {
     let Op::Join {
         kind,
@@ -123,7 +126,7 @@ fn exec(
     Ok(Arc::new(exec.map_err(from_datafusion)?))
 }
 
-/// The conditions, ready to be evaluated; `None` if a subquery among them depends on the row.
+/// The conditions, ready to be evaluated; `None` if they need the row engine, as a correlated subquery does.
 async fn conditions(
     executor: &Arc<Executor>,
     keys: &[JoinKey],
@@ -165,7 +168,7 @@ fn key_pairs(
 /// The residual conditions, over the columns of both sides.
 fn filter(
     (evaluator, conditions): PreparedExprs,
-    (left, right): (usize, usize),
+    (left_width, right_width): (usize, usize),
     builds_right: bool,
     both: &[Column],
 ) -> Result<JoinFilter, SqlError> {
@@ -175,8 +178,8 @@ fn filter(
         (JoinSide::Left, JoinSide::Right)
     };
     let indexes_of = |side, width| (0..width).map(move |index| ColumnIndex { index, side });
-    let indices = indexes_of(of_left, left)
-        .chain(indexes_of(of_right, right))
+    let indices = indexes_of(of_left, left_width)
+        .chain(indexes_of(of_right, right_width))
         .collect();
     let predicate = VectorExpr::physical(evaluator, single_expr(conditions)?, Form::Mask);
     Ok(JoinFilter::new(predicate, indices, schema_of(both)))

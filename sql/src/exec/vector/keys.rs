@@ -2,7 +2,8 @@
 
 use crate::types::{Datum, Oid};
 
-/// Widens a value to int8 if the sides of an equality have different integer types.
+/// Widens an operand of an equality to int8 if the operand types `left` and `right` are different integer
+/// types, so that equal numbers hash alike. Returns the value and the type to encode it as.
 pub fn widened(value: Datum, left: Oid, right: Oid) -> (Datum, Oid) {
     if left == right {
         return (value, left);

@@ -28,7 +28,7 @@ pub struct CustomExec {
     properties: Arc<PlanProperties>,
 }
 
-/// The Arrow schema of columns: `c<number>`, all nullable.
+/// The Arrow schema of columns: named `c<column id>`, all nullable.
 pub fn schema_of(columns: &[Column]) -> SchemaRef {
     let field = |c: &Column| -> Field {
         let ty: DataType = arrow_type(c.ty.oid);

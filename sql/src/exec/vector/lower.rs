@@ -1,4 +1,7 @@
 //! Lowers a plan to a tree of DataFusion physical operators.
+//!
+//! Operators that DataFusion cannot run are *bridged*: the row engine, a row-at-a-time interpreter, runs them
+//! inside the tree. A distributed subplan becomes an operator that gathers the output of its plan fragments.
 
 use std::sync::Arc;
 
@@ -48,7 +51,8 @@ pub struct Lowered {
     pub columns: Vec<Column>,
 }
 
-/// Lowers a plan, which runs its CTEs and uncorrelated subqueries. Small subplans go to the row engine.
+/// Lowers a plan, and executes its CTEs and uncorrelated subqueries in doing so. Subplans that read few rows
+/// go to the row engine.
 pub fn lower<'a>(
     executor: &'a Arc<Executor>,
     plan: &'a Plan,
@@ -72,6 +76,8 @@ pub fn lower<'a>(
     .boxed()
 }
 
+/// Lowers the root operator of `plan` over its inputs. A recursive CTE under a LIMIT goes to the row engine,
+/// which can end the recursion once it has enough rows.
 #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
 fn operator<'a>(
     executor: &'a Arc<Executor>,
@@ -253,7 +259,7 @@ async fn limited(
     })
 }
 
-/// Runs the right side by rows, for each batch of the left side.
+/// Lowers the left side; the row engine joins each of its batches with the right side.
 async fn lateral_join(
     executor: &Arc<Executor>,
     plan: &Plan,
@@ -360,7 +366,7 @@ pub(super) async fn remote_fragments(
     Ok(remotes)
 }
 
-/// A remote fragment with its local fallback.
+/// A fragment for `node`, with the same fragment lowered here as a fallback in case that node cannot run it.
 async fn remote_fragment(
     executor: &Arc<Executor>,
     distributed: &DistributedScan,
@@ -476,7 +482,8 @@ pub(super) async fn prepare_exprs(
     exprs: Vec<Expr>,
     columns: &[Column],
 ) -> Result<Option<(Arc<Evaluator>, Vec<Arc<Expr>>)>, SqlError> {
-    // A kernel finishes one call for all rows before the next, which breaks `currval` next to `nextval`.
+    // Batch evaluation finishes one call for all rows before the next call, so `currval` would not see the
+    // `nextval` of its own row.
     if exprs.iter().map(sequence_calls).sum::<usize>() > 1 {
         return Ok(None);
     }
@@ -494,7 +501,7 @@ pub(super) async fn prepare_exprs(
             let env = Env::new(&slots, &[], None);
             match executor.subquery(query, &env).await {
                 Ok(rows) => results.push((query.id, rows)),
-                // The subquery might not be needed by any row.
+                // The row engine raises the error only if a row needs the subquery.
                 Err(e) if e.is_data_error() => return Ok(None),
                 Err(e) => return Err(e),
             }
@@ -535,7 +542,8 @@ pub(super) fn bridge_unary(
     by_batch: bool,
 ) -> Result<Lowered, SqlError> {
     let mut copy = plan.clone();
-    let passes_columns = match &mut copy.op {
+    // The flag says whether the operator's output begins with its input's columns.
+    let unary = match &mut copy.op {
         Op::ProjectSet { input, .. } | Op::Window { input, .. } => Some((input, true)),
         Op::Filter { input, .. }
         | Op::Distinct { input, .. }
@@ -544,14 +552,14 @@ pub(super) fn bridge_unary(
         Op::Project { input, .. } | Op::Aggregate { input, .. } => Some((input, false)),
         _ => None,
     };
-    let Some((input, passes_columns)) = passes_columns else {
+    let Some((input, passes_columns)) = unary else {
         return Err(unexpected());
     };
-    let before = input.columns.len();
+    let input_width = input.columns.len();
     input.columns.clone_from(&below.columns);
     let cte = detach(input);
     if passes_columns {
-        let own = copy.columns.split_off(before.min(copy.columns.len()));
+        let own = copy.columns.split_off(input_width.min(copy.columns.len()));
         copy.columns = below.columns.iter().cloned().chain(own).collect();
     }
     let input = Input {

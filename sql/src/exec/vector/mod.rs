@@ -1,10 +1,11 @@
 //! Runs a plan through DataFusion, batch by batch.
 //!
-//! The plan is lowered directly to DataFusion's physical operators. Its logical planner and optimizer are not
-//! used: they cost more than most statements, fold constants that PostgreSQL would not evaluate, and coerce
-//! types by other rules. [`expr`] evaluates expressions with Pontoon's functions. Joins, grouping and sorting
-//! use sort keys for types whose Arrow bytes do not compare as in PostgreSQL. Operators that DataFusion lacks
-//! run on the row engine, a batch at a time where possible ([`bridge`]).
+//! The plan is lowered directly to DataFusion's physical operators. DataFusion's logical planner and
+//! optimizer are not used: they cost more than most statements, fold constants that PostgreSQL would not
+//! evaluate, and coerce types by other rules. [`expr`] evaluates expressions with Pontoon's functions. Joins
+//! and sorts use an order-preserving byte encoding for types that Arrow does not compare as PostgreSQL does.
+//! Grouping by such types, and operators that DataFusion lacks, run on the row-at-a-time engine ([`bridge`]).
+//! Scans read through a cache of decoded columns ([`cache`]).
 
 pub mod aggregate;
 pub mod batch_size;

@@ -1,8 +1,8 @@
 //! A pass-through operator that yields and checks for interrupts.
 //!
-//! DataFusion's operators do not yield while their inputs are ready, and in-memory inputs always are. This
-//! operator sits above those that multiply batches or emit them after their input ends, so that the session
-//! periodically polls its socket and timers.
+//! DataFusion's operators do not yield while their inputs are ready, and in-memory inputs always are. Scans
+//! yield, but a join, sort or aggregate can emit many batches without polling a scan. This operator sits
+//! above those, so that the session periodically polls its socket and timers.
 
 use std::sync::Arc;
 

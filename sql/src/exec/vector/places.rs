@@ -1,7 +1,7 @@
 //! Assigns a plan's fragments to nodes without executing anything, for EXPLAIN (DIST).
 //!
-//! The traversal mirrors `lower` and distributes the same operators. It skips subqueries, because lowering
-//! executes them.
+//! The traversal mirrors `lower`, which builds the operators for execution, and distributes the same ones.
+//! Subqueries in expressions are not visited, so their fragments are not reported.
 
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
@@ -24,7 +24,7 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
         Op::Aggregate { input, .. } if has_two_stages(plan) => {
             place_as(executor, plan, RequestedResult::Groups, Some(input))
         }
-        // The gateway reads only as many rows as it needs.
+        // Not distributed: this node scans just the rows that the limit needs.
         Op::Limit {
             input,
             with_ties: None,
@@ -36,7 +36,7 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
             offset,
             with_ties: None,
         } => {
-            let (rows, keys) = match &input.op {
+            let (source, keys) = match &input.op {
                 Op::Sort { input, keys } => (input, keys.clone()),
                 _ => (input, Vec::new()),
             };
@@ -46,9 +46,9 @@ pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError
                         keys,
                         limit: rows_max,
                     });
-                    place_as(executor, rows, wanted, Some(rows))
+                    place_as(executor, source, wanted, Some(source))
                 }
-                None => assign_fragments(executor, rows),
+                None => assign_fragments(executor, source),
             }
         }
         Op::Join {
@@ -75,7 +75,8 @@ fn place_all(executor: &Executor, plans: Vec<&Plan>) -> Result<(), SqlError> {
         .try_for_each(|plan| assign_fragments(executor, plan))
 }
 
-/// Assigns the fragments of `plan` if it is distributable, otherwise those of `below`.
+/// If `plan` can be distributed so that its fragments return `wanted`, assigns them and those of its
+/// broadcast join inputs. Otherwise continues with `below`.
 fn place_as(
     executor: &Executor,
     plan: &Plan,

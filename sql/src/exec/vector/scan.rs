@@ -81,7 +81,8 @@ impl RunningScan {
                 return Ok(None);
             };
             self.read += columns.rows;
-            // Count per batch, because a consumer with a limit might not poll again.
+            // A plan fragment reports the rows it has read. Count per batch, because under a limit the scan
+            // might never reach its end.
             if let Access::Part(part) = &self.scan.access {
                 part.read.fetch_add(columns.rows, Ordering::Relaxed);
             }

@@ -1,7 +1,8 @@
 //! DISTINCT and the set operations, batch by batch.
 //!
-//! DataFusion removes duplicates if the bytes of all columns compare as in PostgreSQL. Other cases use a
-//! [`RowFilter`], so memory grows only with the number of distinct rows.
+//! DataFusion removes duplicates if the bytes of all columns compare as in PostgreSQL. Other types, DISTINCT
+//! ON, INTERSECT and EXCEPT stream through a [`RowFilter`], a hash table of the rows seen, so memory grows
+//! only with the number of distinct rows.
 
 use std::sync::Arc;
 
@@ -52,6 +53,7 @@ pub(super) fn set_operation(
 
 /// Removes duplicate rows.
 pub(super) fn distinct_rows(executor: &Arc<Executor>, below: Lowered) -> Result<Lowered, SqlError> {
+    // That typmod marks `bpchar` values with trailing blanks, which a comparison must ignore.
     let is_plain = |column: &Column| {
         compares_natively(column.ty.oid) && column.ty.typmod != KEEPS_BLANKS_TYPMOD
     };
@@ -115,7 +117,8 @@ fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
     }
 }
 
-/// The rows of `left` that `row_filter` keeps by their values at `positions`, once it has counted `right`.
+/// The rows of `left` that `row_filter` keeps, judged by their values at `positions`. For INTERSECT and
+/// EXCEPT, the filter first counts how often each row occurs in `right`.
 fn filter_rows(
     executor: &Arc<Executor>,
     row_filter: RowFilter,
@@ -159,6 +162,7 @@ struct FilterState {
     /// Each side is dropped when exhausted, which frees its operators' memory.
     left: Option<SendableRecordBatchStream>,
     right: Option<SendableRecordBatchStream>,
+    /// How many keys of `row_filter` already count against the statement's memory limit.
     keys_reserved: usize,
 }
 

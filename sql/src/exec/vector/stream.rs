@@ -22,8 +22,8 @@ use crate::types::arrow::{datum_at, value_offsets};
 
 use super::lower::lower;
 
-/// Starts a plan. If a fragment is lost before the first batch is produced, the whole plan is retried locally
-/// at the same snapshot.
+/// Starts a plan and streams its `wanted` columns. If a plan fragment on another node is lost before the
+/// first batch is produced, the whole plan is retried on this node at the same snapshot.
 pub async fn stream(
     executor: &Arc<Executor>,
     plan: &Arc<Plan>,
@@ -79,6 +79,7 @@ impl RowSource for StartedStream {
     }
 }
 
+/// The result of a running DataFusion plan.
 struct Batches {
     stream: SendableRecordBatchStream,
     /// For each result column, its position in the stream's batches.

@@ -87,6 +87,7 @@ impl AggregateUDFImpl for ExactAggregate {
     }
 }
 
+/// The sum or average in the stored form of a numeric; `None` (NULL) if no value was added.
 fn result(kind: SumKind, sum: &NumericSum) -> Result<Option<Vec<u8>>> {
     if sum.count() == 0 {
         return Ok(None);
@@ -127,7 +128,7 @@ fn for_each_number(
         _ => {
             for (row, bytes) in array.as_binary::<i32>().iter().enumerate() {
                 if let Some(bytes) = bytes {
-                    add(row, Number::Exact(bytes))?;
+                    add(row, Number::Numeric(bytes))?;
                 }
             }
             Ok(())
@@ -139,14 +140,14 @@ fn for_each_number(
 enum Number<'a> {
     Integer(i64),
     /// The stored form of a numeric.
-    Exact(&'a [u8]),
+    Numeric(&'a [u8]),
 }
 
 impl Number<'_> {
     fn add_to(&self, sum: &mut NumericSum) -> Result<()> {
         match self {
             Self::Integer(value) => sum.add_integer(i128::from(*value)),
-            Self::Exact(bytes) => sum.add(&numeric(bytes)?),
+            Self::Numeric(bytes) => sum.add(&numeric(bytes)?),
         }
         Ok(())
     }
@@ -159,6 +160,7 @@ fn numeric(bytes: &[u8]) -> Result<Numeric> {
 /// The exact sum. The upper and lower 32 bits are summed separately, without sign or carry, so that the loop
 /// vectorizes.
 fn total_of(integers: &[i64]) -> i128 {
+    /// Added to each integer, by flipping its sign bit, to make it unsigned; subtracted from the total.
     const BIAS: u64 = 1 << 63;
     /// The number of 32-bit halves whose sum cannot overflow 64 bits.
     const HALVES_MAX: usize = u32::MAX as usize;
@@ -223,7 +225,7 @@ impl Accumulator for SingleSum {
     }
 }
 
-/// Calls `take` with each partial sum, its row and its count.
+/// Calls `take` with the row number, sum and count of each non-empty partial state.
 fn merge(states: &[ArrayRef], mut take: impl FnMut(usize, Numeric, u64)) -> Result<()> {
     let [sums, counts] = states else {
         return Ok(());

@@ -1,8 +1,9 @@
 //! [`BatchedWrite`]: reads a write's source rows in batches, so that disk rather than memory limits their number.
 //!
-//! All rows are read as of the start of the statement, so it never sees its own writes. If a row has changed
-//! concurrently, the remaining rows are still locked, and then the statement's writes are undone. The retry
-//! thus runs on rows that no other transaction can change.
+//! All rows are read as of the start of the statement, so it never sees its own writes. If locking a batch
+//! reveals a concurrent change, the statement must run again at a newer snapshot. It first locks the
+//! remaining rows and undoes its writes, keeping the locks, so that no other transaction can change those
+//! rows under the retry.
 
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ pub(super) fn reads_once(plan: &Plan) -> bool {
 /// Reads a write's source rows and applies their changes in batches.
 pub(super) struct BatchedWrite<'a> {
     cx: &'a ExecContext,
+    /// The columns of a source row.
     wanted: &'a [Column],
     /// `None`: all rows were read.
     source: Option<Box<dyn RowSource>>,
@@ -165,6 +167,8 @@ impl<'a> BatchedWrite<'a> {
     /// Fails if the rows of RETURNING exceed the memory limit.
     pub(super) fn check_returning_memory(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes_max = self.cx.runtime.memory_max();
+        // An estimate: 24 bytes for a row's `Vec` and for each of its `width` values, without their heap
+        // data.
         if rows.saturating_mul(24 + width * 24) > bytes_max {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
                 .with_detail(format!("The rows of RETURNING exceed {bytes_max} bytes.")));

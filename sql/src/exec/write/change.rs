@@ -1,4 +1,5 @@
-//! Changes of rows, and their application to the transaction.
+//! Turns row changes into writes of row and index keys: locks them, checks uniqueness, and buffers them in
+//! the transaction.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::types::{Datum, io};
 
 /// Row and index keys per batch, for writes that can be split.
 const BATCH_KEYS: usize = 1 << 16;
-/// The memory of a short key with its value.
+/// Heap bytes assumed per key and value, to reserve memory before they are encoded.
 const SHORT_KEY_BYTES: usize = 64;
 
 /// How many rows of a table [`apply`] should be given at a time.
@@ -72,10 +73,12 @@ struct Added<'a> {
 struct KeyChanges<'a> {
     /// The keys of the old rows.
     rows: Vec<Key>,
-    /// The keys of the old rows (`None`), and those of their index entries with the entry's value.
+    /// Keys to delete unless `added` has them too. An old index entry maps to its value, so that an unchanged
+    /// one is not rewritten; an old row maps to `None`.
     removed: HashMap<Key, Option<Value>>,
     added: Vec<Added<'a>>,
-    /// A row is deleted, or one of its unique keys changes.
+    /// A row is deleted, or one of its unique keys changes. The locks are then FOR UPDATE instead of FOR NO
+    /// KEY UPDATE.
     removes_keys: bool,
 }
 
@@ -135,7 +138,7 @@ impl<'a> KeyChanges<'a> {
         Ok(())
     }
 
-    /// The keys of the row that replaces this one, if any, begin at `first_added`.
+    /// Records the keys of an old row. Those of its new version, if any, begin at `added[first_added]`.
     fn remove(
         &mut self,
         table: &TableDesc,

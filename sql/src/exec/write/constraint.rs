@@ -62,7 +62,7 @@ fn bind_text(text: &str, table: &TableDesc, cx: &ExecContext) -> Result<Expr, Sq
     expression_text(&cx.for_stored_expressions(), text, &columns)
 }
 
-/// Fails if a row by position violates NOT NULL or CHECK.
+/// Fails if `row`, which has a value for each of `table.columns`, violates NOT NULL or CHECK.
 pub fn check_row(
     table: &Arc<TableDesc>,
     checks: &[BoundCheck],
@@ -70,6 +70,7 @@ pub fn check_row(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     for (value, column) in row.iter().zip(&table.columns) {
+        // attnum 0 is the hidden row id.
         if column.not_null && !column.dropped && column.attnum != 0 && value.is_null() {
             let mut error = SqlError::new(
                 SqlState::NOT_NULL_VIOLATION,
@@ -102,8 +103,8 @@ pub fn check_row(
     Ok(())
 }
 
-/// Bytes of one value that PostgreSQL shows.
-const SHOWN_MAX: usize = 64;
+/// Bytes after which a value is cut off in "Failing row contains", as in PostgreSQL.
+const SHOWN_BYTES_MAX: usize = 64;
 
 fn failing_row(table: &TableDesc, row: &[Datum], eval: &dyn EvalContext) -> String {
     let mut out = String::from("Failing row contains (");
@@ -116,8 +117,8 @@ fn failing_row(table: &TableDesc, row: &[Datum], eval: &dyn EvalContext) -> Stri
             Some(value) => {
                 let mut text = String::new();
                 io::output(value, column.ty, eval, &mut text);
-                if text.len() > SHOWN_MAX {
-                    let mut end = SHOWN_MAX;
+                if text.len() > SHOWN_BYTES_MAX {
+                    let mut end = SHOWN_BYTES_MAX;
                     while !text.is_char_boundary(end) {
                         end -= 1;
                     }

@@ -143,7 +143,7 @@ struct Arbiter<'a> {
     insert: &'a BoundInsert,
     conflict: &'a OnConflict,
     cx: &'a ExecContext,
-    /// Arbiter indexes; `None` is the primary storage.
+    /// Arbiter indexes; `None` is the primary key, whose entries are the rows themselves.
     indexes: Vec<Option<Arc<IndexDesc>>>,
     /// The stored rows and index entries that have an arbiter key of a proposed row.
     stored: HashMap<Key, Value>,
@@ -152,13 +152,14 @@ struct Arbiter<'a> {
 /// The statement's effect on an arbiter key.
 #[derive(Clone, Copy)]
 enum ArbiterKeyState {
-    /// A row that it wrote has the key.
+    /// A row that the statement inserts or updates has the key.
     Taken,
     /// The row that held the key was updated to another key.
     Freed,
 }
 
-/// The key of a row in an arbiter; `None` if it conflicts with nothing.
+/// The key of a row in an arbiter index (`None`: the primary key). Returns `None` if a NULL in the key
+/// exempts the row from conflicts.
 fn arbiter_key(
     table: &TableDesc,
     index: Option<&IndexDesc>,
@@ -174,6 +175,7 @@ fn arbiter_key(
 }
 
 impl<'a> Arbiter<'a> {
+    /// Locks and reads the arbiter keys of the proposed `rows`.
     async fn new(
         insert: &'a BoundInsert,
         conflict: &'a OnConflict,
@@ -248,6 +250,7 @@ impl<'a> Arbiter<'a> {
         })
     }
 
+    /// Turns each proposed row into an insert, an update of the row it conflicts with, or nothing.
     async fn decide(self, rows: Vec<Vec<Datum>>) -> Result<Vec<RowChange>, SqlError> {
         let table = &self.insert.table;
         // Effects of earlier rows on arbiter keys.

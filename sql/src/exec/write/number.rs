@@ -6,8 +6,8 @@ use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
 use crate::types::Datum;
 
-/// Set in every id, to keep it above the wall-clock ids written by earlier releases. Those start with 41 bits
-/// of milliseconds since 2020, the highest of which is clear until 2054.
+/// Set in every id, so that new rows sort after those with the wall-clock ids of earlier releases. Those ids
+/// hold milliseconds since 2020 in bits 22 to 62, so this bit is clear in them until 2054.
 const ORACLE_ID_BIT: u64 = 1 << 62;
 
 /// Ids for new rows of a table: unique in the cluster and increasing in insertion order.
@@ -18,6 +18,7 @@ pub(super) struct RowIds {
 }
 
 impl RowIds {
+    /// Allocates ids for `rows` rows; none if the table has no row id column.
     pub(super) async fn take(table: &TableDesc, rows: usize, txn: &Txn) -> Result<Self, SqlError> {
         let position = table.row_id();
         let rows = position.map_or(0, |_| rows);

@@ -17,7 +17,7 @@ pub struct Returned {
     pub count: usize,
 }
 
-/// The outcome of a write.
+/// The result for the client. `tag` is the command tag without its row count, such as `INSERT 0`.
 pub fn outcome(
     returned: Returned,
     returning: Option<&Returning>,

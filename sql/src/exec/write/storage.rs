@@ -98,7 +98,7 @@ pub async fn backfill_index(
     Ok(())
 }
 
-/// Removes all rows and index entries of a table's storage.
+/// Deletes all rows and index entries under `table.storage`, the id that prefixes the table's keys.
 pub async fn delete_storage(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
     let mut scan = cx
         .txn

@@ -22,7 +22,8 @@ use super::change::RowChange;
 use super::constraint::check_row;
 use super::returning::{Returned, outcome};
 
-/// Expands a source row to all descriptor positions.
+/// Extracts the table's row from a source row. `columns` pairs a position in the table with the source column
+/// that holds its value; other positions are NULL.
 fn row_of(
     table: &TableDesc,
     columns: &[(usize, Column)],
@@ -39,7 +40,8 @@ fn row_of(
     out
 }
 
-/// The rows that a statement has changed; `None` if the source cannot repeat a row.
+/// The keys of the rows that a statement has changed, so that a row which a join returns twice changes once.
+/// `None` if the source cannot repeat a row.
 struct ChangedRows(Option<HashSet<Key>>);
 
 impl ChangedRows {

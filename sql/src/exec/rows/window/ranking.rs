@@ -16,9 +16,9 @@ fn int(n: usize) -> Datum {
 /// A call on one partition, with its arguments.
 struct Call<'a> {
     partition: &'a Partition,
+    /// The evaluated arguments of each input row, of all partitions; `None` where FILTER rejects the row.
     args: &'a [Option<Values>],
-    /// Number of arguments given in the call.
-    count: usize,
+    arg_count: usize,
 }
 
 impl Executor {
@@ -34,7 +34,7 @@ impl Executor {
         let partition_call = Call {
             partition,
             args,
-            count: call.args.len(),
+            arg_count: call.args.len(),
         };
         let mut frames = Frames::new(frame, partition);
         let mut out = Vec::with_capacity(partition.rows.len());
@@ -68,6 +68,7 @@ impl Executor {
 }
 
 impl Call<'_> {
+    /// Argument `n`, from 0, of the partition's row `at`; NULL if the call omits it.
     fn arg(&self, at: usize, n: usize) -> Datum {
         let row = self.partition.args_at(at, self.args);
         row.and_then(|a| a.get(n)).cloned().unwrap_or_default()
@@ -114,9 +115,9 @@ impl Call<'_> {
         Ok(Datum::Int4(i32::try_from(bucket + 1).unwrap_or(i32::MAX)))
     }
 
-    /// lag and lead.
+    /// `lag(value, offset, default)` if `before`, otherwise `lead`.
     fn neighbour(&self, at: usize, before: bool) -> Datum {
-        let offset = if self.count > 1 {
+        let offset = if self.arg_count > 1 {
             match self.arg(at, 1).as_i64() {
                 Some(offset) => offset,
                 None => return Datum::Null,
