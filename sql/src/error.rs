@@ -206,7 +206,8 @@ pub struct Fields {
 /// A failure after which a statement can run again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Recovery {
-    /// The transaction's read timestamp moved while the statement took locks.
+    /// The statement locked a row with a newer version, which advanced the transaction's read timestamp. The
+    /// rows that the statement has read may be stale.
     NewSnapshot,
     /// A node did not finish its plan fragment.
     LostFragment,

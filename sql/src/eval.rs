@@ -47,7 +47,8 @@ impl Row for NoRow {
 pub struct SubqueryRows {
     /// The output columns of each row.
     pub rows: Vec<Vec<Datum>>,
-    /// Sort keys of the rows without NULL, where equality with the left side can use them.
+    /// The rows without NULL, encoded as sort keys, so that `= ANY` and `<> ALL` need one lookup. `None` if
+    /// the rows must be compared one by one.
     pub keys: Option<HashSet<Vec<u8>>>,
     /// Whether a row has a NULL (meaningful with `keys`).
     pub has_null: bool,
@@ -73,7 +74,7 @@ pub fn holds(
     Ok(matches!(eval(expr, row, cx, params)?, Datum::Bool(true)))
 }
 
-/// Casts one value.
+/// Casts one value to `ty`. An `explicit` cast truncates a string that is too long instead of failing.
 pub fn cast(
     value: Datum,
     from: PgType,
@@ -179,7 +180,8 @@ pub fn satisfies(comparison: Comparison, ordering: Ordering) -> bool {
     }
 }
 
-/// Compares two values through a comparison operator.
+/// Applies an operator's `function` to two values. `comparison` is set if the operator is one of the six
+/// ordinary comparisons, which common types evaluate without the call.
 pub fn compare_by(
     function: &Function,
     comparison: Option<Comparison>,
@@ -662,6 +664,7 @@ impl Quantified {
     }
 }
 
+/// `array[i][j]...`. `wanted` has `[lower, upper]` for each dimension; a plain subscript is in `upper`.
 fn element(array: &ArrayValue, wanted: &[[Option<i64>; 2]]) -> Datum {
     if wanted.len() != array.dims.len() {
         return Datum::Null;

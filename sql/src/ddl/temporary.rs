@@ -1,4 +1,5 @@
-//! DDL rules for temporary objects. No permanent table or view depends on one.
+//! DDL rules for temporary objects, and the ON COMMIT actions of temporary tables. No permanent table or view
+//! depends on a temporary object.
 
 use std::sync::Arc;
 
@@ -56,7 +57,7 @@ pub(super) fn changes_only_temporary(
     }
 }
 
-/// The ON COMMIT clause of a new table, unless it is the default.
+/// The ON COMMIT clause to store for a new table in `schema`; `None` for the default, PRESERVE ROWS.
 pub(super) fn on_commit_in(
     schema: Oid,
     clause: Option<OnCommit>,
@@ -67,8 +68,9 @@ pub(super) fn on_commit_in(
     Ok(clause.filter(|clause| *clause != OnCommit::PreserveRows))
 }
 
-/// Rejects a foreign key between a temporary and a permanent table: parent rows would disappear with the
-/// session, or be deleted by other sessions.
+/// Rejects a foreign key from `child` to `parent` whose referenced rows could disappear unchecked: a
+/// temporary parent ends with the session, other sessions delete from a permanent parent without seeing a
+/// temporary child, and ON COMMIT DELETE ROWS empties a parent while the child keeps its rows.
 pub(super) fn check_same_lifetime(child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
     match (child.schema == TEMPORARY, parent.schema == TEMPORARY) {
         (false, true) => Err(invalid(
@@ -115,7 +117,8 @@ impl Ddl {
         relations.any(|relation| relation.schema() == TEMPORARY)
     }
 
-    /// [`creation_target`] for a view, which is temporary if it reads something temporary.
+    /// The schema OID, schema name and name of a new view, from its name as `written` in the statement. The
+    /// view is temporary if a relation that it `reads` is.
     pub(crate) fn view_creation_target(
         &mut self,
         written: &Name,

@@ -29,7 +29,7 @@ impl Ddl {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
             new.storage = storage_in(new.schema, self.new_oid().await?);
-            // No row predates a column any more.
+            // `missing` is the value for rows older than the column, and no such row remains.
             for column in &mut new.columns {
                 column.missing = None;
             }
@@ -56,7 +56,8 @@ impl Ddl {
         Ok("TRUNCATE TABLE")
     }
 
-    /// Adds the tables that refer to these, or fails without `cascade`.
+    /// Adds the tables whose foreign keys reference `tables`, transitively. Without `cascade`, fails if there
+    /// is one to add.
     fn add_referencing_tables(
         &mut self,
         tables: &mut Vec<Arc<TableDesc>>,

@@ -1,8 +1,9 @@
 //! UNDROP TABLE: restores a dropped table with its rows, indexes, constraints and sequences, as long as its
 //! MVCC history is retained.
 //!
-//! The deleted rows are read at a timestamp before the drop. Rows and index entries are copied unchanged to
-//! the table's new storage: nothing is revalidated or rebuilt.
+//! The deleted rows are read at a timestamp before the drop. Rows and index entries are copied unchanged
+//! under a new storage id (the table's key prefix): nothing is revalidated or rebuilt, and foreign keys
+//! return as NOT VALID.
 
 use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 
@@ -54,7 +55,8 @@ impl Ddl {
         Ok("UNDROP TABLE")
     }
 
-    /// The last timestamp at which a table of that name existed.
+    /// The timestamp just before the latest drop of a table of that name. Each drop leaves a [`DroppedName`]
+    /// record.
     async fn dropped_at(&self, name: &Name) -> Result<Timestamp, SqlError> {
         let (schema, table) = names::split(self.catalog(), name)?;
         let matches_schema = |dropped: &DroppedName| match &schema {
@@ -76,7 +78,7 @@ impl Ddl {
                 }
             }
         }
-        // The row was written by the transaction that dropped the table.
+        // The dropping transaction wrote the record, so `last` is the drop's commit timestamp.
         let before = last.map(|at| Timestamp(at.0.saturating_sub(1)));
         before.ok_or_else(|| {
             self.missing("table", name).with_hint(
@@ -99,7 +101,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores those types of a table that no longer exist.
+    /// Restores the user-defined types that the table uses and that were dropped since `past`.
     fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
         for ty in table
             .used_types()

@@ -29,7 +29,8 @@ enum TypeUse<'a> {
     Check(&'a str),
 }
 
-/// The parts of `table` that use one of `types`, each with that type. Generated columns precede their sources.
+/// The parts of `table` that use one of the `types` being dropped, each with that type. Generated columns
+/// come first, so that they are dropped before the columns that they are computed from.
 fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oid)> {
     let is_dropped = |ty: &Oid| types.contains(ty);
     if table.view.is_some() {
@@ -71,6 +72,8 @@ impl Ddl {
         })
     }
 
+    /// Fails unless a type can take this name in `schema`. The row types of tables and views occupy names
+    /// too.
     pub(super) fn check_free_type(&self, schema: Oid, name: &str) -> Result<(), SqlError> {
         if schema == TEMPORARY {
             return Err(SqlError::unsupported("a type in the temporary schema"));
@@ -213,7 +216,7 @@ impl Ddl {
         format!("type {}", format_type(PgType::new(oid), self))
     }
 
-    /// Describes each object outside the schema `except` that uses one of `types`, with the type.
+    /// The objects outside the schema `except` that use one of `types`, as (object, type) texts for messages.
     pub(super) fn type_dependents(
         &self,
         types: &BTreeSet<Oid>,
@@ -246,7 +249,8 @@ impl Ddl {
     /// Removes types with all that uses them.
     pub(super) async fn remove_types(&mut self, types: &BTreeSet<Oid>) -> Result<(), SqlError> {
         let mut tables: Vec<_> = self.catalog().tables.values().cloned().collect();
-        // Views go first, the newest first, so that no cascade reports one of them again.
+        // The loop runs in reverse: views first, the newest first. No drop then cascades to a view that the
+        // caller has already reported.
         tables.sort_by_key(|table| table.view.is_some());
         for table in tables.iter().rev() {
             for (part, _) in uses(table, types) {

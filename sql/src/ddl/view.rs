@@ -61,7 +61,7 @@ impl Ddl {
             kind: RelationKind::View,
             version: replaced.as_ref().map_or(0, |v| v.version),
             columns,
-            next_index: 2,
+            next_index: 2, // As for a table, where ids 0 and 1 are reserved.
             owner: POSTGRES_ROLE,
             view: Some(text),
             depends,

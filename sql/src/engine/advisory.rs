@@ -3,8 +3,9 @@
 //! Each maps to one session lock in the store ([`SessionLock`]), whatever its hold count. Once acquired
 //! exclusively, it stays exclusive until every hold is released.
 //!
-//! A retried statement or replayed transaction already holds its locks. The transaction's calls are therefore
-//! recorded with their results, and a repeated call returns the recorded result.
+//! After a conflict the session may rerun a statement, or all statements of the transaction (a *replay*). The
+//! first attempt's lock and unlock calls stay in effect and must not count twice. The transaction's calls are
+//! therefore recorded with their results, and a repeated call returns the recorded result.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -102,6 +103,7 @@ pub(crate) struct AdvisoryLocks {
 }
 
 impl AdvisoryLocks {
+    /// `None`, without taking the mutex, if the session has never used an advisory lock.
     fn state(&self) -> Option<parking_lot::MutexGuard<'_, State>> {
         self.used.load(Ordering::Acquire).then(|| self.state.lock())
     }
@@ -276,14 +278,15 @@ impl AdvisoryLocks {
         self.state().is_some_and(|state| !state.held.is_empty())
     }
 
-    /// Whether a lock was lost, so that another session may hold it.
+    /// Whether a lock was lost because this node's lease lapsed, so that another session may hold it.
     pub(crate) fn has_lost_lock(&self) -> bool {
         self.state()
             .is_some_and(|state| state.held.values().any(|held| !held.lock.is_held()))
     }
 }
 
-/// Executes an advisory lock function.
+/// Executes an advisory lock function. Returns false if a `pg_try_*` call finds the lock taken, or an unlock
+/// finds no hold to release.
 pub(crate) async fn call(
     shared: &Arc<SharedSession>,
     call: AdvisoryCall,

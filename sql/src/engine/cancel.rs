@@ -1,5 +1,5 @@
-//! Interrupts a waiting statement on a cancel request or timeout. CPU-bound statements poll instead
-//! ([`crate::interrupt`]).
+//! Interrupts a waiting statement on a cancel request or timeout; CPU-bound statements poll instead
+//! ([`crate::interrupt`]). Also lets synchronous SQL functions block on a future ([`wait`]).
 
 use std::future::Future;
 

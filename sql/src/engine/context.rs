@@ -1,4 +1,5 @@
-//! The evaluation context of SQL functions: a statement's view of its session, transaction and catalog.
+//! [`SharedSession`], the state that a session shares with its statements, and [`StatementContext`], through
+//! which a statement's SQL functions see the session, the transaction and the catalog.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -37,7 +38,7 @@ use crate::types::statistics::{StatementFilter, StatementStatistics};
 use crate::types::stored::StoredObject;
 use crate::types::{Datum, Oid};
 
-/// The bootstrap role.
+/// The only role that can connect; internal sessions run as it too.
 pub(crate) const DATABASE_OWNER: &str = "postgres";
 
 /// State that a session shares with its statements.
@@ -46,7 +47,7 @@ pub(crate) struct SharedSession {
     /// The catalog of its database.
     pub(crate) catalog: Arc<CatalogCache>,
     pub(crate) termination: Termination,
-    /// Client address and connection time; `None` for an internal session.
+    /// Client address and connection time in microseconds since 1970; `None` for an internal session.
     pub(crate) connection: Option<(SocketAddr, i64)>,
     pub(crate) activity: Mutex<Activity>,
     pub(crate) user: String,
@@ -129,12 +130,12 @@ impl SharedSession {
         }
     }
 
-    /// The variables as they are now.
+    /// The current values of the session's settings.
     pub(crate) fn values(&self) -> Arc<SettingValues> {
         Arc::clone(self.settings.lock().current())
     }
 
-    /// Sets a variable.
+    /// SET, or SET LOCAL if `local`; a `value` of `None` is RESET.
     pub(crate) fn assign(
         &self,
         name: &str,
@@ -200,7 +201,8 @@ impl SharedSession {
         sequence_values.replay_values.clear();
     }
 
-    /// Prepares a transaction replay. Returns the number of queued client messages.
+    /// Makes `nextval` repeat its results in a replay of the transaction. Returns the number of queued client
+    /// messages, for [`Self::end_retry`].
     pub(crate) fn begin_retry(&self) -> usize {
         let mut sequence_values = self.sequences.lock();
         sequence_values.replay_values.clear();
@@ -238,8 +240,10 @@ pub(crate) fn now_micros() -> i64 {
 pub(crate) struct StatementContext {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) catalog: Arc<CatalogSnapshot>,
+    /// The session's settings.
     pub(crate) values: Arc<SettingValues>,
     pub(crate) interrupts: Interrupts,
+    /// Start of the transaction. Like `statement_time`, in microseconds since 1970.
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
@@ -557,7 +561,7 @@ impl CatalogLookup for StatementContext {
     }
 }
 
-/// The name of a snapshot, in PostgreSQL's form.
+/// The result of `pg_export_snapshot`: the read timestamp `at`, formatted like PostgreSQL's snapshot ids.
 pub(crate) fn snapshot_name(at: Timestamp) -> String {
     format!("{:08X}-{:08X}-1", at.0 >> 32, at.0 & 0xffff_ffff)
 }

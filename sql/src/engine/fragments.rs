@@ -1,4 +1,5 @@
-//! Serves plan fragments for other nodes and builds their execution context.
+//! Connects the SQL layer to its peers and serves their requests: for plan fragments, whose execution context
+//! is built here, and for sessions and statement statistics.
 
 use std::sync::{Arc, Weak};
 
@@ -30,7 +31,7 @@ impl Engine {
         });
     }
 
-    /// Handles a request from a peer's SQL layer. The request is trusted.
+    /// Handles a request from a peer's SQL layer, without authenticating the sender.
     ///
     /// # Errors
     /// Only if the request cannot be decoded or the response cannot be encoded.

@@ -9,7 +9,8 @@ use crate::catalog::advisory::decode_key;
 use crate::engine::context::SharedSession;
 use crate::pg_catalog::lock_mode;
 
-/// Logs one session's lock waits. The reference is weak because the session owns its advisory locks.
+/// Logs one session's lock waits. The reference is weak to avoid a cycle: the session owns its advisory
+/// locks, and each of them owns a `LockLog`.
 pub(crate) struct LockLog(Weak<SharedSession>);
 
 impl LockLog {
@@ -57,8 +58,8 @@ impl WaitObserver for LockLog {
 /// Describes the object that a lock key refers to.
 fn object(shared: &SharedSession, key: &[u8]) -> String {
     if let Some((lock, database)) = decode_key(key) {
-        let (class, object, numbers) = (lock.class, lock.object, lock.key_count);
-        return format!("advisory lock [{},{class},{object},{numbers}]", database.0);
+        let (class, object, key_count) = (lock.class, lock.object, lock.key_count);
+        return format!("advisory lock [{},{class},{object},{key_count}]", database.0);
     }
     let catalog = shared.catalog.latest();
     let mut tables = catalog.tables.values();

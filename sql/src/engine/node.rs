@@ -26,7 +26,7 @@ pub struct EngineConfig {
     pub memory_bytes: usize,
     /// Bytes that all queries together may spill to disk.
     pub disk_bytes: u64,
-    /// Capacity of the column cache, in bytes.
+    /// Capacity in bytes of the column cache, which keeps scanned table rows in columnar form.
     pub columns_bytes: usize,
 }
 
@@ -112,7 +112,8 @@ impl Engine {
         self.runtime.column_cache().memory() as u64
     }
 
-    /// The thread pool for long statements.
+    /// The thread pool to which long-running statements move, so that they do not delay Raft or other
+    /// sessions.
     pub fn long_threads(&self) -> Arc<LongThreads> {
         Arc::clone(&self.threads)
     }

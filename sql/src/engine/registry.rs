@@ -1,7 +1,8 @@
-//! A node's session registry, and cluster-wide session lookups.
+//! A node's session registry, and the cluster-wide requests that count, list, cancel or terminate sessions
+//! and read or reset statement statistics.
 //!
-//! Requests go directly to all nodes, in parallel. A node that does not respond is named in a warning, and
-//! its sessions are omitted.
+//! Requests go directly to all live nodes that run queries, in parallel. A node that does not respond is
+//! omitted from the result and, except in a count, named in a warning.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -102,7 +103,7 @@ impl LocalSessions for Engine {
 }
 
 impl Engine {
-    /// The other nodes with the query role, and their liveness.
+    /// The other nodes that are configured to run queries, each with whether it is alive.
     fn other_nodes(&self) -> Vec<(NodeId, bool)> {
         let (me, nodes) = (self.db.node().id(), self.db.node().router.view().nodes);
         let nodes = nodes
@@ -112,7 +113,8 @@ impl Engine {
         nodes.filter(|(node, _)| *node != me).collect()
     }
 
-    /// [`LocalSessions::count`] of all nodes that answer.
+    /// Counts a database's sessions that are not terminated, on all nodes that answer. Terminates them first
+    /// if the request says so.
     pub(crate) async fn count_everywhere(&self, request: SessionsRequest) -> usize {
         let local_count = self.count(request);
         let Some(sql_peers) = self.runtime.sql_peers() else {
@@ -165,7 +167,8 @@ impl SharedSession {
         found
     }
 
-    /// [`LocalSessions::backends`] of all nodes that respond, sorted by pid.
+    /// Lists the matching client sessions of all nodes that respond, sorted by pid, and signals them if the
+    /// request says so.
     pub(crate) async fn backends(&self, request: BackendsRequest) -> Vec<Backend> {
         let mut found = self.engine.backends(request);
         let is_found = request.pid.is_some() && !found.is_empty();
@@ -177,7 +180,7 @@ impl SharedSession {
         found
     }
 
-    /// [`LocalSessions::statistics`], summed over all nodes that answer.
+    /// The statement statistics, summed over all nodes that answer; empty if the request resets them.
     pub(crate) async fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics> {
         let mut found = self.engine.statistics(request);
         if let Some(sql_peers) = self.engine.runtime.sql_peers() {
@@ -187,8 +190,8 @@ impl SharedSession {
         summed(found.into_iter())
     }
 
-    /// Signals a session on any node and waits up to `wait_max` for it to exit. Returns false, with
-    /// PostgreSQL's warning, if the session does not exist or the wait times out.
+    /// Signals a session on any node and, unless `wait_max` is zero, waits up to that long for it to exit.
+    /// Returns false, with PostgreSQL's warning, if the session does not exist or the wait times out.
     pub(crate) async fn signal(&self, pid: i32, signal: Signal, wait_max: Duration) -> bool {
         let request = |signal| BackendsRequest {
             pid: Some(pid),

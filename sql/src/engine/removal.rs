@@ -3,8 +3,9 @@
 //! Rows are deleted through MVCC, so old versions remain for UNDROP and historical reads. A node that is low
 //! on disk space discards them instead, with all versions ([`pontoon_kv::Db::discard`]).
 //!
-//! A drop leaves a *mark* in the catalog. The job replaces that of a table or index with a *history mark*,
-//! which records whether the old versions are kept or discarded.
+//! A drop leaves a *mark* in the catalog: a row that names the *storage* (key prefix) to remove. The job
+//! replaces the mark of a table or index with a *history mark*, which records whether the old versions are
+//! kept or discarded. It also expires history marks, and the records by which UNDROP finds a table's name.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -22,15 +23,16 @@ use crate::error::{SqlError, SqlState};
 const UNDROP_RECORD_TTL_MS: u64 = 90 * 86_400_000;
 /// Maximum rows deleted per transaction.
 const REMOVAL_ROWS: u64 = 2_000;
-/// Maximum row bytes deleted per transaction. History takes extra space; a filling disk must be noticed
-/// early.
+/// Maximum row bytes deleted per transaction. An MVCC delete takes space instead of freeing it, and the job
+/// checks free disk space only between transactions.
 const REMOVAL_BYTES: usize = 4 << 20;
 /// Minimum interval between scans for expired records of dropped tables. A scan reads one row per record, and
 /// a test suite drops thousands of tables.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Interval at which the job checks free disk space and retries failed work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Smaller storage does not justify the two extra ranges that discarding needs.
+/// Minimum size of storage to discard. Discarding splits the ranges at both ends of the storage, and less
+/// data does not justify two extra ranges.
 const DISCARDED_BYTES_MIN: usize = 1 << 20;
 
 /// Runs after each `wake` or [`POLL_INTERVAL`]. Ends with the engine, which it holds weakly while it waits.
@@ -70,6 +72,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
 /// A catalog row that marks dropped storage as awaiting removal, or records the state of its history.
 struct RemovalMarker {
     key: Key,
+    /// In a mark, whether the storage is a sequence; in a history mark, whether old versions are kept.
     value: Value,
     /// The id in the keys of the table or sequence.
     storage: u32,
@@ -95,7 +98,7 @@ impl RemovalMarker {
         Ok(marks)
     }
 
-    /// The keys of its rows.
+    /// The keys of the dropped table or index.
     fn span(&self) -> Span {
         match self.index {
             Some(index) => keys::index_span(self.storage, index),
@@ -134,7 +137,8 @@ impl Engine {
     /// Deletes one batch of rows from dropped storage; returns whether more may remain.
     async fn remove_some(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
         let txn = self.db.begin(TxnOptions::default()).await?;
-        // Invariant: a transaction that begins after the keys were discarded never accesses them.
+        // Without the mark, another node may be discarding these keys, and discarding requires that no later
+        // transaction accesses them.
         if txn.get(&mark.key).await?.is_none() {
             return Ok(false);
         }
@@ -167,7 +171,8 @@ impl Engine {
         mark: &RemovalMarker,
         history_state: &'static [u8],
     ) -> Result<(), SqlError> {
-        // Removes the SPLIT AT points. The boundary keys of a discarded index are shorter, and remain.
+        // Removes the SPLIT AT points, which are row keys. The splits that discarding makes at the ends of an
+        // index are bare index prefixes, so shorter, and remain until `forget_history`.
         let is_at_a_row = |key: &Key| key.len() > keys::INDEX_PREFIX_LEN;
         self.db.unpin_splits_if(&mark.span(), is_at_a_row).await?;
         let txn = self.db.begin(TxnOptions::default()).await?;
@@ -182,7 +187,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a peer's disk is full, so that deletes would consume its reserved space.
+    /// Whether a peer's disk is full. Replicated deletes would use up the space that the peer keeps free.
     fn is_another_disk_full(&self) -> bool {
         let full = self.db.node().store.full_nodes();
         full.iter().any(|node| *node != self.node())
@@ -249,7 +254,8 @@ impl Engine {
         Ok(histories)
     }
 
-    /// Finishes incomplete discards and removes expired history marks.
+    /// Finishes incomplete discards. Removes the history marks older than the default MVCC retention, and
+    /// lets the ranges that were split for their discards merge again.
     async fn forget_history(&self) -> Result<(), SqlError> {
         let now = self.db.now().await?.millis();
         let is_expired = |at: Timestamp| {

@@ -1,5 +1,5 @@
 //! Binds a statement and builds its execution context. Also runs the internal statements that schema changes,
-//! COPY and EXECUTE issue in the same transaction.
+//! COPY and EXECUTE issue in the same transaction, and defines simple [`RowSource`]s.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,16 +30,18 @@ pub(crate) struct Runner {
     /// The session's settings.
     pub(crate) values: Arc<SettingValues>,
     pub(crate) interrupts: Interrupts,
+    /// Start of the transaction. Like `statement_time`, in microseconds since 1970.
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
-    /// The AS OF timestamp of a schema change's source query, if any.
+    /// The AS OF SYSTEM TIME at which a schema change, such as CREATE TABLE AS or UNDROP, reads its rows.
     pub(crate) source_as_of: Option<Timestamp>,
 }
 
-/// The catalog rows of these tables, of their columns' user-defined types, and of further `types`. A statement must
-/// not read a row with an enum value that its catalog lacks.
+/// The keys of the catalog rows that a statement depends on: those of `tables`, of `types`, and of the
+/// user-defined types of the tables' columns. The last are included because a table row could otherwise hold
+/// an enum value that was added after the statement's catalog snapshot.
 fn dependency_rows(
     catalog: &CatalogSnapshot,
     tables: &BTreeSet<Oid>,
@@ -145,7 +147,8 @@ impl Runner {
         })
     }
 
-    /// The stored form of a view's query. Adds further dependencies to `depends`.
+    /// The stored form of a view's query: relations are schema-qualified and `*` is expanded. Adds to
+    /// `depends` the relations that literals name and the primary keys that a GROUP BY relies on.
     pub(crate) fn view_text(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -218,7 +221,7 @@ pub(crate) struct BoundExecutable {
     pub(crate) params: Vec<Oid>,
     /// The catalog keys it depends on; `None` for the whole catalog.
     pub(crate) dependencies: Option<Arc<[Key]>>,
-    /// It contains a potentially slow function call.
+    /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub(crate) is_long: bool,
 }
 
@@ -232,7 +235,7 @@ pub(crate) fn output_of(bound: &Executable) -> Option<Arc<[OutputColumn]>> {
     }
 }
 
-/// The rows of a batch as single values.
+/// Converts a batch, which may be columnar, to rows of datums.
 pub(crate) fn rows_of(batch: RowBatch, columns: &[OutputColumn]) -> Vec<Vec<Datum>> {
     match batch {
         RowBatch::Rows(rows) => rows,

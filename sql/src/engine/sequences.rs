@@ -52,14 +52,15 @@ impl Position {
         }
     }
 
-    /// Allocates at most `wanted` values. Returns the first value, the count and the new position.
+    /// Allocates at most `wanted` values from the position `stored`, which is `None` for an unused sequence.
+    /// Returns the first value, the count and the new position.
     fn take(
-        this: Option<Self>,
+        stored: Option<Self>,
         sequence: &SequenceDesc,
         wanted: i64,
     ) -> Result<(i64, i64, Self), SqlError> {
         let ascends = sequence.increment > 0;
-        let first = match this {
+        let first = match stored {
             None => sequence.start,
             Some(Self {
                 last,
@@ -138,7 +139,7 @@ impl Sequences {
     /// The next value.
     pub(crate) fn next(&self, db: &Db, sequence: &SequenceDesc) -> Result<i64, SqlError> {
         let block = self.block(sequence.storage);
-        // The guard must be gone before the refill takes it.
+        // A separate statement, so that `block.ready` is unlocked before `refill` locks it.
         let ready = take_value(&mut block.ready.lock(), sequence);
         match ready {
             Some(value) => Ok(value),
@@ -146,7 +147,7 @@ impl Sequences {
         }
     }
 
-    /// Sets the position.
+    /// `setval`: stores the position and drops this node's reserved values.
     pub(crate) fn set(
         &self,
         db: &Db,
@@ -201,8 +202,8 @@ impl Sequences {
         })
     }
 
-    /// Writes the first position of a new storage. Like every position it is written outside of the
-    /// user's transaction, whose `nextval` would otherwise neither see it nor let it commit.
+    /// Writes the first position under a new storage id, outside of the user's transaction. `nextval` runs in
+    /// its own transaction: it would not see an uncommitted position, and its write would conflict with it.
     pub(crate) async fn initialize(
         &self,
         db: &Db,

@@ -23,7 +23,7 @@ struct Entry {
     usage: f64,
 }
 
-/// A statement, by its database and its fingerprint.
+/// A statement, by its database and its fingerprint (`queryid`).
 type Key = (Oid, i64);
 
 /// The statements of a node.
@@ -34,7 +34,7 @@ pub(crate) struct Statistics {
 
 impl Statistics {
     fn shard(&self, (_, id): Key) -> Option<&Mutex<HashMap<Key, Entry>>> {
-        // The low bits of an FNV hash are the most poorly distributed.
+        // The fingerprint is an FNV hash, whose low bits are poorly distributed, so a middle byte is used.
         self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
     }
 

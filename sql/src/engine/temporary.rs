@@ -14,9 +14,10 @@ use crate::error::SqlError;
 /// The temporary objects of a session.
 #[derive(Default)]
 pub(crate) struct TemporaryObjects {
-    /// Descriptors and rows as of the last commit.
+    /// Descriptors and rows as of the last commit. They are private to the session: read and written through
+    /// its transactions, but never sent to the store.
     committed: Mutex<PrivateRows>,
-    /// The snapshot into which they were merged last.
+    /// The cached result of [`Self::merge`]: a catalog snapshot that includes the temporary objects.
     merged: Mutex<Option<Arc<CatalogSnapshot>>>,
     /// Sequence positions, unaffected by rollback.
     pub(crate) sequences: Sequences,
@@ -31,7 +32,8 @@ impl TemporaryObjects {
         }
     }
 
-    /// Saves the state of a transaction that committed with `catalog`.
+    /// Saves the temporary objects of a committed transaction, and forgets the positions of the sequences
+    /// that its final `catalog` lacks. A `temporary_version` of 0 means a catalog without temporary objects.
     pub(crate) fn keep(&self, txn: &Txn, catalog: Option<&CatalogSnapshot>) {
         *self.committed.lock() = txn.private_rows();
         if let Some(catalog) = catalog.filter(|catalog| catalog.temporary_version != 0) {
@@ -40,7 +42,7 @@ impl TemporaryObjects {
         }
     }
 
-    /// Drops them all, outside of a transaction.
+    /// Drops all temporary objects, outside of a transaction.
     pub(crate) fn discard(&self) {
         *self.committed.lock() = PrivateRows::default();
         self.sequences.retain(|_| false);

@@ -55,7 +55,8 @@ pub struct ExecContext {
 }
 
 impl ExecContext {
-    /// Prepares for a statement that writes this table and ends with [`super::integrity::finish`].
+    /// Enables `events` for a statement that writes `table`, if it has constraints to check afterwards and
+    /// `session_replication_role` is not `replica`. The statement must end with [`super::integrity::finish`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
         let is_checked = table.has_late_checks() && !self.eval.is_replica();
         self.events = is_checked.then(Arc::default);
@@ -118,7 +119,8 @@ fn same_slots(a: &[ColumnDesc], b: &[ColumnDesc]) -> bool {
 
 /// Number of tables at which a cache is cleared.
 const CACHED_MAX: usize = 4_096;
-/// Total columns at which the table cache is cleared: a long-dropped table may account for 1,600.
+/// Total columns at which the table cache is cleared. [`CACHED_MAX`] alone bounds its memory poorly: dropped
+/// tables stay cached, each with up to 1,600 columns.
 const CACHED_COLUMNS_MAX: usize = 1 << 17;
 
 /// State shared by all statements of a node: DataFusion's memory pool and spill files, and caches.
@@ -179,7 +181,7 @@ impl Runtime {
     /// A DataFusion context with a batch size of `batch_rows`.
     pub fn task_context_for(&self, batch_rows: usize) -> Arc<TaskContext> {
         let mut config = self.config.clone();
-        // A change copies all options.
+        // Setting the batch size copies all options, which clones of the configuration otherwise share.
         if batch_rows != config.batch_size() {
             config = config.with_batch_size(batch_rows);
         }
@@ -192,18 +194,18 @@ impl Runtime {
 
     /// Registers the peers; set once.
     pub fn set_peers(&self, sql_peers: SqlPeers) {
-        // They do not change.
+        // A second call is ignored: the transport never changes.
         let _ = self.sql_peers.set(sql_peers);
     }
 
-    /// The other nodes, where there are any.
+    /// This node's id and the transport to the other nodes; `None` until [`Self::set_peers`].
     pub fn sql_peers(&self) -> Option<SqlPeers> {
         self.sql_peers.get().cloned()
     }
 
-    /// Registers the store that backs the cluster views; set once.
+    /// Registers the store from which system views read locks and cluster state; set once.
     pub fn set_store(&self, store: Db) {
-        // It does not change.
+        // A second call is ignored: the store never changes.
         let _ = self.store.set(store);
     }
 
@@ -220,12 +222,13 @@ impl Runtime {
         )
     }
 
-    /// The column cache.
+    /// The cache of scanned table rows in columnar form.
     pub fn column_cache(&self) -> &ColumnCache {
         &self.columns
     }
 
-    /// Bytes that one statement may hold in rows.
+    /// The size of the node's query memory pool in bytes. It also limits the rows that one statement holds
+    /// outside of DataFusion.
     pub fn memory_max(&self) -> usize {
         self.memory_max
     }

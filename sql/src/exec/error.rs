@@ -13,7 +13,8 @@ use super::memory::out_of_memory;
 
 const RERUN: &str = "the statement must run again at its transaction's new snapshot";
 
-/// The signal that the transaction's read timestamp moved while the statement took locks.
+/// The signal to run a statement again: locking a row with a newer version advanced the transaction's read
+/// timestamp, so the rows that the statement has read may be stale.
 pub fn rerun() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, RERUN).with_recovery(Recovery::NewSnapshot)
 }

@@ -164,7 +164,8 @@ impl Printer<'_> {
         }
     }
 
-    /// Names the execution engine, unless it is the row engine.
+    /// Adds a line that says how the statement runs: by a `point` plan (direct key access without the
+    /// planner) or vectorized by DataFusion. The default, row-at-a-time execution, gets no line.
     fn engine(&mut self, point: Option<&PointPlan>, plan: &Plan) {
         let engine = match point {
             Some(PointPlan::Insert { .. }) => "Compiled: insert of values",
@@ -230,6 +231,7 @@ impl Printer<'_> {
             .join(", ")
     }
 
+    /// Prints a scan by key. `primary` is the name of the primary key index that stores the rows, if any.
     fn access(
         &mut self,
         depth: usize,

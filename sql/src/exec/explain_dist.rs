@@ -21,7 +21,7 @@ const LINES_MAX: usize = 40;
 pub(super) struct DistReport {
     /// This node, where it is one of several.
     me: Option<NodeId>,
-    /// The statement was executed.
+    /// ANALYZE: the statement was executed, so there are measurements.
     analyzed: bool,
     operators: Vec<DistOperator>,
     request_stats: Vec<RequestStats>,
@@ -33,6 +33,7 @@ pub(super) struct DistReport {
 struct DistOperator {
     title: String,
     me: NodeId,
+    /// Ids of the ranges that this node, `me`, reads itself instead of sending a fragment.
     local_ranges: Vec<u64>,
     /// Table rows read on this node.
     read_here: u64,
@@ -41,6 +42,7 @@ struct DistOperator {
 
 struct DistFragment {
     node: NodeId,
+    /// Ids of the ranges that it reads; empty if its input comes from a shuffle.
     ranges: Vec<u64>,
     measured: Measured,
 }
@@ -153,11 +155,11 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
         let _ = write!(line, "; done by this node instead: {reason}");
         return line;
     }
-    if let (Some((given, bytes)), Some(read), Some(last)) = (shuffled, read, last) {
-        let (given, bytes) = (rows(*given), count(*bytes, "byte"));
+    if let (Some((sent, bytes)), Some(read), Some(last)) = (shuffled, read, last) {
+        let (sent, bytes) = (rows(*sent), count(*bytes, "byte"));
         let _ = write!(
             line,
-            "; {} read; {given} and {bytes} shuffled, the last after {}",
+            "; {} read; {sent} and {bytes} shuffled, the last after {}",
             rows(*read),
             ms(*last)
         );
@@ -189,7 +191,7 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
 
 /// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
 fn request_lines(report: &DistReport) -> Vec<String> {
-    let own = |request_stats: &RequestStats| {
+    let is_local_share = |request_stats: &RequestStats| {
         let mut operators = report.operators.iter();
         operators.any(|operator| {
             request_stats.leader == Some(operator.me)
@@ -199,7 +201,7 @@ fn request_lines(report: &DistReport) -> Vec<String> {
     let request_stats: Vec<&RequestStats> = report
         .request_stats
         .iter()
-        .filter(|request_stats| !own(request_stats))
+        .filter(|request_stats| !is_local_share(request_stats))
         .collect();
     if request_stats.is_empty() {
         return Vec::new();

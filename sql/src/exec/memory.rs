@@ -5,7 +5,7 @@
 //!
 //! * every operator is always granted its first batch, which is already in memory, and
 //!   [`OPERATOR_BYTES_MIN`], like PostgreSQL's `work_mem`;
-//! * spillable operators share the remainder evenly, and never take the whole pool;
+//! * spillable operators share evenly what the unspillable ones leave, at most three quarters of the pool;
 //! * unspillable operators can use at least half of the pool, even while sorts hold more than the other half:
 //!   the sorts spill at their next request.
 //!
@@ -75,7 +75,8 @@ impl QueryMemory {
         }
     }
 
-    /// An operator's limit given the other reservations, ignoring the guaranteed minimum.
+    /// The limit of an operator that holds `own` bytes, given the other reservations and ignoring the
+    /// guaranteed minimum.
     fn limit(&self, held: &Reservations, operator: &MemoryConsumer, own: usize) -> usize {
         if operator.can_spill() {
             let others = held.unspillable.max(self.bytes_max / 4);

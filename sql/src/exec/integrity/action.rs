@@ -14,10 +14,10 @@ use crate::exec::write::{ByPosition, RowChange, check_row, position_columns};
 use crate::parse::statement::ReferentialAction;
 use crate::types::Datum;
 
-/// A referential action, bound.
+/// A referential action, with its expressions and the child table's CHECK constraints bound.
 pub(super) struct ChildChange {
-    /// Positions and new values, generated columns last; empty if the child is deleted. The n-th expression
-    /// takes the n-th value of the parent's new key as its parameter.
+    /// Column positions and new values, generated columns last; empty if the child is deleted. In the n-th
+    /// expression, `$1` is the n-th value of the new key of the parent (referenced row).
     set: Vec<(usize, Expr)>,
     checks: Arc<[BoundCheck]>,
     /// The action changes unique columns. All children are then written in one batch, because one may take a
@@ -60,7 +60,8 @@ impl ChildChange {
         })
     }
 
-    /// The change of a child of this parent.
+    /// The update or deletion of the child row `old`. `parent` is the parent's change, whose `related_key` is
+    /// its new key.
     pub(super) fn of(
         &self,
         link: &Link<'_>,

@@ -28,7 +28,7 @@ use crate::types::Datum;
 /// Children changed per batch; fewer if the rows are wide.
 const BATCH_ROWS: usize = 16_384;
 
-/// The events of removed parents, by their keys.
+/// The row changes (events) that deleted a parent or changed its key, by the old key in the referenced index.
 type Removed<'a> = BTreeMap<Key, &'a Event>;
 
 /// The action of a foreign key for this cause.
@@ -45,7 +45,7 @@ struct ChildSearch<'a> {
     link: &'a Link<'a>,
     removed: &'a Removed<'a>,
     reader: RowReader,
-    /// Once kept, makes the commit validate the searched spans against concurrent writes.
+    /// After [`SpanGuard::keep`], the commit fails if a concurrent transaction has added a child.
     guard: SpanGuard,
 }
 
@@ -105,7 +105,8 @@ pub(super) async fn handle(
     match action {
         ReferentialAction::Cascade | ReferentialAction::SetNull => return Ok(events),
         ReferentialAction::Restrict => {}
-        // Another row may hold the key by now. A default may equal the removed key.
+        // A key that another parent row holds by now is no violation. SET DEFAULT is checked too, because the
+        // default may equal the removed key.
         ReferentialAction::NoAction | ReferentialAction::SetDefault => {
             let keys: Vec<Key> = removed.keys().cloned().collect();
             let mut stored = link.cx.txn.multi_get(&keys).await?.into_iter();
@@ -118,11 +119,13 @@ pub(super) async fn handle(
     Ok(events)
 }
 
+/// Fails if a removed parent still has a child.
 async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), SqlError> {
     let mut search = ChildSearch::start(link, removed).await?;
     while let Some(children) = search.next().await? {
         if let Some((row, parent)) = children.first() {
-            // Record a read: the error reveals the child, and the client may resume from a savepoint.
+            // The search is not in the read set, so add this row: the error reveals that it exists, and the
+            // client may roll back to a savepoint and still commit.
             link.cx.txn.get(&key::row_key(link.child, row)?).await?;
             return Err(link.still_referenced(&parent.values));
         }

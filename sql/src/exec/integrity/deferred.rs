@@ -24,10 +24,12 @@ impl Modes {
 
 /// A list of row changes whose check against one constraint is deferred.
 struct Postponed {
+    /// The constraint, the written table and the kind of change.
     subject: Subject,
     deferral: Deferral,
     events: Vec<Event>,
-    /// The round that checked this list. The list is kept, because a savepoint rollback undoes checks.
+    /// The round (call of [`Deferred::take_due`]) that checked this list; `None` while it is pending. A
+    /// checked list is kept, because a rollback to an earlier savepoint makes it pending again.
     checked_in: Option<u64>,
 }
 
@@ -45,6 +47,7 @@ pub struct Deferred(Mutex<Backlog>);
 
 /// The state of [`Deferred`] at a savepoint.
 pub(crate) struct DeferredMark {
+    /// The length of [`Backlog::lists`].
     lists: usize,
     rounds: u64,
     modes: Modes,
@@ -131,7 +134,7 @@ impl Deferred {
         }
     }
 
-    /// Discards the events before a transaction replay.
+    /// Discards the events before the session reruns the transaction's statements, which record them again.
     pub(crate) fn forget_events(&self) {
         self.0.lock().lists.clear();
     }

@@ -18,8 +18,8 @@ use crate::memory_limit;
 use crate::table::key;
 use crate::types::{Datum, Oid, are_identical};
 
-/// Number of new child rows that triggers an early parent lookup. Only orphans are kept, so a bulk load does
-/// not accumulate events.
+/// Number of new child rows at which their parents are looked up early, before the statement ends. Children
+/// whose parent is found need no later check, so a bulk load does not accumulate events.
 const UNCHECKED_MAX: usize = 16_384;
 
 /// The kind of an event, in the firing order of PostgreSQL's triggers.
@@ -48,7 +48,8 @@ pub(super) struct Subject {
 pub(super) struct Event {
     /// The constraint's columns: old values for a parent, new values otherwise.
     pub(super) values: Vec<Datum>,
-    /// The new key of an updated parent; the storage key of a child.
+    /// For an updated parent, the new values of the referenced columns. For a child, the values of the key
+    /// under which its row is stored. Otherwise empty.
     pub(super) related_key: Vec<Datum>,
 }
 
@@ -72,7 +73,7 @@ pub(super) fn equality_key(table: &TableDesc, positions: &[usize], values: &[Dat
     bytes
 }
 
-/// The changes that insert, delete, or alter one of these columns.
+/// The changes that insert a row, delete a row, or alter one of the columns at `positions`.
 fn touching<'a>(
     table: &'a TableDesc,
     positions: &'a [usize],
@@ -87,8 +88,8 @@ fn touching<'a>(
         })
 }
 
-/// Whether an update leaves a parent's key as it is. An equal key is not enough: children that cascade
-/// follow a parent from 1.0 to 1.00.
+/// Whether an update leaves a parent's key identical. Equality is not enough: ON UPDATE CASCADE must copy a
+/// change from 1.0 to 1.00 to the children.
 fn keeps_key(old: &[Datum], new: &[Datum], positions: &[usize]) -> bool {
     let mut pairs = positions
         .iter()
@@ -196,16 +197,16 @@ impl Events {
         &self,
         subject: Subject,
         values: Vec<Datum>,
-        other: Vec<Datum>,
+        related_key: Vec<Datum>,
     ) -> Result<(), SqlError> {
-        let bytes = values.iter().chain(&other).map(Datum::memory).sum();
+        let bytes = values.iter().chain(&related_key).map(Datum::memory).sum();
         let mut lists = self.0.lock();
         let events = &mut lists.entry(subject).or_default().events;
         memory_limit::push(
             events,
             Event {
                 values,
-                related_key: other,
+                related_key,
             },
             bytes,
         )

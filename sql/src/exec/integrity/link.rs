@@ -29,7 +29,7 @@ struct Casts {
 }
 
 impl Casts {
-    /// `None` where both types have the same values.
+    /// `None` if indexes compare both types with the same operators, so that no cast is needed.
     fn between(child: Oid, parent: Oid, cx: &ExecContext) -> Result<Option<Self>, SqlError> {
         if indexed_as(child) == indexed_as(parent) {
             return Ok(None);
@@ -74,7 +74,7 @@ impl Casts {
 fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, SqlError> {
     match eval(cast, &NoRow, cx.eval.as_ref(), std::slice::from_ref(value)) {
         Ok(value) => Ok(Some(value)),
-        // NaN as an integer is "not supported".
+        // Class 22 is a data exception. Casting NaN to an integer fails as "not supported" instead.
         Err(e) if e.state.0.starts_with(b"22") || e.state == SqlState::FEATURE_NOT_SUPPORTED => {
             Ok(None)
         }
@@ -85,7 +85,7 @@ fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, S
 /// The leading columns of an index that belong to a foreign key.
 struct IndexPath<'a> {
     index: &'a IndexDesc,
-    /// The position of each in the foreign key.
+    /// For each of these index columns, its *place*: its position in the foreign key's column list.
     places: Vec<usize>,
 }
 
@@ -100,7 +100,7 @@ impl<'a> IndexPath<'a> {
         Self { index, places }
     }
 
-    /// The key prefix for these values; `None` if `value` returns none for a position.
+    /// The index key prefix made of `value(place)` for each place; `None` if one of them is `None`.
     fn start(
         &self,
         table: &TableDesc,
@@ -124,6 +124,8 @@ pub(super) struct Link<'a> {
     pub(super) child: &'a Arc<TableDesc>,
     pub(super) parent: &'a TableDesc,
     /// The key prefixes by which the KV layer detects a parent's removal concurrent with a child's insertion.
+    /// A transaction writes a valueless *marker* key, which the other validates at commit: under `r` for a
+    /// removed parent, and under `a` for an added child unless an index covers all referencing columns.
     pub(super) relationship: Relationship,
     casts: Vec<Option<Casts>>,
     parent_path: IndexPath<'a>,
@@ -159,7 +161,7 @@ impl<'a> Link<'a> {
             .map(|index| IndexPath::new(index, &desc.columns, is_usable))
             .filter(|path| !path.places.is_empty())
             .max_by_key(|path| (path.places.len(), key::is_primary(path.index)));
-        let has_span = child_path
+        let is_fully_indexed = child_path
             .as_ref()
             .is_some_and(|path| path.places.len() >= desc.columns.len());
         let markers = |table: &TableDesc, kind: u8| {
@@ -172,7 +174,7 @@ impl<'a> Link<'a> {
                 row_prefix: (!key::is_primary(index))
                     .then(|| key::row_key_of_entry(parent.storage, &[])),
                 removals: markers(parent, b'r'),
-                additions: (!has_span).then(|| markers(child, b'a')),
+                additions: (!is_fully_indexed).then(|| markers(child, b'a')),
             },
             parent_path: IndexPath::new(index, &desc.parent_columns, |_| true),
             cx,
@@ -204,8 +206,8 @@ impl<'a> Link<'a> {
         self.parent_path.start(self.parent, value)
     }
 
-    /// Spans that hold all children with one of these lists of values, and perhaps other rows. The values
-    /// are those of parents, or of children.
+    /// Spans that hold all children with one of these lists of values, and perhaps other rows. With
+    /// `of_parents` the values have the parent's column types and are cast to the child's.
     pub(super) fn child_spans(
         &self,
         lists: &[&[Datum]],
@@ -231,7 +233,8 @@ impl<'a> Link<'a> {
         Ok(spans)
     }
 
-    /// Reads the rows of [`Self::child_spans`] as they are now, without validation.
+    /// Reads the rows of [`Self::child_spans`], including the transaction's writes so far. The spans do not
+    /// enter the read set that the commit validates.
     pub(super) fn read_children(&self, spans: Vec<Span>) -> RowReader {
         let through_index = self
             .child_path

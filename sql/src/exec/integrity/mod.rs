@@ -9,8 +9,10 @@
 //!       +---------------------- CASCADE, SET NULL, SET DEFAULT ----+
 //! ```
 //!
-//! Events are handled breadth first, like PostgreSQL's triggers, and batched per constraint. The KV layer
-//! handles conflicts with concurrent transactions ([`pontoon_kv::Relationship`]).
+//! An *event* is a row change that a constraint has yet to check. `parents` checks that referenced rows
+//! exist, and `children` handles the rows that reference a removed key. Events are handled breadth first,
+//! like PostgreSQL's triggers, and batched per constraint. The KV layer handles conflicts with concurrent
+//! transactions ([`pontoon_kv::Relationship`]).
 
 mod action;
 mod children;

@@ -55,7 +55,8 @@ async fn look_up<'e>(
     Ok(Some(orphans.map(|(child, _)| child).collect()))
 }
 
-/// The children that must be checked again when their statement has ended.
+/// Looks parents up before the statement ends. Returns the children to check again at its end: the orphans,
+/// whose parents it may yet insert, or all of them if a parent was removed concurrently.
 pub(super) async fn pending_children(
     link: &Link<'_>,
     children: Vec<Event>,
@@ -86,8 +87,8 @@ pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), Sql
     let Some(values) = surviving(link, &suspects).boxed().await? else {
         return Ok(());
     };
-    // Record a read: the error reveals that the parent is missing, and the client may resume from a
-    // savepoint.
+    // Add the parent's key to the read set: the error reveals that it is missing, and the client may roll
+    // back to a savepoint and still commit.
     if let Some(parent) = link.referenced_key(&values)? {
         txn.get(&parent).await?;
     }
@@ -112,7 +113,7 @@ async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Da
                 .then_some(values),
         )
     };
-    // The first row usually still has its original key, which avoids a scan.
+    // The first suspect is usually still stored under its original key, `related_key`, which avoids a scan.
     if let Some(first) = suspects.first()
         && let Some(stored) = link
             .cx
@@ -135,14 +136,16 @@ async fn surviving(link: &Link<'_>, suspects: &[&Event]) -> Result<Option<Vec<Da
     Ok(None)
 }
 
-/// Fails if a row of the table has no parent. For a schema change that writes the table's descriptor.
+/// Fails if a row of the table `child` has no parent. The caller must be a schema change that writes the
+/// table's descriptor in the same transaction.
 pub(crate) async fn validate_rows(
     child: Oid,
     foreign_key: &ForeignKeyDesc,
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let mut link = Link::new(child, foreign_key, cx)?;
-    // A concurrent removal of a parent conflicts with the new descriptors.
+    // Skip the marker keys that make new children conflict with a concurrent removal of their parent: the
+    // removing transaction already conflicts with the change of the descriptors.
     link.relationship.additions = None;
     let layout = cx.layout(link.child)?;
     let rows = key::index_span(link.child.storage, key::PRIMARY);

@@ -25,8 +25,9 @@ pub(super) fn conflict() -> SqlError {
     pontoon_kv::Error::Conflict { reason }.into()
 }
 
-/// Ends a statement: runs the actions of its events, and checks or defers the rest. Never requests a
-/// statement retry.
+/// Ends a statement: runs the referential actions (such as CASCADE) of its events, and checks or defers the
+/// rest. A check that meets a concurrent change retries by itself, so the caller is never asked to rerun the
+/// statement.
 pub(crate) async fn finish(cx: &ExecContext) -> Result<(), SqlError> {
     let queue: VecDeque<_> = cx.events.iter().flat_map(|events| events.take()).collect();
     match queue.is_empty() {

@@ -1,8 +1,8 @@
 //! Deferrable UNIQUE and PRIMARY KEY constraints.
 //!
-//! Their entries end with the row's key, so duplicates can exist until the check counts them. Two
-//! transactions that write the same values both write into the span of these values and both validate
-//! it, so one of them fails.
+//! Their index keys are the unique values followed by the row's key, so duplicates can exist until the check
+//! counts them. Two transactions that write the same values both write into the span with that prefix, and
+//! each validates at commit that no other has written to it, so one of them fails.
 
 use pontoon_kv::{Key, LockStrength, ScanOptions, Span};
 
@@ -13,10 +13,10 @@ use crate::exec::context::ExecContext;
 use crate::exec::write::{duplicate_key_error, lock_wait};
 use crate::table::key;
 
-/// Keys that are locked and guarded together.
+/// Unique keys per batch. A batch is locked, and registered for validation at commit, as a whole.
 const BATCH_KEYS: usize = 4_096;
 
-/// Fails if two rows have the values of one of the events.
+/// Fails if two rows have the key values of one of `events`, the row writes to check.
 pub(super) async fn check(
     table: &TableDesc,
     index: &IndexDesc,
@@ -32,7 +32,8 @@ pub(super) async fn check(
         cx.eval.check_cancelled()?;
         let start = |event: &Event| key::index_start(table, index, &event.values).map(Key::from);
         let starts = batch.iter().map(start).collect::<Result<Vec<_>, _>>()?;
-        // No entry has such a key, so the lock never moves the read timestamp.
+        // The lock makes concurrent checks of the same values wait. Locking a key with a newer version would
+        // advance the read timestamp, but these keys are only prefixes of entries and have no versions.
         cx.txn.lock(&starts, LockStrength::Update, wait).await?;
         let spans: Vec<Span> = starts.iter().map(|start| Span::prefix(start)).collect();
         cx.txn.guard(&spans).await?.keep();
