@@ -1,4 +1,5 @@
-//! Finds user-defined types: by name, and in the SQL that the catalog stores.
+//! Finds user-defined types: by name, and in the SQL that the catalog stores (defaults, checks, generated
+//! columns, views). Stored SQL names such a type by OID; this module also restores the names for display.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -62,7 +63,7 @@ impl CatalogSnapshot {
             .map(|ty| ty.oid)
     }
 
-    /// The name of a type's array type: its own, behind as many underscores as make it unique.
+    /// The name of a type's array type: the type's name, prefixed with enough underscores to make it unique.
     pub(crate) fn array_name(&self, ty: &TypeDesc) -> String {
         let stem = ty.name.trim_start_matches('_');
         let same_stem = self.types.values().filter(|other| {
@@ -73,16 +74,18 @@ impl CatalogSnapshot {
     }
 }
 
-/// A user-defined type, or a constant of one, that stored SQL names by OID: `pg_type."1073774592"`
-/// ([`reference`]).
+/// A user-defined type (`pg_type."1073774592"`) or a constant of one (`'\x02'::pg_value."1073774592"`), as
+/// stored SQL names it by OID ([`reference`]).
 struct Reference {
     /// Its position in the SQL text.
     bytes: Range<usize>,
     ty: Oid,
+    /// The literal of a constant, with the stored bytes of enum values in place of labels; `None` for a type.
     value: Option<String>,
 }
 
-/// The type that `tokens` begin with, if it is a reference in `schema`, and its number of tokens.
+/// The OID and the number of tokens of a `schema."oid"` at the start of `tokens`. In a view a third part, the
+/// type's name, may follow: five tokens instead of three.
 fn name_at(tokens: &[Lexed], schema: &str) -> Option<(Oid, usize)> {
     let token = |at: usize| tokens.get(at).map(|lexed| &lexed.token.token);
     match (token(0)?, token(1)?, token(2)?) {
@@ -124,7 +127,7 @@ fn reference_at(tokens: &[Lexed]) -> Option<Reference> {
     Some(Reference { bytes, ty, value })
 }
 
-/// The number of tokens of a `[]` at that position.
+/// 2, the number of its tokens, if a `[]` is at that position; otherwise 0.
 fn brackets(tokens: &[Lexed], at: usize) -> usize {
     let next = tokens
         .iter()
@@ -153,7 +156,7 @@ pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
         .filter_map(|found| found.ty.user_element())
 }
 
-/// Stored SQL with the current names of its types and labels.
+/// Stored SQL with the current names of its types and enum labels.
 pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     let mut shown = sql.to_owned();
     for Reference { bytes, ty, value } in references(sql).into_iter().rev() {
@@ -173,7 +176,8 @@ pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
 }
 
 impl ColumnDesc {
-    /// The user-defined types without which the column cannot exist.
+    /// The user-defined types without which the column cannot exist: its own type and those of its generation
+    /// expression, but not those of its default.
     pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
         self.ty
             .oid
@@ -184,7 +188,7 @@ impl ColumnDesc {
 }
 
 impl TableDesc {
-    /// The user-defined types of its columns, defaults, checks and query.
+    /// The user-defined types of its columns, defaults, checks and view query.
     pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
         let columns = || self.live_columns().map(|(_, column)| column);
         let defaults = columns().flat_map(|column| &column.default);

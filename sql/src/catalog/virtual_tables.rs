@@ -13,7 +13,7 @@ use super::desc::CatalogSnapshot;
 /// Computes rows from the catalog snapshot of the transaction.
 pub type CatalogRowsFn =
     fn(&CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
-/// Computes rows from the cluster as its coordinator sees it.
+/// Computes rows from the cluster as the coordinator, the node that collects heartbeats, sees it.
 pub type ClusterRowsFn =
     fn(&Overview, &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
 
@@ -34,7 +34,7 @@ pub enum VirtualRowSource {
 
 /// A virtual table.
 pub struct VirtualTable {
-    /// Its OID, as in PostgreSQL.
+    /// Its OID; PostgreSQL's, if the table has a fixed one there.
     pub oid: Oid,
     /// "pg_catalog", "information_schema" or "pontoon_internal".
     pub schema: &'static str,

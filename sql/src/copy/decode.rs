@@ -28,6 +28,7 @@ fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError 
 pub(crate) struct Decoder {
     csv: bool,
     delimiter: u8,
+    /// The text that stands for NULL.
     null: Vec<u8>,
     quote: u8,
     escape: u8,
@@ -40,6 +41,7 @@ pub(crate) struct Decoder {
     line: u64,
     /// Additional lines spanned by the current record.
     more_lines: u64,
+    /// The line `\.` was read; later input is ignored.
     end_marker_seen: bool,
 }
 
@@ -172,6 +174,7 @@ impl Decoder {
         Ok(())
     }
 
+    /// Splits a record into [`Record::fields`] and [`Record::quoted`], which is all false in this format.
     fn text_fields(&self, raw: &str) -> Result<(Vec<Option<String>>, Vec<bool>), SqlError> {
         let bytes = raw.as_bytes();
         let mut fields = Vec::new();
@@ -212,29 +215,30 @@ impl Decoder {
         Ok((fields, quoted))
     }
 
+    /// Splits a record into [`Record::fields`] and [`Record::quoted`].
     fn csv_fields(&self, raw: &str) -> Result<(Vec<Option<String>>, Vec<bool>), SqlError> {
         let bytes = raw.as_bytes();
         let (mut fields, mut quoted) = (Vec::new(), Vec::new());
         let mut field: Vec<u8> = Vec::new();
-        let (mut was_quoted, mut inside) = (false, false);
+        let (mut was_quoted, mut in_quote) = (false, false);
         let mut i = 0;
         loop {
             let byte = bytes.get(i).copied();
             match byte {
-                Some(b) if inside => {
+                Some(b) if in_quote => {
                     let next = bytes.get(i + 1).copied();
                     if b == self.escape && next.is_some_and(|n| n == self.quote || n == self.escape)
                     {
                         field.extend(next);
                         i += 1;
                     } else if b == self.quote {
-                        inside = false;
+                        in_quote = false;
                     } else {
                         field.push(b);
                     }
                 }
                 Some(b) if b == self.quote => {
-                    inside = true;
+                    in_quote = true;
                     was_quoted = true;
                 }
                 Some(b'\r') => {
@@ -254,7 +258,7 @@ impl Decoder {
             }
             i += 1;
         }
-        if inside {
+        if in_quote {
             return Err(format_error("unterminated CSV quoted field"));
         }
         Ok((fields, quoted))
@@ -283,10 +287,10 @@ fn unescape(rest: &[u8], field: &mut Vec<u8>) -> usize {
         field.push(b'\\');
         return 0;
     };
-    let digits = |from: usize, radix: u32, most: usize| {
+    let digits = |from: usize, radix: u32, digits_max: usize| {
         let mut value = 0_u32;
         let mut count = 0;
-        while count < most
+        while count < digits_max
             && let Some(digit) = rest
                 .get(from + count)
                 .and_then(|b| char::from(*b).to_digit(radix))
@@ -329,7 +333,7 @@ pub(crate) struct BinaryDecoder {
     end_marker_seen: bool,
 }
 
-/// The fields of a tuple.
+/// The fields of a row in the binary format, `None` for NULL.
 pub(crate) type Tuple = Vec<Option<Vec<u8>>>;
 
 /// Begins every binary COPY.
@@ -394,6 +398,7 @@ impl BinaryDecoder {
     }
 }
 
+/// Checks and skips the file header; `None` if it is not complete yet.
 fn read_header(cursor: &mut Cursor<'_>) -> Result<Option<()>, SqlError> {
     let Some(signature) = cursor.take(SIGNATURE.len()) else {
         return Ok(None);

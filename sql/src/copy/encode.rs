@@ -23,16 +23,17 @@ pub(crate) fn text_field(value: &str, options: &CopyOptions, out: &mut Vec<u8>) 
     }
 }
 
-/// Appends a value in CSV form, quoted where it must be.
+/// Appends a value in CSV form, quoted where it must be. If it `is_only_column` of its row, that includes
+/// `\.`, which alone on a line would end the data.
 pub(crate) fn csv_field(
     value: &str,
     options: &CopyOptions,
-    force: bool,
+    force_quote: bool,
     is_only_column: bool,
     out: &mut Vec<u8>,
 ) {
     let special = |b: u8| b == options.delimiter || b == options.quote || b == b'\n' || b == b'\r';
-    let quote = force
+    let quote = force_quote
         || value == options.null
         || (is_only_column && value == "\\.")
         || value.bytes().any(special);
@@ -62,9 +63,9 @@ mod tests {
             false,
         )
         .unwrap();
-        let shown = |value: &str, force: bool| {
+        let shown = |value: &str, force_quote: bool| {
             let mut out = Vec::new();
-            csv_field(value, &csv, force, false, &mut out);
+            csv_field(value, &csv, force_quote, false, &mut out);
             String::from_utf8(out).unwrap()
         };
         assert_eq!(shown("a", false), "a");

@@ -36,10 +36,11 @@ struct CopyIn {
     table: Arc<TableDesc>,
     /// Positions of the columns that the data has, in its order.
     columns: Vec<usize>,
-    /// Values of the other columns.
+    /// Position and default expression of each other column that has a default.
     defaults: Vec<(usize, Expr)>,
-    /// Generated columns.
+    /// Position and expression of each generated column.
     generated: Vec<(usize, Expr)>,
+    /// The WHERE clause.
     filter: Option<Expr>,
     options: CopyOptions,
     context: ExecContext,
@@ -47,8 +48,9 @@ struct CopyIn {
     decoder: Decoder,
     binary: BinaryDecoder,
     header_seen: bool,
-    /// Buffered lines (number and text) and their rows, awaiting insertion.
+    /// For messages: the line number and the text (empty in the binary format) of each of `rows`.
     lines: Vec<(u64, String)>,
+    /// Rows awaiting insertion, without dropped and hidden columns.
     rows: Vec<Vec<Datum>>,
     /// Bytes of `rows`.
     rows_bytes: usize,
@@ -77,6 +79,7 @@ fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError 
 }
 
 impl CopyIn {
+    /// The name of the table's column at `position`.
     fn name(&self, position: usize) -> &str {
         self.table
             .columns
@@ -84,6 +87,7 @@ impl CopyIn {
             .map_or("", |c| c.name.as_str())
     }
 
+    /// With HEADER MATCH, checks the header line against the column names.
     fn header(&self, record: &Record) -> Result<(), SqlError> {
         if self.options.header != Header::Match {
             return Ok(());
@@ -119,6 +123,7 @@ impl CopyIn {
         Ok(())
     }
 
+    /// Converts a text or CSV record, other than the header, to a row and buffers it.
     fn record(&mut self, record: Record) -> Result<(), SqlError> {
         if self.options.header != Header::No && !std::mem::replace(&mut self.header_seen, true) {
             return self.header(&record);
@@ -178,6 +183,7 @@ impl CopyIn {
         self.complete(row, record.line, record.raw)
     }
 
+    /// Converts a binary tuple to a row and buffers it.
     fn tuple(&mut self, tuple: Tuple) -> Result<(), SqlError> {
         self.tuples += 1;
         let line = self.tuples;
@@ -209,7 +215,7 @@ impl CopyIn {
         self.complete(row, line, String::new())
     }
 
-    /// Fills in defaults and generated values, and buffers the row.
+    /// Fills in defaults and generated values, and buffers the row if it passes the WHERE clause.
     fn complete(&mut self, mut row: Vec<Datum>, line: u64, raw: String) -> Result<(), SqlError> {
         let eval = self.context.eval.as_ref();
         if line.is_multiple_of(CHECK_ROWS) {
@@ -331,12 +337,13 @@ impl CopyIn {
     }
 }
 
-/// Whether a row's values caused the error (classes 22 and 23).
+/// Whether a row's values caused the error (SQLSTATE classes 22 and 23).
 fn is_caused_by_row(error: &SqlError) -> bool {
     error.state.0.starts_with(b"22") || error.state.0.starts_with(b"23")
 }
 
 impl CopySink for CopyIn {
+    /// The number of columns, and whether the format is binary.
     fn shape(&self) -> (usize, bool) {
         (
             self.columns.len(),
@@ -483,10 +490,10 @@ pub(crate) fn copy_in(
     context.collect_events(&table);
     runner.shared.catalog.require_unchanged(&context.txn);
     let related = catalog.foreign_key_closure(&table).into_iter();
-    let rows: Vec<_> = related
+    let descriptor_keys: Vec<_> = related
         .map(|oid| RowKind::Table.key(catalog.database, oid))
         .collect();
-    context.txn.depend_on(&rows);
+    context.txn.depend_on(&descriptor_keys);
     Ok(Outcome::CopyIn(Box::new(CopyIn {
         columns: positions,
         defaults,

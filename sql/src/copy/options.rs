@@ -40,7 +40,7 @@ impl Columns {
     }
 }
 
-/// The options.
+/// The validated options of a COPY, with defaults filled in.
 #[derive(Clone, Debug)]
 pub(crate) struct CopyOptions {
     pub(crate) format: CopyFormat,
@@ -54,7 +54,7 @@ pub(crate) struct CopyOptions {
     pub(crate) force_null: Columns,
 }
 
-fn refused(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
+fn not_supported(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
@@ -76,6 +76,7 @@ fn flag(name: &str, value: &CopyOption) -> Result<bool, SqlError> {
     let text = match value {
         CopyOption::On => None,
         CopyOption::Text(text) => Some(text.as_str()),
+        // Any text that is not a Boolean, so that `option_flag` reports the error.
         CopyOption::All | CopyOption::Columns(_) => Some("*"),
     };
     option_flag(name, text)
@@ -103,7 +104,7 @@ fn columns(name: &str, value: &CopyOption) -> Result<Columns, SqlError> {
 fn one_byte(what: &str, text: &str) -> Result<u8, SqlError> {
     match text.as_bytes() {
         [one] => Ok(*one),
-        _ => Err(refused(format!(
+        _ => Err(not_supported(format!(
             "COPY {what} must be a single one-byte character"
         ))),
     }
@@ -147,7 +148,7 @@ impl GivenOptions {
                     options.header = Some(match value {
                         CopyOption::Text(word) if word.eq_ignore_ascii_case("match") => {
                             if !is_copy_from {
-                                return Err(refused("cannot use \"match\" with HEADER in COPY TO"));
+                                return Err(not_supported("cannot use \"match\" with HEADER in COPY TO"));
                             }
                             Header::Match
                         }
@@ -203,19 +204,19 @@ impl GivenOptions {
             ("force null", self.force_null != Columns::None),
         ] {
             if is_given && !csv {
-                return Err(refused(format!("COPY {name} available only in CSV mode")));
+                return Err(not_supported(format!("COPY {name} available only in CSV mode")));
             }
         }
         if is_copy_from && self.force_quote != Columns::None {
-            return Err(refused("COPY force quote only available using COPY TO"));
+            return Err(not_supported("COPY force quote only available using COPY TO"));
         }
         if !is_copy_from && self.force_not_null != Columns::None {
-            return Err(refused(
+            return Err(not_supported(
                 "COPY force not null only available using COPY FROM",
             ));
         }
         if !is_copy_from && self.force_null != Columns::None {
-            return Err(refused("COPY force null only available using COPY FROM"));
+            return Err(not_supported("COPY force null only available using COPY FROM"));
         }
         Ok(())
     }

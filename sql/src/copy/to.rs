@@ -24,9 +24,10 @@ pub(crate) struct CopyOut {
     eval: Arc<dyn EvalContext>,
     /// Rows of the source that are not encoded yet.
     pending: std::vec::IntoIter<Vec<Datum>>,
+    /// Rows encoded so far.
     count: u64,
-    begun: bool,
-    ended: bool,
+    header_sent: bool,
+    source_exhausted: bool,
 }
 
 impl CopyOut {
@@ -44,8 +45,8 @@ impl CopyOut {
             options,
             eval,
             count: 0,
-            begun: false,
-            ended: false,
+            header_sent: false,
+            source_exhausted: false,
         }
     }
 }
@@ -55,6 +56,7 @@ impl CopyOut {
         match self.options.format {
             CopyFormat::Binary => {
                 let mut header = SIGNATURE.to_vec();
+                // The flags and the length of the header extension, four bytes each.
                 header.extend_from_slice(&[0; 8]);
                 Some(header)
             }
@@ -84,6 +86,7 @@ impl CopyOut {
         }
     }
 
+    /// Encodes one row. `text` is a buffer that is reused for the text form of each value.
     fn row(&self, row: &[Datum], text: &mut String) -> Result<Vec<u8>, SqlError> {
         let _reservation = memory_limit::reserve(row.iter().map(Datum::estimated_memory).sum())?;
         let mut line = Vec::with_capacity(16 * row.len());
@@ -133,6 +136,7 @@ impl CopyOut {
 }
 
 impl CopySource for CopyOut {
+    /// The number of columns, and whether the format is binary.
     fn shape(&self) -> (usize, bool) {
         (
             self.columns.len(),
@@ -142,18 +146,18 @@ impl CopySource for CopyOut {
 
     fn next(&mut self) -> BoxFuture<'_, Result<Option<Vec<Vec<u8>>>, SqlError>> {
         Box::pin(async {
-            if !std::mem::replace(&mut self.begun, true)
+            if !std::mem::replace(&mut self.header_sent, true)
                 && let Some(first) = self.header()
             {
                 return Ok(Some(vec![first]));
             }
-            if self.ended {
+            if self.source_exhausted {
                 return Ok(None);
             }
             self.eval.check_cancelled()?;
             if self.pending.len() == 0 {
                 let Some(batch) = self.source.next().await? else {
-                    self.ended = true;
+                    self.source_exhausted = true;
                     let trailer = (-1_i16).to_be_bytes().to_vec();
                     let binary = self.options.format == CopyFormat::Binary;
                     return Ok(binary.then(|| vec![trailer]));

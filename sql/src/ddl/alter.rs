@@ -16,7 +16,7 @@ use crate::eval;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
 use crate::types::reference;
 
-/// Position of a live column, `42703` if there is none.
+/// Position of the column of that name in `table.columns`; `42703` if there is none or it is dropped.
 pub(crate) fn column(table: &TableDesc, name: &Ident) -> Result<usize, SqlError> {
     table
         .live_columns()
@@ -74,7 +74,7 @@ impl Ddl {
                 format!("\"{}\" is not {article} {expected}", relation.name()),
             ));
         }
-        let renames = |action: &AlterAction| {
+        let is_rename = |action: &AlterAction| {
             matches!(
                 action,
                 AlterAction::Rename(_)
@@ -84,7 +84,7 @@ impl Ddl {
             )
         };
         if let Relation::Table(table) = &relation
-            && !alter.actions.iter().all(renames)
+            && !alter.actions.iter().all(is_rename)
         {
             self.check_nothing_deferred(table, tag)?;
         }
@@ -214,7 +214,7 @@ impl Ddl {
             }
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        // The hidden row id stays the last one.
+        // The hidden row id, the key of a table not stored by a primary key, stays the last column.
         let place = table.row_id().unwrap_or(table.columns.len());
         let mut new_sequences = Vec::new();
         let mut column = self
@@ -227,7 +227,7 @@ impl Ddl {
             Some(expr) => !self.set_missing(&mut column, expr)?,
             None => !new_sequences.is_empty() || def.generated.is_some(),
         };
-        let filled = column.missing.is_some() || needs_rewrite;
+        let fills_existing_rows = column.missing.is_some() || needs_rewrite;
         let mut new = TableDesc::clone(table);
         let not_null = std::mem::replace(&mut column.not_null, false);
         new.columns.insert(place, column);
@@ -243,7 +243,7 @@ impl Ddl {
             }
         }
         self.add_sequences(&mut new, new_sequences).await?;
-        if not_null && !filled {
+        if not_null && !fills_existing_rows {
             self.check_no_rows(table, def).await?;
         }
         if let Some(column) = new.columns.get_mut(place) {
@@ -263,7 +263,7 @@ impl Ddl {
     }
 
     /// Evaluates a new column's default once, as the value of the existing rows (PostgreSQL's
-    /// `attmissingval`). Returns false if it is volatile.
+    /// `attmissingval`). Returns false, and sets nothing, if the default is volatile.
     fn set_missing(
         &mut self,
         column: &mut ColumnDesc,
@@ -417,7 +417,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Drops the table's foreign keys on a column. Those that reference the column require CASCADE.
+    /// Drops the foreign keys from a column and to it; the latter require CASCADE.
     fn drop_foreign_keys_of_column(
         &mut self,
         table: &TableDesc,
@@ -440,7 +440,8 @@ impl Ddl {
         })
     }
 
-    /// Drops the dependent views whose text has the name of a column or a `*`; that requires CASCADE.
+    /// Drops the table's dependent views that may use the column: their text has its name or a `*`. Fails
+    /// without `cascade` if there is one.
     async fn drop_views_of_column(
         &mut self,
         table: &Arc<TableDesc>,

@@ -35,7 +35,7 @@ fn check_identity_type(ty: PgType) -> Result<(), SqlError> {
 }
 
 /// Whether stored values of `old` are valid for `new` without a rewrite.
-fn same_values(old: PgType, new: PgType) -> bool {
+fn needs_no_rewrite(old: PgType, new: PgType) -> bool {
     let unlimited = new.typmod < 0;
     match (old.oid, new.oid) {
         (a, b) if a == b && unlimited && a != Oid::BPCHAR => true,
@@ -54,6 +54,7 @@ fn is_assignable(from: Oid, to: Oid) -> bool {
         || cast().is_some_and(|c| c.context <= CastContext::Assignment)
 }
 
+/// The error for a column, or its USING expression if `using`, that has no assignment cast to `ty`.
 fn no_assignment_cast(ty: PgType, column: &str, using: bool, scope: &dyn UserTypes) -> SqlError {
     let shown = format_type(ty, scope);
     if using {
@@ -92,6 +93,7 @@ impl Ddl {
         Ok(())
     }
 
+    /// SET DEFAULT, or DROP DEFAULT if `expr` is `None`.
     pub(crate) fn set_default(
         &mut self,
         table: &Arc<TableDesc>,
@@ -226,7 +228,7 @@ impl Ddl {
         if !is_assignable(from, ty.oid) {
             return Err(no_assignment_cast(ty, &name.value, using.is_some(), self));
         }
-        let in_place = using.is_none() && same_values(old.ty, ty);
+        let in_place = using.is_none() && needs_no_rewrite(old.ty, ty);
         if let Some(column) = new.columns.get_mut(position) {
             column.ty = ty;
         }
@@ -271,6 +273,8 @@ impl Ddl {
         Ok(())
     }
 
+    /// Fails if the column has a default and no assignment cast to `ty`. A default that begins with a quoted
+    /// literal passes, unless either type is user-defined.
     fn check_default_cast(&self, old: &ColumnDesc, ty: PgType) -> Result<(), SqlError> {
         let shown = format_type(ty, self);
         if let Some(text) = &old.default {
@@ -346,6 +350,8 @@ impl Ddl {
         Ok(())
     }
 
+    /// Alters an identity column and its sequence. `always`: true for SET GENERATED ALWAYS, false for BY
+    /// DEFAULT, `None` if not given.
     pub(crate) async fn set_identity(
         &mut self,
         table: &Arc<TableDesc>,
@@ -452,7 +458,7 @@ pub(super) fn cast_for_rewrite(expr: &str, ty: PgType) -> String {
     format!("CAST(({expr}) AS {ty})")
 }
 
-/// Whether an assignment cast either keeps a value or fails.
+/// Whether an assignment cast is known never to change a value, though it may fail.
 fn is_lossless(from: Oid, to: Oid) -> bool {
     let families: [&[Oid]; 2] = [
         &[Oid::INT2, Oid::INT4, Oid::INT8],

@@ -1,11 +1,13 @@
 //! The catalog changes of one statement: descriptors are written both to the transaction and to the
-//! statement's private snapshot.
+//! statement's own copy of the catalog snapshot. Also chooses the schema and name of new relations.
 //!
-//! Invariant: every change of a permanent object also writes the version row, so two transactions that change
-//! the catalog conflict, and so do a change and a transaction that read the catalog before it.
+//! Invariant: every change of a permanent object also writes the *version row*, which holds the catalog's
+//! version number. So two transactions that change the catalog conflict, and a transaction that depends on
+//! the older catalog can detect the change.
 //!
-//! The version row holds the catalog's version number. A `storage` is the id under which the keys of a table
-//! or sequence are stored; unlike the OID, it changes when the data is replaced, as by TRUNCATE.
+//! A `storage` is the id under which the keys of a table or sequence are stored; unlike the OID, it changes
+//! when the data is replaced, as by TRUNCATE. Ids from `PRIVATE_TABLES` on belong to temporary objects, whose
+//! keys exist only in their session.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +30,8 @@ use crate::parse::statement::Name;
 use crate::parse::{TEMPORARY_SCHEMA_NAME, is_temporary};
 use crate::types::Oid;
 
-/// Versions of snapshots with uncommitted changes, different on each change.
+/// The next version for a snapshot with uncommitted changes. Committed versions are below
+/// `UNCOMMITTED_VERSIONS`, so a version from there on shows that the transaction has changed the catalog.
 static NEXT_UNCOMMITTED_VERSION: AtomicU64 = AtomicU64::new(UNCOMMITTED_VERSIONS);
 
 /// The catalog while a statement changes it.
@@ -42,8 +45,9 @@ pub(crate) struct CatalogChange {
 }
 
 impl CatalogChange {
-    /// Takes the schema change lock. Returns true if that advanced the read timestamp past a concurrent
-    /// change, which conflicts only with earlier statements that used the changed objects.
+    /// Locks the version row, which serializes schema changes. Returns true if that advanced the read
+    /// timestamp past a concurrent change, so that `base` is stale. Such a change is a conflict only if
+    /// earlier statements of this transaction used the changed objects.
     pub(crate) async fn lock(
         txn: &Txn,
         base: &CatalogSnapshot,
@@ -71,7 +75,7 @@ impl CatalogChange {
             None => return Err(rows::damaged("there is no version row")),
         };
         if base.version < UNCOMMITTED_VERSIONS && stored != base.version {
-            // At REPEATABLE READ the catalog stays as the transaction has first seen it.
+            // At REPEATABLE READ the transaction keeps its first catalog snapshot, which is now stale.
             let reason = pontoon_kv::ConflictReason::ConcurrentUpdate;
             return Err(pontoon_kv::Error::Conflict { reason }.into());
         }
@@ -93,7 +97,8 @@ impl CatalogChange {
         }
     }
 
-    /// Writes a new or changed object. Relations have wrappers that also maintain their names and storage.
+    /// Writes a new or changed object. For relations use [`Self::put_table`] or [`Self::put_sequence`], which
+    /// also maintain the snapshot's index of names.
     pub(crate) fn put<D: Descriptor>(&mut self, object: D) -> Result<Arc<D>, SqlError> {
         let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
         self.txn.put(row, rows::encode(&object)?)?;
@@ -109,7 +114,8 @@ impl CatalogChange {
         Ok(self.txn.delete(row)?)
     }
 
-    /// Returns the key of a descriptor about to be written, and bumps the version.
+    /// Returns the key of a descriptor about to be written, and updates the version row; temporary objects
+    /// have their own, in the session.
     fn key_for_write(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
         if schema != TEMPORARY {
             self.touch()?;
@@ -235,7 +241,8 @@ impl CatalogChange {
         Ok(table)
     }
 
-    /// The tables with a foreign key to `table`, whose descriptor may be newer than the snapshot's.
+    /// The tables with a foreign key to `table`. For a self-reference, `table` is examined rather than its
+    /// descriptor in the snapshot, which may be older.
     fn referencing_tables(&self, table: &TableDesc) -> Vec<Oid> {
         let others = self.snapshot.tables.values().filter(|t| t.oid != table.oid);
         let all = others.map(Arc::as_ref).chain([table]);
@@ -255,7 +262,8 @@ impl CatalogChange {
         Ok(())
     }
 
-    /// Keeps the placement rule of a table's keys in sync with its descriptor.
+    /// Keeps a table's placement rule (number and location of replicas, retention) in sync with its
+    /// descriptor. `old` is `None` for a new table, `new` for a dropped one.
     fn sync_placement_rule(
         &mut self,
         old: Option<&TableDesc>,
@@ -293,7 +301,7 @@ impl CatalogChange {
         }
     }
 
-    /// Removes a table or view, and remembers a table for UNDROP.
+    /// Removes a table or view, and records a permanent table's name so that UNDROP TABLE can restore it.
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.erase_table(table)?;
         self.update_referenced_tables(table)?;
@@ -393,6 +401,7 @@ impl CatalogChange {
     /// Removes a schema.
     pub(crate) fn remove_schema(&mut self, schema: Oid) -> Result<(), SqlError> {
         self.touch()?;
+        // `public` exists without a row in every database but `postgres`.
         let is_built_in = schema == PUBLIC && self.snapshot.database != POSTGRES_DATABASE;
         self.remove_row(self.key(RowKind::Schema, schema), is_built_in)?;
         self.snapshot.schemas.remove(&schema);
@@ -406,7 +415,8 @@ impl CatalogChange {
             .and_then(|oid| self.snapshot.relation(oid))
     }
 
-    /// Fails with 42710 if a type has the name of a table or view, which PostgreSQL gives a row type.
+    /// Fails with 42710 if a type has this name: in PostgreSQL each table and view has a row type of its
+    /// name.
     fn check_no_type(&self, schema: Oid, name: &str) -> Result<(), SqlError> {
         if self.snapshot.type_in(schema, name).is_none() {
             return Ok(());
@@ -489,7 +499,8 @@ pub(crate) fn creation_target(
     Ok((oid, schema_name, relation))
 }
 
-/// A free name for a relation in `schema`; `reserved` are names that the same statement takes.
+/// A free name `table_column_label` for a relation in `schema`, such as `t_id_seq`, numbered if needed.
+/// `reserved` are names that the statement has taken and the catalog lacks so far.
 pub(crate) fn choose_relation_name(
     change: &CatalogChange,
     schema: Oid,

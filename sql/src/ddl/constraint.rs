@@ -1,4 +1,5 @@
-//! Constraints: of a new table, added to an existing one, dropped.
+//! Creates, validates and drops constraints. Also backfills and removes indexes, with or without a
+//! constraint.
 
 use std::sync::Arc;
 
@@ -16,8 +17,9 @@ use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{Constraint, ConstraintKind};
 
-/// Id of the primary index, which holds the rows.
-pub(crate) const PRIMARY_STORAGE: u32 = 1;
+/// Id of the primary index, which holds the rows. Its key, the *storage key*, is the non-deferrable primary
+/// key given in CREATE TABLE, or else a hidden row id; any other primary key is a secondary index.
+pub(crate) const PRIMARY_INDEX_ID: u32 = 1;
 
 /// `42710`.
 pub(crate) fn duplicate_constraint(table: &str, name: &str) -> SqlError {
@@ -27,7 +29,7 @@ pub(crate) fn duplicate_constraint(table: &str, name: &str) -> SqlError {
     )
 }
 
-/// Positions of the columns of a key.
+/// Positions of the columns of a key. `what` is "primary key" or "unique", for messages.
 pub(crate) fn key_columns(
     table: &TableDesc,
     columns: &[Ident],
@@ -129,7 +131,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// A PRIMARY KEY or UNIQUE constraint of a table that is being created.
+    /// Adds a PRIMARY KEY or UNIQUE constraint to a table that is being created. Skips an unnamed one without
+    /// options that repeats an earlier key.
     async fn add_initial_key(
         &mut self,
         table: &mut TableDesc,
@@ -147,7 +150,7 @@ impl Ddl {
         // A deferrable key allows temporary duplicates, so it cannot be the storage key.
         let id = if is_primary && !new.deferral.is_deferrable() {
             table.storage_key.clone_from(&new.columns);
-            PRIMARY_STORAGE
+            PRIMARY_INDEX_ID
         } else {
             table.next_index += 1;
             table.next_index - 1
@@ -365,7 +368,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Backfills a new index and adds it to the table's descriptor.
+    /// Backfills `index` from the rows of `old`, adds it to `new`, the table's next descriptor, and writes
+    /// that.
     pub(crate) async fn publish_index(
         &mut self,
         old: &Arc<TableDesc>,
@@ -447,7 +451,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Rebuilds the index `old` as a deferrable one, which has a different key encoding.
+    /// Rebuilds the index with id `old` as the deferrable index `new`, which has a different key encoding.
     async fn rebuild_as_deferrable(
         &mut self,
         table: &TableDesc,
@@ -541,7 +545,7 @@ impl Ddl {
         self.remove_index(table, &index, cascade).await
     }
 
-    /// Removes an index from a table. If it is the primary storage, the table is rewritten.
+    /// Removes an index from a table. If it is the primary index, the table is rewritten.
     pub(crate) async fn remove_index(
         &mut self,
         table: &Arc<TableDesc>,
@@ -560,7 +564,7 @@ impl Ddl {
         let table = &self.table_now(table.oid)?;
         let mut new = TableDesc::clone(table);
         new.indexes.retain(|i| i.oid != index.oid);
-        if index.id != PRIMARY_STORAGE {
+        if index.id != PRIMARY_INDEX_ID {
             self.change.put_table(new)?;
             return self.change.drop_index_storage(table.storage, index.id);
         }

@@ -19,7 +19,7 @@ use crate::exec;
 use crate::parse::statement::{CreateTableAs, Refresh};
 use crate::parse::{Statement, query_text};
 
-/// The runner and catalog snapshot for a query.
+/// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);
 
 impl Ddl {
@@ -40,8 +40,8 @@ impl Ddl {
         }
         self.change.check_free(schema, &name)?;
         let source = self.query_source().await?;
-        let (reader, before) = &source;
-        let bound = reader.bind(before, &Statement::Query(create.query.clone()), &[])?;
+        let (reader, source_catalog) = &source;
+        let bound = reader.bind(source_catalog, &Statement::Query(create.query.clone()), &[])?;
         let output = output_of(&bound.statement).unwrap_or_default();
         if create.columns.len() > output.len() {
             return Err(SqlError::new(
@@ -61,7 +61,7 @@ impl Ddl {
             columns,
             storage: storage_in(schema, oid),
             on_commit: on_commit_in(schema, create.on_commit)?,
-            next_index: 2,
+            next_index: 2, // Index 1 holds the rows.
             owner: POSTGRES_ROLE,
             options: options::of_new_table(&create.options)?,
             ..TableDesc::default()
@@ -72,8 +72,8 @@ impl Ddl {
                     "a materialized view AS OF SYSTEM TIME",
                 ));
             }
-            table.depends = relations_named(text, before, self.search_path())?;
-            table.view = Some(reader.view_text(before, text, &mut table.depends)?);
+            table.depends = relations_named(text, source_catalog, self.search_path())?;
+            table.view = Some(reader.view_text(source_catalog, text, &mut table.depends)?);
             self.check_permanent(&table)?;
             table.is_unpopulated = !create.with_data;
         }
@@ -86,8 +86,8 @@ impl Ddl {
         Ok(format!("SELECT {count}"))
     }
 
-    /// REFRESH MATERIALIZED VIEW fills a new storage. It never blocks readers, so CONCURRENTLY only checks
-    /// PostgreSQL's preconditions.
+    /// REFRESH MATERIALIZED VIEW writes the rows under a new storage id (key prefix). Readers use the old one
+    /// until the commit and never block, so CONCURRENTLY only checks PostgreSQL's preconditions.
     pub(crate) async fn refresh(&mut self, refresh: &Refresh) -> Result<&'static str, SqlError> {
         let old = match self.find(&refresh.name)? {
             Some(Relation::Table(table)) if table.is_materialized() => table,
@@ -120,14 +120,15 @@ impl Ddl {
         Ok(past.unwrap_or_else(|| (self.runner.clone(), self.change.snapshot_so_far())))
     }
 
-    /// Inserts the rows of a query into a new storage; returns their number.
+    /// Inserts the rows of a query into the empty `table`; returns their number.
     async fn fill(
         &mut self,
         table: &Arc<TableDesc>,
         query: Box<Query>,
         (reader, catalog): &QuerySource,
     ) -> Result<u64, SqlError> {
-        // No constraint depends on these reads: the isolation level applies, as for INSERT ... SELECT.
+        // DDL normally validates all its reads at commit. No constraint depends on these reads, so only the
+        // isolation level applies, as for INSERT ... SELECT.
         self.runner.txn.validate_reads(false);
         let query = Statement::Query(query);
         let (mut rows, output_columns) = reader.stream_statement(catalog, &query).await?;

@@ -1,4 +1,4 @@
-//! CREATE TABLE.
+//! CREATE TABLE, and the construction of columns, which ALTER TABLE, CREATE TABLE AS and views share.
 
 use sqlparser::ast;
 
@@ -31,9 +31,11 @@ const SYSTEM_COLUMNS: &[&str] = &["tableoid", "xmin", "cmin", "xmax", "cmax", "c
 
 /// A sequence to create for a new serial or identity column.
 pub(crate) struct WantedSequence {
+    /// The column's position in the table.
     pub(crate) column: usize,
     pub(crate) options: SequenceOptions,
     pub(crate) ty: Oid,
+    /// `None` for a serial column.
     pub(crate) identity: Option<Identity>,
 }
 
@@ -130,7 +132,7 @@ fn next_attnum(columns: &[ColumnDesc]) -> Result<i16, SqlError> {
     Ok(next)
 }
 
-/// The hidden storage key of a table whose rows are not stored by a primary key.
+/// The hidden key column of a table whose rows are not stored by a primary key. Attnum 0 identifies it.
 pub(crate) fn row_id_column() -> ColumnDesc {
     ColumnDesc {
         not_null: true,
@@ -209,7 +211,7 @@ impl Ddl {
             kind: RelationKind::Table,
             storage: storage_in(schema, oid),
             on_commit: on_commit_in(schema, create.on_commit)?,
-            next_index: 2,
+            next_index: 2, // Index 1 holds the rows.
             owner: POSTGRES_ROLE,
             comment: None,
             options: options::of_new_table(&create.options)?,
@@ -225,7 +227,7 @@ impl Ddl {
                     let mut column = self
                         .new_column(&table.name, &table.columns, def, &mut wanted)
                         .await?;
-                    // The text follows below. Until then this shows other columns that they may not use it.
+                    // A placeholder until bound below, so that a use by another generated column is refused.
                     column.generated = def.generated.as_ref().map(|_| String::new());
                     table.columns.push(column);
                     if let Some(expr) = &def.generated {

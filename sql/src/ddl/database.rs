@@ -1,7 +1,8 @@
 //! CREATE, ALTER and DROP DATABASE.
 //!
 //! A new database is a copy of its template as of one snapshot: the same objects with the same OIDs, under
-//! new storage ids. The session layer handles sessions connected to other databases.
+//! new storage ids (key prefixes). Before a database is copied, renamed or dropped, `session::databases`
+//! checks for other sessions that are connected to it.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ fn folded(name: &str) -> String {
         .replace(|c: char| !c.is_ascii_alphanumeric(), "")
 }
 
-/// Applies an option that ALTER DATABASE has too.
+/// Applies an option common to CREATE DATABASE and ALTER DATABASE.
 fn set_option(database: &mut DatabaseDesc, option: &DatabaseOption) -> Result<(), SqlError> {
     let (name, value) = (&option.name, option.value.as_deref());
     let requires = |what| {
@@ -74,13 +75,14 @@ fn set_option(database: &mut DatabaseDesc, option: &DatabaseOption) -> Result<()
     Ok(())
 }
 
-/// SET or RESET of a variable for future sessions.
+/// SET of a variable for the database's future sessions, or RESET if `values` is `None`.
 fn set_variable(
     database: &mut DatabaseDesc,
     name: &str,
     values: Option<&[SetValue]>,
 ) -> Result<(), SqlError> {
     let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
+    // Validates the name and the value on settings that are then discarded.
     Settings::new(&[])?.assign(name, value.as_deref(), false, false)?;
     let name = variables::find(name).map_or(name, |variable| variable.name);
     match (
@@ -177,7 +179,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Applies an option of CREATE DATABASE. There is one encoding and one locale.
+    /// Applies an option of CREATE DATABASE. There is one locale and one encoding, UTF8 (number 6 in
+    /// PostgreSQL).
     fn set_create_option(
         &mut self,
         database: &mut DatabaseDesc,

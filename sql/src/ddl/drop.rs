@@ -25,7 +25,8 @@ fn still_needed(
     with_dependents(message, dependents)
 }
 
-/// The error for a DROP, without CASCADE, of objects that have dependents.
+/// The error for a DROP, without CASCADE, of one or more objects. `dependents` has pairs such as ("view v",
+/// "table t"): an object and what it depends on.
 pub(super) fn refuse_drop(dropped: &[String], dependents: Vec<(String, String)>) -> SqlError {
     let several = "cannot drop desired object(s) because other objects depend on them";
     match dropped {
@@ -90,7 +91,8 @@ impl Ddl {
         Ok(tag)
     }
 
-    /// Resolves a name in DROP; `None`, with a notice, if IF EXISTS skips it.
+    /// Resolves a name in DROP to a relation of the kind `word` ("table", "view", ...); `None`, with a
+    /// notice, if IF EXISTS skips it.
     fn dropped_relation(
         &mut self,
         name: &Name,
@@ -144,7 +146,8 @@ impl Ddl {
         }
     }
 
-    /// The views that depend directly on a relation or on a primary key's index.
+    /// The views that depend directly on `oid`: a relation, or the index of a primary key that lets their
+    /// GROUP BY omit the table's other columns.
     pub(crate) fn dependent_views(&self, oid: Oid) -> Vec<Arc<TableDesc>> {
         self.catalog()
             .tables
@@ -260,7 +263,8 @@ impl Ddl {
         format!("constraint {name} on table {table}")
     }
 
-    /// Drops the views that need `part` of a table, or fails without `cascade`.
+    /// Drops `views`, or fails without `cascade`. `part` names what they depend on in the error, such as
+    /// "column a of table t".
     pub(crate) fn drop_views_of(
         &mut self,
         part: &str,
@@ -278,8 +282,8 @@ impl Ddl {
         self.drop_cascaded(&oids)
     }
 
-    /// Drops the foreign keys that need a part of `parent`, or fails without `cascade`. `dropped` is what
-    /// the statement drops, `on` what they depend on.
+    /// Drops the foreign keys that reference `parent` and satisfy `depends`, or fails without `cascade`. The
+    /// error reads "cannot drop `dropped`" and, for each foreign key, "... depends on `on`".
     pub(crate) fn drop_references(
         &mut self,
         parent: &TableDesc,
@@ -325,7 +329,7 @@ impl Ddl {
         self.drop_relations(&owned, true)
     }
 
-    /// "drop cascades to ..."
+    /// Adds the notice "drop cascades to ..." for the objects that `what` describes, if any.
     pub(super) fn cascade_notice(&mut self, what: Vec<String>) {
         match what.as_slice() {
             [] => {}
@@ -370,7 +374,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Removes one relation with the sequences that its columns own and the foreign keys that refer to it.
+    /// Removes a table or view with the sequences that it owns and the foreign keys that refer to it, or a
+    /// sequence with the defaults that use it.
     fn remove_relation(&mut self, oid: Oid) -> Result<(), SqlError> {
         match self.catalog().relation(oid) {
             Some(Relation::Table(table) | Relation::View(table)) => {

@@ -15,21 +15,23 @@ use crate::types::Oid;
 
 /// The result of a schema change.
 pub(crate) struct DdlResult {
+    /// The command tag.
     pub(crate) tag: String,
-    /// The catalog as the transaction sees it from now on, if it changed.
+    /// The catalog as the transaction sees it from now on, if a permanent object changed.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     pub(crate) notices: Vec<SqlError>,
 }
 
 /// The state of a running DDL statement.
 pub(crate) struct Ddl {
+    /// Runs queries in the statement's transaction, with the session's settings.
     pub(crate) runner: Runner,
     pub(crate) change: CatalogChange,
     pub(crate) notices: Vec<SqlError>,
 }
 
-/// Waits for the schema changes of other transactions to end. Returns true if the read timestamp advanced
-/// past one, so that `catalog` is stale.
+/// Takes the lock that serializes schema changes, unless the statement changes only temporary objects.
+/// Returns true if the read timestamp advanced past another transaction's change, so that `catalog` is stale.
 pub(crate) async fn lock_catalog(
     statement: &SchemaChange,
     runner: &Runner,
@@ -110,7 +112,7 @@ impl Ddl {
         self.change.catalog()
     }
 
-    /// "... , skipping" and other notices.
+    /// Queues a NOTICE for the client.
     pub(crate) fn notice(&mut self, state: SqlState, message: String) {
         self.notices
             .push(SqlError::notice(Severity::Notice, state, message));
@@ -135,7 +137,7 @@ impl Ddl {
         ))
     }
 
-    /// The error for a name that does not exist.
+    /// The error for a name that does not exist; `what` is the kind of object, such as "relation".
     pub(crate) fn missing(&self, what: &str, name: &Name) -> SqlError {
         match names::split(self.catalog(), name) {
             Ok((schema, relation)) => {
@@ -150,7 +152,7 @@ impl Ddl {
         names::table(self.catalog(), self.search_path(), name)
     }
 
-    /// The current descriptor of the table with this OID.
+    /// The descriptor of the table with this OID, including this statement's changes so far.
     pub(crate) fn table_now(&self, oid: Oid) -> Result<Arc<TableDesc>, SqlError> {
         self.catalog()
             .tables

@@ -1,5 +1,6 @@
-//! Expressions that descriptors hold as text: defaults, checks, generated columns. They are bound
-//! when they are declared, so that a wrong one is refused then.
+//! Expressions that descriptors hold as text: defaults, checks, generated columns. They are bound when they
+//! are declared, so that a wrong one is refused then. Also searches such text and the queries of views, token
+//! by token, for the names of columns and relations.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use crate::parse::lexer::{Lexed, lex};
 use crate::types::registry::{EvalContext, Volatility};
 use crate::types::{Oid, PgType};
 
-/// The live columns of a table for the binder, with their positions as ids.
+/// The columns of a table for the binder, with their positions as ids. Omits dropped columns and the hidden
+/// row id (attnum 0).
 pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
     columns
         .iter()
@@ -226,7 +228,7 @@ impl Ddl {
     }
 }
 
-/// Whether the word at that position can be a column: no function and no qualifier.
+/// Whether the token at `at` is the word `name` and can be a column: not a function name or a qualifier.
 fn may_be_column(tokens: &[Lexed], at: usize, name: &str) -> bool {
     let token = |at: usize| tokens.get(at).map(|lexed| &lexed.token.token);
     matches!(token(at), Some(Token::Word(word)) if word.value == name)
@@ -239,7 +241,7 @@ pub(crate) fn may_name_column(query: &str, name: &str) -> Result<bool, SqlError>
     Ok((0..tokens.len()).any(|at| may_be_column(&tokens, at, name)))
 }
 
-/// Renames a column in the canonical text of an expression.
+/// Renames a column in the canonical text of an expression, the form that the binder prints for storage.
 pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String, SqlError> {
     let tokens = lex(text)?;
     let (mut found, mut is_in_type) = (Vec::new(), false);
@@ -247,10 +249,12 @@ pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String,
         let written = text.get(lexed.start..lexed.end).unwrap_or_default();
         match &lexed.token.token {
             Token::DoubleColon => is_in_type = true,
-            // The canonical text has its keywords in upper case, but not those of type names.
+            // A keyword, which ends a type name: the lexer folds words to lower case, and canonical text has
+            // upper case only in keywords outside type names.
             Token::Word(word) if word.quote_style.is_none() && word.value != written => {
                 is_in_type = false
             }
+            // `with time zone` continues a type name after a typmod, as in `timestamp(3) with time zone`.
             Token::Word(_) if matches!(written, "with" | "without") && old != written => {
                 is_in_type = true
             }
@@ -290,7 +294,7 @@ pub(crate) fn relations_named(
     for i in 0..tokens.len() {
         let Some(name) = word(i) else { continue };
         let before = i.checked_sub(1);
-        let starts = before.is_none_or(|b| match tokens.get(b) {
+        let may_start_relation = before.is_none_or(|b| match tokens.get(b) {
             Some(Token::Comma | Token::LParen) => true,
             Some(Token::Word(w)) => {
                 matches!(
@@ -300,13 +304,13 @@ pub(crate) fn relations_named(
             }
             _ => false,
         });
-        let relation = if starts && tokens.get(i + 1) == Some(&Token::Period) {
+        let relation = if may_start_relation && tokens.get(i + 1) == Some(&Token::Period) {
             let has_database =
                 name == catalog.database_name() && tokens.get(i + 3) == Some(&Token::Period);
             let schema_at = if has_database { i + 2 } else { i };
             let parts = word(schema_at).zip(word(schema_at + 2));
             parts.and_then(|(schema, r)| names::find(catalog, search_path, Some(&schema), &r))
-        } else if starts {
+        } else if may_start_relation {
             names::find(catalog, search_path, None, &name)
         } else {
             None

@@ -1,4 +1,5 @@
-//! FOREIGN KEY constraints: their definition, and what other schema changes do to them.
+//! FOREIGN KEY constraints: their definition, what other schema changes do to them, and ENABLE and DISABLE
+//! TRIGGER, which switch their checks.
 //!
 //! The *child* is the referencing table, the *parent* the referenced one.
 
@@ -37,7 +38,8 @@ fn positions(table: &TableDesc, columns: &[Ident]) -> Result<Vec<usize>, SqlErro
     columns.iter().map(position).collect()
 }
 
-/// The columns of ON DELETE SET NULL or SET DEFAULT.
+/// Positions of the columns listed after ON DELETE SET NULL or SET DEFAULT, which must be among the foreign
+/// key's `columns`.
 fn delete_sets(
     table: &TableDesc,
     def: &ForeignKeyDef,
@@ -62,7 +64,7 @@ fn delete_sets(
     Ok(sets)
 }
 
-/// The referenced columns and their unique index.
+/// Positions of the referenced columns, `named` or else the primary key's, and the OID of their unique index.
 fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oid), SqlError> {
     let refusal = |state, what: &str| {
         SqlError::new(
@@ -215,7 +217,7 @@ impl Ddl {
         }))
     }
 
-    /// Writes a new or changed foreign key after a check of its columns and, if it is valid, of all rows.
+    /// Writes a new or changed foreign key after a check of its columns and, unless NOT VALID, of all rows.
     pub(crate) async fn put_foreign_key(
         &mut self,
         table: Oid,
@@ -229,7 +231,8 @@ impl Ddl {
                 .runner
                 .context(&self.change.snapshot_so_far(), Arc::from([]));
             if existing.as_ref().is_some_and(|existing| existing.not_valid) {
-                // VALIDATE CONSTRAINT: concurrent writers check their own rows already.
+                // VALIDATE CONSTRAINT: concurrent writers already enforce the NOT VALID key, so this scan
+                // need not be checked for conflicts with them at commit.
                 cx.txn = cx.txn.unvalidated();
             }
             Box::pin(validate_rows(table, &key, &cx)).await?;
@@ -257,7 +260,7 @@ impl Ddl {
     }
 
     /// ENABLE and DISABLE TRIGGER. The only triggers are the checks and actions of constraints. Rows
-    /// that were written while they were disabled stay unchecked, as in PostgreSQL.
+    /// that were written while triggers were disabled stay unchecked, as in PostgreSQL.
     pub(crate) fn enable_triggers(
         &mut self,
         table: &TableDesc,
@@ -315,8 +318,8 @@ impl Ddl {
         self.change.put_table(child).map(drop)
     }
 
-    /// Restores the foreign keys of a table after UNDROP, as NOT VALID: parent rows may have been deleted
-    /// since.
+    /// Restores the foreign keys of `old`, a dropped table that UNDROP TABLE recovers, as NOT VALID: parent
+    /// rows may have been deleted since. Skips those whose referenced key is dropped or no longer compatible.
     pub(crate) async fn restore_foreign_keys(&mut self, old: &TableDesc) -> Result<(), SqlError> {
         for key in &old.foreign_keys {
             let fits = self

@@ -14,7 +14,7 @@ use crate::parse::statement::{CreateIndex, Deferral};
 use crate::types::NoUserTypes;
 use crate::types::{Oid, format_type};
 
-/// An index to create.
+/// The index to create for a PRIMARY KEY or UNIQUE constraint. Columns are positions in the table.
 pub(crate) struct NewIndex {
     pub(crate) name: Option<String>,
     pub(crate) columns: Vec<usize>,

@@ -1,8 +1,8 @@
 //! Schema changes: statements that write descriptors in the user's transaction, and the work on rows that
 //! they require (validation, index backfill, rewrites).
 //!
-//! A change is visible to its own transaction at once and to others after the commit. Obsolete storage is
-//! marked in the same transaction and deleted after it.
+//! A change is visible to its own transaction at once and to others after the commit. The data of dropped or
+//! rewritten tables and indexes is marked for deletion in the same transaction and deleted after the commit.
 
 pub(crate) mod alter;
 mod alter_column;

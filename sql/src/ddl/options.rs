@@ -1,8 +1,9 @@
 //! Storage parameters: their definitions, validation and stored form.
 //!
-//! PostgreSQL's parameters control page fill and vacuuming. They are validated, stored and shown, since dumps
-//! and tools set them, but have no effect: Pontoon has neither. `replicas`, `placement`, `leaders` and
-//! `retention` form a placement rule ([`crate::catalog::placement`]).
+//! PostgreSQL's parameters mostly control page fill and vacuuming, and have no effect in Pontoon. They are
+//! validated, and for tables stored and shown, since dumps and tools set them. Pontoon's own form a table's
+//! *placement rule* ([`crate::catalog::placement`]): `replicas` (how many), `placement` (on which nodes),
+//! `leaders` (preferred nodes for raft leaders) and `retention` (how long old row versions are kept).
 
 use pontoon_kv::cluster::{Constraint, RETENTION_MIN_MS};
 use pontoon_kv::placement::unsatisfiable_reason;
@@ -14,7 +15,7 @@ use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::StorageOption;
 use crate::settings::variables::parse_bool;
 
-/// The values that a parameter takes.
+/// The values that a parameter takes. Pairs are inclusive bounds.
 #[derive(Clone, Copy)]
 enum Kind {
     Boolean,
@@ -23,7 +24,7 @@ enum Kind {
     OnOffAuto,
     /// An odd number: an even count tolerates no more failures than the odd one below it.
     Replicas,
-    /// `region=eu,zone=a`.
+    /// A selection of nodes by their locality, such as `region=eu,zone=a`.
     Locality,
     /// `7 days`.
     Interval,
@@ -212,7 +213,8 @@ pub(crate) fn check_index(options: &[StorageOption]) -> Result<(), SqlError> {
     check(options, INDEX_PARAMETERS)
 }
 
-/// The stored options `kept` (`name=value`) with those in `set` added or replaced.
+/// The stored options `kept` (`name=value`) with those in `set` added or replaced. TOAST options are not
+/// stored.
 fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
     let mut kept = without(kept, set);
     let set = set.iter().filter(|option| !option.name.starts_with(TOAST));
@@ -223,7 +225,7 @@ fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
     kept
 }
 
-/// `kept` without those of these names.
+/// The stored options `kept` (`name=value`) except those named in `names`.
 fn without(kept: &[String], names: &[StorageOption]) -> Vec<String> {
     let stays = |option: &&String| {
         let name = option.split_once('=').map_or("", |(name, _)| name);
@@ -232,7 +234,7 @@ fn without(kept: &[String], names: &[StorageOption]) -> Vec<String> {
     kept.iter().filter(stays).cloned().collect()
 }
 
-/// The error for a relation that can have no parameters here.
+/// The error for `action` ("SET" or "RESET") on a view or sequence, which has no parameters in Pontoon.
 fn optionless(relation: &Relation, action: &str) -> SqlError {
     if let Relation::View(_) = relation {
         return SqlError::unsupported("an option of a view");

@@ -17,7 +17,8 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
 impl Ddl {
-    /// Rejects a change that would invalidate the stored text of a view.
+    /// Fails if a view uses the relation: views are stored as text, which would keep the old name. `what`
+    /// describes the change in the message, such as "a new name".
     fn check_no_views(&self, oid: Oid, name: &str, what: &str) -> Result<(), SqlError> {
         match self.dependent_views(oid).first() {
             None => Ok(()),

@@ -32,6 +32,7 @@ impl Ddl {
             .collect();
         new.storage = storage_in(new.schema, self.new_oid().await?);
         for column in &mut new.columns {
+            // Every new row stores all columns, so none needs the value for rows older than ADD COLUMN.
             column.missing = None;
         }
         let sql = format!(
@@ -57,7 +58,7 @@ impl Ddl {
             }
             exec::insert_in_batches(&new, rows, &context).await?;
         }
-        // The entries of deferrable indexes are written, but not yet checked for duplicates.
+        // The inserts do not check deferrable indexes for duplicates; a backfill does.
         for index in new.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
             exec::backfill_index(&new, index, &context).await?;
         }

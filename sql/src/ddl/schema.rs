@@ -72,7 +72,8 @@ impl Ddl {
             .ok_or_else(|| SqlError::new(SqlState::INVALID_SCHEMA_NAME, missing()))
     }
 
-    /// OWNER TO: there is one role, which also owns every database.
+    /// OWNER TO only checks the names, since there is one role. That role owns every database, so
+    /// `pg_database_owner` means it too.
     pub(crate) fn schema_owner(&self, name: &Ident, role: &str) -> Result<&'static str, SqlError> {
         if role != "pg_database_owner" {
             check_owner(role)?;

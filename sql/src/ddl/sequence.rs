@@ -17,6 +17,7 @@ fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
+/// The minimum and maximum of a sequence's type.
 fn limits(ty: Oid) -> Result<(i64, i64), SqlError> {
     match ty {
         Oid::INT2 => Ok((i64::from(i16::MIN), i64::from(i16::MAX))),
@@ -75,7 +76,8 @@ fn apply(
     Ok(())
 }
 
-/// The part of [`apply`] for the type, the increment and the bounds.
+/// The part of [`apply`] for the type, the increment and the bounds. A bound of `Some(None)` is NO MINVALUE
+/// or NO MAXVALUE.
 fn apply_bounds(
     sequence: &mut SequenceDesc,
     options: &SequenceOptions,
@@ -83,10 +85,10 @@ fn apply_bounds(
     scope: &dyn UserTypes,
 ) -> Result<(), SqlError> {
     let old_limits = limits(sequence.ty)?;
-    let mut new_type = false;
+    let mut type_changed = false;
     if let Some(ty) = &options.ty {
         let ty = resolve_type(ty, scope)?.oid;
-        new_type = ty != sequence.ty;
+        type_changed = ty != sequence.ty;
         sequence.ty = ty;
     }
     let (type_min, type_max) = limits(sequence.ty)?;
@@ -103,14 +105,14 @@ fn apply_bounds(
         Some(Some(max)) => sequence.max = max,
         Some(None) => sequence.max = default_max,
         None if is_new => sequence.max = default_max,
-        None if new_type && sequence.max == old_limits.1 => sequence.max = type_max,
+        None if type_changed && sequence.max == old_limits.1 => sequence.max = type_max,
         None => {}
     }
     match options.min {
         Some(Some(min)) => sequence.min = min,
         Some(None) => sequence.min = default_min,
         None if is_new => sequence.min = default_min,
-        None if new_type && sequence.min == old_limits.0 => sequence.min = type_min,
+        None if type_changed && sequence.min == old_limits.0 => sequence.min = type_min,
         None => {}
     }
     let type_name = crate::types::format_type(crate::types::PgType::new(sequence.ty), scope);
@@ -230,7 +232,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// OWNED BY table.column.
+    /// Resolves OWNED BY table.column to the table's OID and the column's position. `None` is OWNED BY NONE.
     fn owner_column(&self, name: Option<&Name>) -> Result<Option<(Oid, usize)>, SqlError> {
         let Some(name) = name else { return Ok(None) };
         let mut table = name.clone();
@@ -276,8 +278,8 @@ impl Ddl {
         Ok(TAG)
     }
 
-    /// Alters a sequence. Its counter moves to a new storage id within the transaction, which invalidates
-    /// blocks of values reserved under the old options.
+    /// Alters a sequence. Its counter moves to a new storage id, the id in the counter's key. Nodes cache
+    /// blocks of values by that id, so blocks reserved under the old options are no longer used.
     pub(crate) async fn change_sequence(
         &mut self,
         oid: Oid,
@@ -324,7 +326,7 @@ impl Ddl {
         self.move_sequence(new, position).await
     }
 
-    /// Assigns a sequence a new storage id, with its counter at `position`.
+    /// Writes a sequence under a new storage id, with its counter (`last_value`, `is_called`) at `position`.
     pub(crate) async fn move_sequence(
         &mut self,
         mut sequence: SequenceDesc,
