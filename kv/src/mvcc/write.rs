@@ -1,4 +1,7 @@
 //! Staging of new versions: what applying a commit writes to the engine.
+//!
+//! [`Space::Kv`] holds the newest version of each key, and [`Space::History`] the older ones. A tombstone
+//! also gets a GC marker in the history, by which garbage collection finds it.
 
 use std::collections::BTreeMap;
 
@@ -34,9 +37,10 @@ pub enum Replaced {
 }
 
 impl Replaced {
-    /// Longer versions are looked up: that costs less than to replicate them.
+    /// Each replica looks up a longer version, which costs less than sending it in the command.
     const BYTES_MAX: usize = 1_024;
-    /// So are those of commands with more rows: a batched [`Lookup`] finds them in a few passes.
+    /// A command with more rows carries no replaced versions: a batched [`Lookup`] finds them in a few
+    /// passes.
     const ROWS_MAX: usize = 64;
 
     /// Describes `stored`, the newest version, for a command that writes `rows` rows. A tombstone is always
@@ -56,13 +60,13 @@ impl Replaced {
     }
 }
 
-/// Adds a new version to `batch`, moving the one it replaces to `history`. `versions` looks up what is in
+/// Adds a new version to `batch`, moving the one it replaces to the history. `versions` looks up what is in
 /// [`Space::Kv`].
 ///
 /// `staged` holds the keys written by `batch` before, whose newest version is not in the engine
 /// yet; `None` when no key is written twice.
 ///
-/// If a key is too long for `history` ([`has_history`]), the replaced version is dropped and a tombstone is
+/// If a key is too long for the history ([`has_history`]), the replaced version is dropped and a tombstone is
 /// never collected.
 ///
 /// Invariant: versions of a key are written in the order of their timestamps.
@@ -101,18 +105,18 @@ pub fn stage(
             "Invariant: a new version is newer than the one it replaces"
         );
         if has_history {
-            // This replaces the mark of a tombstone by the tombstone itself.
+            // If `old` is a tombstone, this overwrites its GC marker, which has the same key.
             batch.put(Space::History, history_key(&write.key, header.commit), old);
         }
     }
     if new.tombstone && has_history {
-        let mut mark = Vec::with_capacity(crate::mvcc::HEADER_LEN);
+        let mut gc_marker = Vec::with_capacity(crate::mvcc::HEADER_LEN);
         Header {
             is_gc_marker: true,
             ..new
         }
-        .put(&mut mark);
-        batch.put(Space::History, history_key(&write.key, new.commit), mark);
+        .put(&mut gc_marker);
+        batch.put(Space::History, history_key(&write.key, new.commit), gc_marker);
     }
     batch.put(Space::Kv, write.key.clone(), write.stored.clone());
     if let Some(staged) = staged {

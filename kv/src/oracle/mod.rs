@@ -4,19 +4,19 @@
 //! ```text
 //!           issued            window: may be issued       replicated bound
 //!  -----|xxxxxxxxxxxxxxxxx|------------------------------|----------------->
-//!                       next                           limit
+//!                       last                           limit
 //! ```
 //!
-//! The leader of range 1 issues timestamps. It checks its leadership after each request arrives and takes the
-//! next value from an atomic, without a task switch or lock. A new leader first applies all entries of
-//! earlier terms, so it knows the highest bound and starts above it.
+//! The leader of range 1, the system range, issues timestamps. It checks its leadership after each request
+//! arrives and takes the next value from an atomic, without a task switch or lock. A new leader first applies
+//! all entries of earlier terms, so it knows the highest bound and starts above it.
 //!
 //! Invariant: a timestamp is handed out only below a replicated bound.
 //! Invariant: a leader begins at or above every bound of earlier leaders.
 //!
-//! Commits that change the catalog take their timestamps from [`TimestampSource::for_catalog_change`], and every
-//! timestamp comes with that of the last such commit. A node thus learns from its next timestamp
-//! whether its cached catalog is current, without an extra request.
+//! Commits that change the catalog take their timestamps from [`TimestampSource::for_catalog_change`], and
+//! every timestamp comes with the timestamp of the last such commit. A node thus learns from its next
+//! timestamp whether its cached catalog is current, without an extra request.
 //!
 //! Invariant: every timestamp above a catalog change reports that commit or a later one.
 
@@ -36,7 +36,8 @@ use crate::timestamp::Timestamp;
 pub struct OracleReading {
     /// The timestamp.
     pub at: Timestamp,
-    /// No catalog change lies after this timestamp and at or below [`Self::at`].
+    /// An upper bound on the timestamp of the last catalog change up to [`Self::at`]; [`Timestamp::MAX`] if
+    /// unknown.
     pub catalog_changed_at: Timestamp,
 }
 

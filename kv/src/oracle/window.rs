@@ -1,4 +1,6 @@
-//! [`Window`]: the timestamps that this leader may issue.
+//! [`Window`]: the timestamps that the oracle, the leader of the system range, may issue. They lie below a
+//! bound that it has replicated, so that its successor can start above them. The window also tracks the
+//! timestamp of the last catalog change, which it reports with each new timestamp.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -33,8 +35,8 @@ pub struct Window {
 impl Window {
     /// The next timestamp, at or above the wall clock, if `term` has a window with room.
     ///
-    /// Ordering: sequentially consistent. If a reader sees no latch after taking its timestamp, any later
-    /// latch holder gets a later timestamp.
+    /// Ordering: sequentially consistent. A commit latches its keys before it takes its timestamp, so if a
+    /// reader takes a timestamp and then finds a key unlatched, later commits of that key get a higher one.
     pub fn take(&self, term: u64, wall_ms: u64) -> Option<OracleReading> {
         self.take_block(term, wall_ms, 1)
     }
@@ -89,12 +91,12 @@ impl Window {
     }
 
     /// The bound that a refill should replicate: one window above the last timestamp and the wall clock, and
-    /// above every bound of earlier leaders.
+    /// above `replicated`, the highest bound so far.
     pub fn next_bound(&self, wall_ms: u64, replicated: u64) -> u64 {
         let wall = Timestamp::from_millis(wall_ms).0;
         let base = self.last.load(Ordering::SeqCst).max(wall);
         let bound = base.saturating_add(Timestamp::from_millis(WINDOW_MS).0);
-        // A clock far behind: a fresh leader begins above the old bound and needs room there.
+        // A new leader begins above the old bound, and needs room there even if its clock is far behind.
         bound.max(replicated.saturating_add(Timestamp::from_millis(WINDOW_MS / 2).0))
     }
 
@@ -134,7 +136,7 @@ impl Window {
 
 #[cfg(test)]
 impl Window {
-    /// Verifies the invariants.
+    /// Verifies the invariants; `replicated` is the highest replicated bound, if known.
     pub(crate) fn check(&self, replicated: Option<u64>) -> Result<(), Violation> {
         let limit = self.limit.load(Ordering::SeqCst);
         ensure(

@@ -33,7 +33,8 @@ impl Plan<'_> {
         planned
     }
 
-    /// A step that evens out the replica or leader counts.
+    /// A step that evens out the replica or leader counts, and its reason. A replica move only adds the new
+    /// replica here; repair removes the surplus one in a later round.
     pub(super) fn even_out_counts(
         &self,
         range: &RangeReport,
@@ -63,7 +64,8 @@ impl Plan<'_> {
         let to = self.successor(range, &self.leader_candidates(range))?;
         let successor = self.node_state(range, to)?;
         let excess = leader.leaders.checked_sub(successor.leaders)?;
-        // Within the tolerance for load, move a leader only if load does not become less even.
+        // Load-based rebalancing may create a difference of `LEADER_IMBALANCE_MAX`. Reduce that one only if
+        // load does not become less even.
         let keeps_load_even = leader.requests.saturating_sub(successor.requests) >= range.requests;
         let uneven = excess > LEADER_IMBALANCE_MAX
             || excess == LEADER_IMBALANCE_MAX && (keeps_load_even || range.requests == 0);

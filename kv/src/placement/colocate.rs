@@ -50,7 +50,7 @@ impl Colocation {
         operator::next_step(plan, range, self.replica_move).map(|what| (what, REASON))
     }
 
-    /// The moving range, if neither range needs repair.
+    /// The moving range, if both ranges are in `healthy`, the ranges that need no repair.
     pub(super) fn ready<'r>(&self, healthy: &[&'r RangeReport]) -> Option<&'r RangeReport> {
         let find = |range_id| {
             healthy
@@ -62,7 +62,8 @@ impl Colocation {
     }
 }
 
-/// The pair that is closest to being colocated, among those that can be.
+/// The pair that is closest to being colocated, among those that can be. Skips ranges whose size is unknown,
+/// which is reported as 0.
 pub(super) fn next(
     plan: &Plan<'_>,
     planner_input: &PlannerInput,
@@ -81,11 +82,12 @@ pub(super) fn next(
     found.next()
 }
 
-/// How many nodes hold only one of the two.
+/// How many nodes hold a replica of only one of the two ranges.
 fn distance((left, right): &Pair<'_>) -> usize {
     nodes(left).symmetric_difference(&nodes(right)).count()
 }
 
+/// The range of the pair that moves, and its next replica move; `None` if the pair cannot be colocated.
 fn colocation_step(
     plan: &Plan<'_>,
     planner_input: &PlannerInput,

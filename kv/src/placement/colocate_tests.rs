@@ -10,12 +10,13 @@ use crate::cluster::{ChangeKind, Rule, Rules};
 use crate::keys;
 use crate::placement::{PlacementConfig, plan};
 
-/// A range's nodes, size in bytes and requests per second.
+/// A range's nodes (leader first), size in bytes and requests per second.
 type Shape = (Vec<u64>, u64, u64);
 
 const MIB: u64 = 1 << 20;
 
 impl Model {
+    /// A cluster with these user ranges, whose bounds are old enough for a merge. Their ids start at 2.
     fn small(nodes: u64, shapes: &[Shape]) -> Self {
         let ranges: Vec<_> = shapes.iter().map(|(on, ..)| on.clone()).collect();
         let mut model = Self::of(nodes, &ranges);
@@ -214,7 +215,8 @@ fn ranges_of_one_table_with_a_rule_come_together() {
     assert_eq!(model.planner_input.ranges[1].leader.place.node.0, 4);
 }
 
-/// Here colocation takes over each learner that rebalancing adds, so rebalancing alone never ends.
+/// Here each learner that rebalancing adds is on a node of a neighbour, so colocation completes the move, and
+/// removes another replica than rebalancing intends. The counts stay uneven until the ranges merge.
 #[test]
 fn rebalancing_does_not_starve_merges() {
     let shapes = [
@@ -238,6 +240,7 @@ fn shape(nodes: u64) -> impl Strategy<Value = Shape> {
     (on, bytes, requests)
 }
 
+/// A node count, and ranges on those nodes.
 fn shapes() -> impl Strategy<Value = (u64, Vec<Shape>)> {
     (4..8_u64).prop_flat_map(|nodes| (Just(nodes), prop::collection::vec(shape(nodes), 6..40)))
 }

@@ -8,7 +8,8 @@ use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::plan::{Members, Plan, has_caught_up};
 
 impl Plan<'_> {
-    /// Promotes learners, and removes misplaced or surplus voters. The leader is never removed:
+    /// The next step towards `target` voters, and its reason: promotes learners, and removes surplus voters
+    /// and misplaced ones (lost, or on a node that may no longer hold them). The leader is never removed:
     /// leadership is transferred first.
     pub(super) fn change_voters(
         &self,

@@ -12,9 +12,10 @@ use crate::placement::hypothetical::voter;
 use crate::placement::plan::Plan;
 use crate::range::SYSTEM_RANGE;
 
-/// The count of recent requests needed to move a leader; it corresponds to 35 per second.
+/// The request count that a node needs to gain the leadership. Counts halve every 10 seconds, so this
+/// corresponds to 35 requests per second.
 const REQUESTS_TO_MOVE: u64 = 500;
-/// The count needed to keep it there. Counts halve every 10 seconds.
+/// The request count that a node needs to keep the leadership.
 const REQUESTS_TO_STAY: u64 = 100;
 
 const REASON: &str = "that node sends most of its requests";

@@ -1,9 +1,11 @@
 //! Decides how a range reacts to full disks on its members' nodes.
 //!
-//! A follower cannot reject individual entries, so the leader rejects row writes on its behalf. The
-//! follower then keeps its disk reserve and does not lag, and `DROP` frees its space as on a single
-//! node. A range continues without a full voter only if another node can replace it, or its reserve
-//! is exhausted.
+//! A disk is *full* when only its reserve is left, the space set aside for compactions and for commits that
+//! free space. It is *exhausted* when the reserve is used up too.
+//!
+//! A follower cannot reject individual entries, so the leader rejects row writes on its behalf. The follower
+//! then keeps its disk reserve and does not lag, and `DROP` frees its space as on a single node. A range
+//! continues without a full voter only if another node can replace it, or its reserve is exhausted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +16,8 @@ use crate::cluster::{NodeState, NodeStatus, View};
 
 /// A node counts as full for this long after it reports a full disk. It sends two such notices per second.
 pub(super) const FULL_FOR: Duration = Duration::from_secs(3);
-/// A node is avoided for this long after a notice: returning replicas would fill it again.
+/// For this long after a notice, a node gets replicas only as a last resort: moving them back would fill its
+/// disk again.
 pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(600);
 
 /// A node's last full-disk notice.
@@ -78,6 +81,7 @@ impl FullDisks {
         statuses.find(|status| status.row.place.node == node)
     }
 
+    /// Whether the live voters for which `counts` holds are a majority of each set.
     fn has_majority(&self, configs: &[Vec<NodeId>], counts: impl Fn(NodeId) -> bool) -> bool {
         let is_alive = |node| self.status(node).is_some_and(|status| status.alive);
         configs.iter().all(|voters| {
@@ -145,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_voter_stops_rows_unless_it_is_replaced_or_exhausted() {
+    fn a_full_voter_blocks_writes_unless_it_is_replaceable_or_exhausted() {
         for nodes in ["...", "l..", "...f"] {
             assert_eq!(decide(nodes), (None, vec![]), "{nodes}");
         }

@@ -79,6 +79,7 @@ pub(super) fn keeps_members(plan: &Plan<'_>, range: RangeReport) -> bool {
     plan.repair_members(&range).is_none()
 }
 
+/// A replica location on `node`, with a placeholder for the store id.
 pub(super) fn place(node: NodeId) -> Place {
     Place {
         node,

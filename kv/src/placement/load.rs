@@ -4,11 +4,11 @@
 //! much less loaded node. If there is none, a replica moves to such a node first, and leadership
 //! follows once it is a voter. A replica is moved only if leadership would follow.
 //!
-//! Invariant: replica counts end as even as they were, and leader counts within [`LEADER_IMBALANCE_MAX`].
-//! If a move would unbalance them, a less loaded range moves the other way. So rebalancing
-//! converges: each step removes a fraction of the load difference, and [`super::balance`] undoes
-//! none. A preparatory move, which only lowers a node's replica count, changes no load; it starts
-//! when nothing else is moving, so a step that changes load follows it.
+//! Invariant: replica counts end as even as they were, and leader counts within [`LEADER_IMBALANCE_MAX`]. If
+//! a move would unbalance them, a less loaded range moves the other way. So rebalancing converges: each step
+//! removes a fraction of the load difference, and [`super::balance`] undoes none. A preparatory move, which
+//! only lowers a node's replica count, changes no load; it starts only when nothing else is moving, so the
+//! room that it makes goes to a move that does.
 //!
 //! `stable` names the ranges that may be moved: they need no repair, and are neither pinned nor changing.
 //!
@@ -57,8 +57,8 @@ impl NodeLoad {
         (excess > LOAD_MIN && excess > self.requests / 3).then_some(excess)
     }
 
-    /// Half the average load of the node's ranges. A smaller move counts only if it is a large
-    /// share of the imbalance; that test alone would never pass with many small ranges.
+    /// Half the average load of the ranges that the node leads. A move is worthwhile if it shifts more load
+    /// than this, or a fixed share of the imbalance. With many small ranges, no move would reach that share.
     fn small_move_threshold(self) -> u64 {
         self.requests / (self.ranges.max(1) as u64) / 2
     }
@@ -83,11 +83,12 @@ impl NodeLoad {
     }
 }
 
-/// The target of a leadership transfer and, if needed, a transfer in the opposite direction.
+/// The target of a leadership transfer and, if needed, the range and target of a transfer in the opposite
+/// direction.
 type LoadMove<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 
 impl<'a> Plan<'a> {
-    /// Plans leadership transfers to much less loaded nodes. `stable` is sorted by load.
+    /// Plans leadership transfers to much less loaded nodes. `stable` is sorted by ascending load.
     pub(super) fn spread_leaders<'r>(&mut self, stable: &[&'r RangeReport]) -> Vec<Planned<'r>> {
         let mut remaining = stable.to_vec();
         let mut planned: Vec<Planned<'r>> = Vec::new();
@@ -162,7 +163,8 @@ impl<'a> Plan<'a> {
         improves(range.requests).then_some(None)
     }
 
-    /// A range led by `other` that can swap leaders with `range`, if that improves load balance.
+    /// A range led by `other` that can swap leaders with `range`, if that improves load balance, and its
+    /// replica on the node `leader`.
     fn swap_candidate<'r>(
         &self,
         range: &RangeReport,
@@ -346,7 +348,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// [`Self::displaced_node`], if the node would lead the range then.
+    /// [`Self::displaced_node`], if `node` would lead the range after the move.
     fn displaced_by_leader(
         &self,
         range: &RangeReport,

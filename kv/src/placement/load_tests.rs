@@ -102,7 +102,8 @@ fn idle_replicas_make_room_for_busy_ones() {
     );
 }
 
-/// Two nodes need a preparatory move, and each is the best target for the other's replica.
+/// Two nodes must each give up a replica before they can take a busy one, and each is the best target for the
+/// other's replica.
 #[test]
 fn moves_that_make_room_do_not_take_it_from_each_other() {
     let shapes = [
@@ -230,7 +231,8 @@ fn leaders_do_not_change_places_for_noise() {
     assert!(steps <= 6, "{steps} steps");
 }
 
-/// A rule confines the idle ranges to their nodes, so count-based rebalancing would undo a move there.
+/// A rule confines the idle ranges to their nodes, so count-based rebalancing would undo the move of a busy
+/// range to those nodes.
 #[test]
 fn load_stays_where_nothing_can_make_room() {
     let hot = (0..6).map(|_| (vec![1, 2, 3], 5_000));
@@ -284,6 +286,7 @@ fn shape(nodes: u64) -> impl Strategy<Value = Shape> {
     (prop::sample::subsequence(all, 3).prop_shuffle(), load)
 }
 
+/// A node count, and ranges on those nodes.
 fn shapes() -> impl Strategy<Value = (u64, Vec<Shape>)> {
     (4..9_u64).prop_flat_map(|nodes| (Just(nodes), prop::collection::vec(shape(nodes), 8..60)))
 }

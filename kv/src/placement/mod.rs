@@ -1,5 +1,5 @@
-//! Replica placement: a pure function from the coordinator's view of the cluster to the next range
-//! changes.
+//! Replica placement: a pure function from the cluster state to the next range changes. The coordinator,
+//! which runs on the leader of range 1 (the system range), calls it once per round.
 //!
 //! ```text
 //! PlannerInput --plan--> Steps, at most one per range     executed by the leaders
@@ -14,9 +14,12 @@
 //! being decommissioned.
 //!
 //! Repairs come first. Then the planner moves leaders to their request sources (`follow_workload`), equalizes
-//! replica and leader counts (`balance`), spreads load (`load`), and colocates small neighbours
-//! (`colocate`). Each of these runs only if the earlier ones have nothing to do. Beside them, one
-//! colocated pair is merged per round (`merge`).
+//! replica and leader counts (`balance`), spreads load (`load`), and colocates small neighbours (`colocate`).
+//! Each of these runs only if the earlier ones have nothing to do. Beside them, one colocated pair is merged
+//! per round (`merge`).
+//!
+//! The module also validates operator requests (`operator`), explains violated rules (`unmet`), and decides
+//! how a range reacts to full disks (`full`).
 //!
 //! By design, a range never reduces its voter count because nodes have died; it waits for
 //! replacements. Only range 1 shrinks from five voters to three.

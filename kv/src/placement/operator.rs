@@ -147,7 +147,7 @@ fn merge_objection(
             "SPLIT AT has pinned the start of range {right}; run UNSPLIT first"
         ));
     }
-    // A merged range takes the higher safe point.
+    // A merged range takes the higher safe point, which would cut the longer retention short.
     let retention = |span| {
         planner_input
             .rules
@@ -193,6 +193,7 @@ fn ineligibility(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
     }
 }
 
+/// The objection that `node` has no voter of the range.
 fn not_a_voter(range: &RangeReport, node: NodeId) -> String {
     let number = range.descriptor.range;
     let voters: BTreeSet<_> = range.membership.voters();

@@ -8,6 +8,7 @@ use crate::cluster::{ChangeKind, NodeState, OperatorAction, RangeReport};
 use crate::placement::tests::Model;
 use crate::placement::{PlacementConfig, is_fulfilled, objection, plan};
 
+/// The reason to reject the request; empty if it is valid.
 fn objection_to(model: &Model, range: &RangeReport, what: OperatorAction) -> String {
     let placement_config = PlacementConfig::default();
     objection(&model.planner_input, &placement_config, range, &what).unwrap_or_default()
@@ -27,7 +28,7 @@ fn range_on(model: &Model, from: u64, to: u64) -> usize {
 
 #[test]
 fn a_replica_goes_where_it_is_wanted_and_stays() {
-    for leads in [false, true] {
+    for moves_leader in [false, true] {
         let mut model = Model::new(4, 8);
         model.settle();
         // Move from the node with the fewest replicas to the one with the most, to trigger rebalancing.
@@ -38,10 +39,10 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
         assert_ne!(from, to);
         let at = range_on(&model, *from, *to);
         let range = &mut model.planner_input.ranges[at];
-        let led = range.leader.place.node == NodeId(*from);
-        if led != leads {
+        let source_leads = range.leader.place.node == NodeId(*from);
+        if source_leads != moves_leader {
             let mut members = range.membership.members.iter();
-            let other = members.find(|(_, place)| (place.node == NodeId(*from)) == leads);
+            let other = members.find(|(_, place)| (place.node == NodeId(*from)) == moves_leader);
             let (replica, place) = other.unwrap();
             (range.leader.replica, range.leader.place) = (*replica, *place);
         }
@@ -64,7 +65,7 @@ fn a_replica_goes_where_it_is_wanted_and_stays() {
         let range = &model.planner_input.ranges[at];
         assert!(is_fulfilled(range, (from, to)), "{range:?}");
         assert_eq!(range.membership.voters().len(), 3);
-        // Other ranges have made up for it.
+        // Moves of other ranges have evened out the replica counts.
         let replicas: Vec<_> = model.counts().values().map(|(n, _)| *n).collect();
         let (least, most) = (replicas.iter().min(), replicas.iter().max());
         assert!(most.unwrap() - least.unwrap() <= 2, "{replicas:?}");

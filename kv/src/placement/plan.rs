@@ -27,7 +27,7 @@ const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(1_500);
 pub struct PlacementConfig {
     /// The default replication factor.
     pub replicas: usize,
-    /// The replication factor of range 1.
+    /// The replication factor of range 1, the system range.
     pub system_replicas: usize,
     /// A node's replicas are replaced after this long without a heartbeat.
     pub dead_after: Duration,
@@ -63,7 +63,7 @@ pub struct PlannerInput {
     pub ranges: Vec<RangeReport>,
     /// Ranges that are being changed.
     pub changing: BTreeSet<u64>,
-    /// Members that their nodes have removed permanently.
+    /// Replicas, with their range ids, that are still members although their nodes have deleted them.
     pub lost: BTreeSet<(u64, ReplicaId)>,
     /// Nodes that have reported a full disk, and how long ago.
     pub were_full: BTreeMap<NodeId, Duration>,
@@ -134,7 +134,7 @@ pub(super) struct PlannedNode<'a> {
 pub(super) struct Plan<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
-    /// Members that their nodes have removed permanently, by range.
+    /// [`PlannerInput::lost`].
     lost: &'a BTreeSet<(u64, ReplicaId)>,
     pub(super) node_states: BTreeMap<NodeId, PlannedNode<'a>>,
 }
@@ -312,8 +312,8 @@ impl<'a> Plan<'a> {
             lost: &planner_input.lost,
             node_states: planner_input.nodes.iter().map(node_state).collect(),
         };
-        // Range 1 is not counted: it is small, and ranges led on the oracle's node get timestamps
-        // faster.
+        // Range 1 is not counted: it is small, and counting it would push other leaders off its leader's
+        // node, where they get timestamps from the oracle without a round trip.
         let counted = planner_input.ranges.iter();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
             for place in range.membership.members.values() {
@@ -322,10 +322,10 @@ impl<'a> Plan<'a> {
                 }
             }
             if let Some(node_state) = plan.node_states.get_mut(&range.leader.place.node) {
-                let moves = planner_input
+                let is_in_transfer = planner_input
                     .next_leaders
                     .contains_key(&range.descriptor.range);
-                node_state.leaders += usize::from(!moves);
+                node_state.leaders += usize::from(!is_in_transfer);
                 node_state.requests += range.requests;
             }
         }
@@ -416,7 +416,7 @@ impl<'a> Plan<'a> {
         colocation: Option<&Colocation>,
     ) -> Vec<Planned<'r>> {
         let merge = merge::next(pairs, healthy);
-        let stays = |range: &RangeReport| {
+        let is_exempt = |range: &RangeReport| {
             let number = range.descriptor.range;
             let merges = merge.is_some_and(|(left, right)| {
                 [left, right]
@@ -424,10 +424,10 @@ impl<'a> Plan<'a> {
                     .any(|side| side.descriptor.range == number)
             });
             let is_colocating = colocation.is_some_and(|colocation| colocation.involves(range));
-            let moves = planner_input.next_leaders.contains_key(&number);
-            planner_input.pinned_ranges.contains(&number) || merges || is_colocating || moves
+            let is_in_transfer = planner_input.next_leaders.contains_key(&number);
+            planner_input.pinned_ranges.contains(&number) || merges || is_colocating || is_in_transfer
         };
-        let stable = healthy.iter().filter(|range| !stays(range)).copied();
+        let stable = healthy.iter().filter(|range| !is_exempt(range)).copied();
         let mut stable: Vec<&RangeReport> = stable.collect();
         // Least loaded first, because requests stall during a leadership transfer.
         stable.sort_by_key(|range| range.requests);
@@ -441,8 +441,8 @@ impl<'a> Plan<'a> {
         if planned.is_empty() {
             planned = self.spread_replicas(planner_input, &stable);
         }
-        // A merge must not wait for rebalancing. Colocation takes over a learner that brings neighbours
-        // closer, which may leave the counts uneven; only the merge keeps that from repeating.
+        // A merge must not wait for rebalancing. If rebalancing adds a learner on a neighbour's node,
+        // colocation completes the move and may leave the counts uneven; this repeats until the pair merges.
         if let Some((left, right)) = merge {
             let what = ChangeKind::Merge(right.descriptor.range);
             planned.insert(0, (left, what, "two small ranges are merged"));
@@ -585,9 +585,9 @@ impl<'a> Plan<'a> {
         members.keys().any(is_lost).then_some(*node)
     }
 
-    /// The voter to remove: preferably a misplaced one or one that is down, then the one that adds
-    /// least locality diversity, on the node with most replicas. Spares those in `new` and, if possible, the
-    /// only voter that matches the leader preference.
+    /// The voter to remove: preferably one that must be replaced or is down, then the one that adds least
+    /// locality diversity, on the node with most replicas. Spares those in `new` and, if possible, the only
+    /// voter that matches the leader preference.
     pub(super) fn surplus(
         &self,
         range: &RangeReport,
@@ -612,12 +612,12 @@ impl<'a> Plan<'a> {
                 let to_replace = self.needs_replacement(range, **replica);
                 let replica_count = node_state.map_or(usize::MAX, |node_state| node_state.replicas);
                 let follows = **replica != range.leader.replica;
-                let is_preferred_voter = self.is_only_preferred_voter(range, voters, **replica);
+                let is_only_preferred = self.is_only_preferred_voter(range, voters, **replica);
                 let is_down = node_state.is_none_or(|node_state| !node_state.status.alive);
                 (
                     to_replace,
                     is_down,
-                    !is_preferred_voter,
+                    !is_only_preferred,
                     shared_tiers(**replica),
                     replica_count,
                     follows,

@@ -44,7 +44,7 @@ impl Model {
         model
     }
 
-    fn set(&mut self, rules: impl IntoIterator<Item = (u32, Rule)>) {
+    fn set_rules(&mut self, rules: impl IntoIterator<Item = (u32, Rule)>) {
         self.planner_input.rules = rules.into_iter().collect();
     }
 
@@ -56,7 +56,7 @@ impl Model {
         range.unwrap_or_else(|| panic!("{:#?}", self.planner_input.ranges))
     }
 
-    /// The nodes that hold its replicas, and the one that leads.
+    /// The nodes that hold the table's replicas, and the one that leads.
     fn nodes(&self, table: u32) -> (Vec<u64>, u64) {
         let range = self.range(table);
         let voters = range.membership.voters();
@@ -91,8 +91,8 @@ impl Model {
     }
 }
 
-/// Three nodes in one region, three in another, each in a zone of its own.
-const SIX: &[(&str, &str)] = &[
+/// The region and zone of nodes 1 to 6.
+const SIX_NODES: &[(&str, &str)] = &[
     ("us", "a"),
     ("us", "b"),
     ("us", "c"),
@@ -156,9 +156,9 @@ fn adjacent_equal_rules_have_no_boundary() {
 
 #[test]
 fn a_table_moves_to_its_region_with_its_leader() {
-    let mut model = Model::with_localities(SIX);
+    let mut model = Model::with_localities(SIX_NODES);
     let rule = constrained_rule(None, "region=eu");
-    model.set([(TABLE, rule.clone())]);
+    model.set_rules([(TABLE, rule.clone())]);
     assert!(model.unmet(TABLE, &rule).is_some());
     model.settle();
     let (nodes, leader) = model.nodes(TABLE);
@@ -167,7 +167,7 @@ fn a_table_moves_to_its_region_with_its_leader() {
     assert_eq!(model.unmet(TABLE, &rule), None);
     // It also moves to the other region, which replaces every voter.
     let rule = constrained_rule(None, "region=us");
-    model.set([(TABLE, rule.clone())]);
+    model.set_rules([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0, [1, 2, 3]);
     assert_eq!(model.unmet(TABLE, &rule), None);
@@ -175,12 +175,12 @@ fn a_table_moves_to_its_region_with_its_leader() {
 
 #[test]
 fn tables_have_their_own_numbers_of_replicas() {
-    let mut model = Model::with_localities(SIX);
+    let mut model = Model::with_localities(SIX_NODES);
     let rule_with = |replicas| Rule {
         replicas: Some(replicas),
         ..Rule::default()
     };
-    model.set([(TABLE, rule_with(1)), (OTHER, rule_with(5))]);
+    model.set_rules([(TABLE, rule_with(1)), (OTHER, rule_with(5))]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0.len(), 1);
     assert_eq!(model.nodes(OTHER).0.len(), 5);
@@ -189,24 +189,24 @@ fn tables_have_their_own_numbers_of_replicas() {
     assert_eq!(three.count(), 3, "before, between and behind them");
     // A single replica follows its constraint.
     let rule = constrained_rule(Some(1), "region=eu,zone=b");
-    model.set([(TABLE, rule.clone()), (OTHER, rule_with(3))]);
+    model.set_rules([(TABLE, rule.clone()), (OTHER, rule_with(3))]);
     model.settle();
     assert_eq!(model.nodes(TABLE), (vec![5], 5));
     assert_eq!(model.nodes(OTHER).0.len(), 3);
     let rule = constrained_rule(Some(1), "region=us,zone=c");
-    model.set([(TABLE, rule.clone())]);
+    model.set_rules([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE), (vec![3], 3));
-    model.set([(TABLE, rule_with(3))]);
+    model.set_rules([(TABLE, rule_with(3))]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0.len(), 3);
 }
 
 #[test]
 fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
-    let mut model = Model::with_localities(&SIX[..3]);
+    let mut model = Model::with_localities(&SIX_NODES[..3]);
     let rule = constrained_rule(None, "region=eu");
-    model.set([(TABLE, rule.clone())]);
+    model.set_rules([(TABLE, rule.clone())]);
     model.settle();
     assert_eq!(model.nodes(TABLE).0, [1, 2, 3]);
     let why = model.unmet(TABLE, &rule).unwrap();
@@ -218,7 +218,7 @@ fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
     let why = stuck(&model.planner_input, &PlacementConfig::default(), range).unwrap();
     assert!(why.contains("no other node of region=eu can"), "{why}");
     // The first of three eligible nodes joins.
-    let mut more = Model::with_localities(SIX)
+    let mut more = Model::with_localities(SIX_NODES)
         .planner_input
         .nodes
         .split_off(3)
@@ -236,7 +236,7 @@ fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
 
 #[test]
 fn leaders_follow_the_leader_preference() {
-    let mut model = Model::with_localities(SIX);
+    let mut model = Model::with_localities(SIX_NODES);
     for (region, zone, leader) in [("eu", "b", 5), ("eu", "c", 6), ("us", "a", 1)] {
         let rule = Rule {
             replicas: Some(1 + u8::from(zone != "c") * 2),
@@ -244,7 +244,7 @@ fn leaders_follow_the_leader_preference() {
             leaders: constraint(&format!("region={region},zone={zone}")),
             retention_ms: None,
         };
-        model.set([(TABLE, rule.clone())]);
+        model.set_rules([(TABLE, rule.clone())]);
         model.settle();
         assert_eq!(model.nodes(TABLE).1, leader);
         assert_eq!(model.unmet(TABLE, &rule), None);
@@ -254,7 +254,7 @@ fn leaders_follow_the_leader_preference() {
         leaders: constraint("region=eu"),
         ..Rule::default()
     };
-    model.set([(TABLE, rule.clone())]);
+    model.set_rules([(TABLE, rule.clone())]);
     model.settle();
     let (nodes, leader) = model.nodes(TABLE);
     assert!(nodes.len() == 3 && leader > 3, "{nodes:?} {leader}");
@@ -272,7 +272,7 @@ fn leaders_follow_the_leader_preference() {
 /// Rebalancing converges under any rules, and does not violate them.
 #[test]
 fn balance_and_rules_agree() {
-    let mut model = Model::with_localities(SIX);
+    let mut model = Model::with_localities(SIX_NODES);
     let tables: BTreeMap<u32, Rule> = (0..40)
         .map(|n| {
             let region = ["eu", "us"][n as usize % 2];
@@ -286,7 +286,7 @@ fn balance_and_rules_agree() {
             (1_000 + n * 2, rule)
         })
         .collect();
-    model.set(tables.clone());
+    model.set_rules(tables.clone());
     model.settle();
     for (table, rule) in &tables {
         // Three nodes of a region cannot hold five replicas.
@@ -300,22 +300,22 @@ fn balance_and_rules_agree() {
     for (table, _) in tables.iter().filter(|(_, rule)| rule.constraint.is_none()) {
         assert!(!model.nodes(*table).0.contains(&5));
     }
-    model.set([]);
+    model.set_rules([]);
     model.settle();
-    assert!(model.votes() == BTreeSet::from([3, 5]), "range 1 has five");
+    assert!(model.voter_counts() == BTreeSet::from([3, 5]), "range 1 has five");
 }
 
 #[test]
 fn ranges_split_at_rule_boundaries_and_merge_once_the_rule_is_removed() {
-    let mut model = Model::with_localities(&SIX[..1]);
+    let mut model = Model::with_localities(&SIX_NODES[..1]);
     let rule = Rule {
         replicas: Some(3),
         ..Rule::default()
     };
-    model.set([(TABLE, rule.clone())]);
+    model.set_rules([(TABLE, rule.clone())]);
     assert_eq!(model.next(), None, "one node has nothing to part for");
-    let mut model = Model::with_localities(&SIX[..3]);
-    model.set([(TABLE, rule)]);
+    let mut model = Model::with_localities(&SIX_NODES[..3]);
+    model.set_rules([(TABLE, rule)]);
     let span = keys::table_span(TABLE);
     assert_eq!(model.next(), Some(ChangeKind::Split(span.start.clone())));
     model.settle();
@@ -335,7 +335,7 @@ fn ranges_split_at_rule_boundaries_and_merge_once_the_rule_is_removed() {
             .insert(range.descriptor.range, age);
     }
     assert_eq!(model.next(), None, "they stay apart");
-    model.set([]);
+    model.set_rules([]);
     assert!(matches!(model.next(), Some(ChangeKind::Merge(_))));
 }
 
@@ -346,7 +346,7 @@ fn an_operator_cannot_merge_ranges_of_different_retention() {
         retention_ms: Some(600_000),
         ..Rule::default()
     };
-    model.set([(TABLE, rule)]);
+    model.set_rules([(TABLE, rule)]);
     model.settle();
     let (ranges, start) = (&model.planner_input.ranges, keys::table_span(TABLE).start);
     let left = ranges

@@ -1,4 +1,5 @@
-//! Applies placement rules in the planner.
+//! Applies placement rules in the planner. A table's rule may set its replication factor, the nodes that may
+//! hold its replicas, the nodes preferred for its leaders, and how long its history is retained.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +44,7 @@ impl<'a> Plan<'a> {
         self.rule(range).is_none_or(|rule| rule.admits(&node.row))
     }
 
-    /// Whether a replica matches its range's leader preference.
+    /// Whether a replica matches its range's leader preference. Without a rule, every replica does.
     fn is_preferred(&self, range: &RangeReport, replica: ReplicaId) -> bool {
         let rule = self.rule(range);
         let prefers = |node_state: &PlannedNode<'_>| {
@@ -113,7 +114,8 @@ impl<'a> Plan<'a> {
         self.successor(range, &good.filter(preferred).collect())
     }
 
-    /// The voters that rebalancing may make the leader: none that is placed worse than the current one.
+    /// The voters that rebalancing may make the leader: only the current leader if its node sends most of the
+    /// requests, else only those that match the leader preference if the current leader does.
     pub(super) fn leader_candidates(&self, range: &RangeReport) -> BTreeSet<ReplicaId> {
         if is_led_by_top_requester(range) {
             return BTreeSet::from([range.leader.replica]);

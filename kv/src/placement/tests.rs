@@ -24,6 +24,7 @@ fn place(node: u64) -> Place {
     }
 }
 
+/// A live node, and the time since its last heartbeat.
 pub(super) fn node(number: u64) -> (NodeStatus, Duration) {
     let status = NodeStatus {
         row: NodeRow {
@@ -84,7 +85,8 @@ impl Model {
         }
     }
 
-    /// A cluster with each user range on the listed nodes, the first of which leads.
+    /// A cluster with each user range on the listed nodes, the first of which leads. Range 1, the system
+    /// range, precedes them.
     pub(super) fn of(nodes: u64, ranges: &[Vec<u64>]) -> Self {
         let mut model = Self::new(nodes, ranges.len() as u64 + 1);
         let system: Vec<u64> = (1..=if nodes < 5 { 3 } else { 5 }).collect();
@@ -181,7 +183,7 @@ impl Model {
         }
     }
 
-    /// The ranges that a node leads get other leaders.
+    /// Makes the first member the leader of each range that `node` leads.
     fn elect_others_than(&mut self, node: u64) {
         for range in &mut self.planner_input.ranges {
             if range.leader.place.node == NodeId(node) {
@@ -218,6 +220,7 @@ impl Model {
         left.requests += right.requests;
     }
 
+    /// A node's status, and the time since its last heartbeat.
     pub(super) fn node(&mut self, number: u64) -> &mut (NodeStatus, Duration) {
         let mut nodes = self.planner_input.nodes.iter_mut();
         nodes
@@ -238,7 +241,7 @@ impl Model {
     }
 
     /// The distinct voter counts of the ranges.
-    pub(super) fn votes(&self) -> BTreeSet<usize> {
+    pub(super) fn voter_counts(&self) -> BTreeSet<usize> {
         let ranges = self.planner_input.ranges.iter();
         ranges
             .map(|range| range.membership.voters().len())
@@ -252,16 +255,16 @@ fn ranges_have_one_voter_on_two_nodes_and_three_on_three() {
     assert_eq!(model.settle(), 0);
     model.planner_input.nodes.push(node(2));
     model.settle();
-    assert_eq!(model.votes(), BTreeSet::from([1]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([1]));
     model.planner_input.nodes.push(node(3));
     model.settle();
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
     let counts = model.counts();
     assert!(
         counts.values().all(|(replicas, _)| *replicas == 3),
         "{counts:?}"
     );
-    // Range 1 and one of the others.
+    // Node 1 leads range 1 and one user range.
     assert_eq!(counts[&1].1, 2);
 }
 
@@ -273,7 +276,7 @@ fn nodes_get_equal_numbers_of_replicas_and_leaders() {
     model.settle();
     let counts = model.counts();
     for (replicas, leaders) in counts.values() {
-        // Range 1 has five, and is not counted.
+        // These counts include range 1 with its five replicas, which rebalancing ignores.
         assert!((23..=26).contains(replicas), "{counts:?}");
         assert!((7..=10).contains(leaders), "{counts:?}");
     }
@@ -305,7 +308,7 @@ fn a_dead_voter_is_removed_only_with_a_replacement() {
     model.node(2).1 = Duration::from_secs(600);
     model.settle();
     assert_eq!(
-        model.votes(),
+        model.voter_counts(),
         BTreeSet::from([3]),
         "there is nobody to replace it"
     );
@@ -318,7 +321,7 @@ fn a_dead_voter_is_removed_only_with_a_replacement() {
     assert!(why.unwrap().contains("no other node"));
     model.planner_input.nodes.push(node(4));
     model.settle();
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
     assert_eq!(model.counts().get(&2), None);
 }
 
@@ -345,7 +348,7 @@ fn a_node_that_leaves_gives_up_everything() {
     model.node(1).0.row.state = NodeState::Leaving;
     model.settle();
     assert_eq!(model.counts().get(&1), None);
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
     // A draining node gives up only its leaderships.
     model.node(2).0.stopping = true;
     model.settle();
@@ -354,15 +357,15 @@ fn a_node_that_leaves_gives_up_everything() {
 }
 
 #[test]
-fn five_nodes_become_three_and_no_fewer() {
+fn decommissioning_stops_at_three_nodes() {
     let mut model = Model::new(5, 12);
     model.settle();
-    assert_eq!(model.votes(), BTreeSet::from([3, 5]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3, 5]));
     for leaving in 1..=3 {
         model.node(leaving).0.row.state = NodeState::Leaving;
         model.settle();
         assert_eq!(model.counts().contains_key(&leaving), leaving == 3);
-        assert_eq!(model.votes(), BTreeSet::from([3]));
+        assert_eq!(model.voter_counts(), BTreeSet::from([3]));
     }
 }
 
@@ -373,7 +376,7 @@ fn range_1_shrinks_by_its_dead_and_its_unresponsive_voter() {
         model.node(silent).0.alive = false;
         model.node(5).0.alive = false;
         model.settle();
-        assert_eq!(model.votes(), BTreeSet::from([5]), "they may come back");
+        assert_eq!(model.voter_counts(), BTreeSet::from([5]), "they may come back");
         model.node(5).1 = Duration::from_secs(600);
         model.settle();
         let living = (1..=4).filter(|node| *node != silent);
@@ -419,7 +422,7 @@ fn a_node_without_the_role_data_holds_nothing() {
     model.node(4).0.row.roles.data = false;
     model.settle();
     assert_eq!(model.counts().get(&4), None);
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
     // It does not take the replicas of a leaving node either.
     model.node(2).0.row.state = NodeState::Leaving;
     model.settle();
@@ -441,7 +444,7 @@ fn a_node_without_the_role_data_holds_nothing() {
     model.node(4).0.row.roles.data = true;
     model.settle();
     assert_eq!(model.counts().get(&3), None);
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
 }
 
 #[test]
@@ -466,12 +469,12 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
         model.settle();
     };
     was_full(&mut model, 0);
-    assert_eq!(model.votes(), BTreeSet::from([3]), "no vote is given up");
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]), "no vote is given up");
     assert_eq!(model.counts()[&3].1, 0, "it leads nothing");
     model.planner_input.nodes.push(node(4));
     was_full(&mut model, 0);
     assert_eq!(model.counts().get(&3), None);
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
     was_full(&mut model, 60);
     assert_eq!(model.counts().get(&3), None);
     was_full(&mut model, 3_600);
@@ -488,7 +491,7 @@ fn a_node_that_was_full_lately_replaces_one_that_leaves() {
     model.node(2).0.row.state = NodeState::Leaving;
     model.settle();
     assert_eq!(model.counts().get(&2), None);
-    assert_eq!(model.votes(), BTreeSet::from([3]));
+    assert_eq!(model.voter_counts(), BTreeSet::from([3]));
 }
 
 #[test]
@@ -514,7 +517,7 @@ fn an_abandoned_joint_configuration_is_completed() {
 #[test]
 fn the_smallest_neighbours_on_the_same_nodes_are_merged() {
     let placement_config = PlacementConfig::default();
-    let absorbs = |model: &Model| {
+    let planned_merge = |model: &Model| {
         let steps = plan(&model.planner_input, &placement_config);
         steps.iter().find_map(|step| match step.change.what {
             ChangeKind::Merge(right) => Some((step.change.range, right)),
@@ -524,7 +527,7 @@ fn the_smallest_neighbours_on_the_same_nodes_are_merged() {
     let mut model = Model::new(3, 5);
     model.settle();
     assert_eq!(
-        absorbs(&model),
+        planned_merge(&model),
         None,
         "their bounds may have changed just now"
     );
@@ -537,22 +540,22 @@ fn the_smallest_neighbours_on_the_same_nodes_are_merged() {
     for (n, range) in (0..).zip(&mut model.planner_input.ranges) {
         range.bytes = [0, 9 << 20, 2 << 20, 1 << 20, 20 << 20][n];
     }
-    assert_eq!(absorbs(&model), Some((3, 4)));
+    assert_eq!(planned_merge(&model), Some((3, 4)));
     model.planner_input.ranges[2].bytes = 32 << 20;
-    assert_eq!(absorbs(&model), Some((4, 5)));
+    assert_eq!(planned_merge(&model), Some((4, 5)));
     model.planner_input.ranges[3].bytes = 16 << 20;
-    assert_eq!(absorbs(&model), None, "they are not small");
+    assert_eq!(planned_merge(&model), None, "they are not small");
     model.planner_input.ranges[1].bytes = 0;
     model.planner_input.ranges[2].bytes = 0;
-    assert_eq!(absorbs(&model), Some((2, 3)));
+    assert_eq!(planned_merge(&model), Some((2, 3)));
     let wanted = model.planner_input.ranges[2].descriptor.span.start.clone();
     model.planner_input.pinned_splits.insert(wanted);
-    assert_eq!(absorbs(&model), Some((3, 4)));
+    assert_eq!(planned_merge(&model), Some((3, 4)));
     model.planner_input.pinned_splits.clear();
     model.planner_input.bounds_age.remove(&2);
-    assert_eq!(absorbs(&model), Some((3, 4)));
+    assert_eq!(planned_merge(&model), Some((3, 4)));
     model.planner_input.changing.insert(4);
-    assert_eq!(absorbs(&model), None);
+    assert_eq!(planned_merge(&model), None);
 }
 
 #[test]

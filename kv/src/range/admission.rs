@@ -1,4 +1,6 @@
-//! Admission control by free disk space. Deletes and metadata writes may use the disk reserve.
+//! Admission control by free disk space. Deletes and metadata writes may use the disk reserve, the space that
+//! other writes must leave free. Other writes are also rejected while another voter's full disk blocks the
+//! range.
 
 use std::sync::atomic::Ordering;
 
@@ -16,6 +18,7 @@ impl Replica {
     /// # Errors
     /// [`Error::LowDiskSpace`], [`Error::ReplicaFull`].
     pub(super) fn admit(&self, writes: &Writes, bytes: u64) -> Result<(), Error> {
+        // The default id means that no voter blocks writes.
         let node = NodeId(self.state().full_voter.load(Ordering::Relaxed));
         if node != NodeId::default() && self.reserve_use(writes)?.is_none() {
             return Err(Error::ReplicaFull { node });

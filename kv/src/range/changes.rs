@@ -12,13 +12,15 @@ use crate::timestamp::Timestamp;
 pub(crate) enum ChangePage {
     /// The earliest changes in commit order, and the timestamp up to which they are complete.
     Changes(Vec<KeyChange>, Timestamp),
-    /// The changes are unavailable; these are the full rows, span by span.
+    /// Sent instead of changes that are unavailable: all rows of the spans, each as the change that last
+    /// wrote it.
     Rows(Vec<KeyChange>),
 }
 
 impl Replica {
-    /// The writes to `spans` after `since` and at or below `at`: about `limit` changes, or the whole first
-    /// commit. Returns the rows as of `at` instead if `since` is zero, below the safe point or above `at`.
+    /// The writes to `spans` after `since` and at or below `at`: about `limit` changes, but at least one
+    /// whole commit. Returns the rows as of `at` instead if `since` is zero, below the safe point or above
+    /// `at`.
     ///
     /// Invariant: every commit up to the returned timestamp is applied and reported in full. Like a read,
     /// this waits for commits in flight; later ones commit above `at`.
@@ -37,7 +39,8 @@ impl Replica {
         }
         let snapshot = self.state().engine.snapshot();
         self.check_rows_epoch(epoch)?;
-        // Checked after taking the snapshot, which a later safe point cannot affect.
+        // Checked after taking the snapshot: if the safe point is not above `since` now, garbage collection
+        // had removed none of the needed versions then.
         let has_history = self.state().safe_point() <= since && since <= at;
         if since == Timestamp::ZERO || !has_history {
             let mut rows = Vec::new();

@@ -49,7 +49,8 @@ impl Replica {
         }
     }
 
-    /// Adopts the leader's closed timestamp once `at` is applied here. False on timeout or changed bounds.
+    /// Adopts the leader's closed timestamp `upto` once the log position `at` is applied here. Returns false
+    /// on timeout, or if the range has changed its bounds or is frozen for a merge.
     pub(crate) async fn adopt_closed_timestamp(
         &self,
         upto: Timestamp,
@@ -72,7 +73,8 @@ impl Replica {
         }
     }
 
-    /// Runs `read` if `at` is closed and no intent blocks the span.
+    /// Runs `read` if `at` is closed and no intent blocks the span. Returns `None` otherwise, and if the
+    /// replica does not serve the span or its rows were replaced or removed during the read.
     fn read_closed<T>(
         &self,
         span: &ReadSpan,
@@ -92,7 +94,7 @@ impl Replica {
         (epoch == self.rows_epoch() && at <= self.state().closed_timestamp()).then_some(value)
     }
 
-    /// [`Self::get`] as a follower read.
+    /// [`Self::get`] as a follower read; `None` if this replica cannot serve it.
     pub(crate) fn get_closed(
         &self,
         key: &[u8],
@@ -105,7 +107,7 @@ impl Replica {
         self.read_closed(&point, at, || mvcc::get(&*self.state().engine, key, at))
     }
 
-    /// [`Self::scan`] as a follower read.
+    /// [`Self::scan`] as a follower read; `None` if this replica cannot serve it.
     pub(crate) fn scan_closed(
         &self,
         span: &Span,

@@ -19,7 +19,9 @@
 //! change of the record: 0, 1 (removed), or 2 ‖ length (4) ‖ record
 //! ```
 //!
-//! Rows are carried as they are stored, so that applying one copies nothing.
+//! Sizes are in bytes; `{ }` repeats and `[ ]` is optional. `stored` is a version as the engine stores it, so
+//! that applying it copies nothing. `start` is a transaction's start timestamp, and `primary` the written key
+//! that holds its record. A *mark* selects a variant of two-phase commit: async, or for large transactions.
 
 use bytes::{Buf, Bytes};
 
@@ -37,6 +39,7 @@ pub const COMMAND_BYTES_MAX: usize = 248 << 20;
 pub const VALUE_BYTES_MAX: usize = 224 << 20;
 
 const VERSION: u8 = 1;
+// Command kinds.
 const COMMIT: u8 = 1;
 const WINDOW: u8 = 2;
 const SAFE_POINT: u8 = 3;
@@ -50,9 +53,12 @@ const ABORT_MERGE: u8 = 10;
 const CATALOG_CHANGE: u8 = 11;
 const MARKED_PREWRITE: u8 = 12;
 const CLEAR_OPEN_MARK: u8 = 13;
+// Flags of a committed row; with 0, each replica looks up the replaced version.
 const REPLACES_NOTHING: u8 = 1;
 const REPLACES_VERSION: u8 = 2;
+// The flag of an intent that deletes its key.
 const TOMBSTONE: u8 = 1;
+// Tags of `RecordChange`.
 const RECORD_STAYS: u8 = 0;
 const RECORD_REMOVED: u8 = 1;
 const RECORD_PUT: u8 = 2;
@@ -136,9 +142,9 @@ pub struct Split {
 /// Intents of a multi-range transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Prewrite {
-    /// The transaction.
+    /// The transaction's start timestamp, which identifies it.
     pub start: Timestamp,
-    /// Its primary key, where the outcome is recorded.
+    /// The written key under which the transaction's outcome is recorded.
     pub primary: Bytes,
     /// Each key with its new value, `None` to delete, in the order of the keys.
     pub intents: Vec<(Bytes, Option<Bytes>)>,
@@ -158,15 +164,15 @@ pub struct ClearOpenMark {
 /// Resolves intents of one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Resolve {
-    /// The transaction.
+    /// The transaction's start timestamp, which identifies it.
     pub start: Timestamp,
-    /// Its primary key, where the outcome is recorded.
+    /// The written key under which the transaction's outcome is recorded.
     pub primary: Bytes,
     /// The change to its record. A changed record must be in this range.
     pub record: RecordChange,
     /// Intents that become versions.
     pub writes: Vec<Write>,
-    /// Keys whose intents are removed.
+    /// Keys whose intents are removed without becoming versions.
     pub removed: Vec<Bytes>,
 }
 
@@ -202,9 +208,9 @@ pub struct Unreadable;
 impl Body {
     /// The length of a written key that exceeds the engine's limit, if any.
     ///
-    /// Invariant: all replicas agree, including older releases, which panic on such keys. So this uses the
-    /// engine's limit, not the lower one for new writes. For a version only the key itself must fit:
-    /// `history` is skipped if its key there is too long.
+    /// Invariant: no replica rejects a command that another applies. Older releases apply every key up to the
+    /// engine's limit and panic above it, so this uses that limit, not the lower one for new writes. For a
+    /// version only the key itself must fit: if the longer history key does not, no history is kept.
     pub(super) fn too_long(&self) -> Option<usize> {
         let long = |bytes: &usize| *bytes > ENGINE_KEY_BYTES_MAX;
         let intent = |key: &Bytes| Some(meta::INTENT_PREFIX_LEN + key.len()).filter(long);
@@ -366,7 +372,7 @@ impl Command {
 }
 
 fn put_len(to: &mut Vec<u8>, len: usize) {
-    // The limit on the bytes of a transaction keeps every length far below.
+    // The limit on the bytes of a transaction keeps every length far below `u32::MAX`.
     let len = u32::try_from(len).unwrap_or(u32::MAX);
     to.extend_from_slice(&len.to_be_bytes());
 }

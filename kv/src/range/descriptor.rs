@@ -16,7 +16,8 @@ pub struct Descriptor {
     pub generation: u64,
     /// Its keys.
     pub span: Span,
-    /// Set while the range awaits a merge and serves no requests. Not serialized: routing does not need it.
+    /// Set while the range awaits a merge and serves no requests. [`Self::encode`] stores it, but serde skips
+    /// it: routing does not need it.
     #[serde(skip)]
     pub frozen: Option<Frozen>,
 }
@@ -30,8 +31,9 @@ pub struct Frozen {
     pub start: Bytes,
 }
 
+/// The first byte of an encoded descriptor, unless the range is frozen.
 const FORMAT: u8 = 1;
-/// The format of a frozen range.
+/// The first byte if the range is frozen; [`Frozen`] then follows the span.
 const FROZEN: u8 = 2;
 
 impl Descriptor {

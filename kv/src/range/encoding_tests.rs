@@ -1,5 +1,5 @@
-//! Pins the bytes of commands, stored rows and snapshots in `kv/encodings.txt`. Every field has another value, so
-//! that a swap shows.
+//! Pins the bytes of commands, stored rows, snapshots and system keys in `kv/encodings.txt`. The fields of a
+//! sample have distinct values, so that swapping two changes the bytes.
 
 #[path = "../../../sqllogictest/tests/source/golden.rs"]
 mod golden;
@@ -66,6 +66,7 @@ fn writing_commands() -> Vec<(&'static str, Body)> {
     ]
 }
 
+/// Commands that the test only encodes, and does not apply.
 fn other_commands() -> Vec<(&'static str, Body)> {
     let frozen = Frozen {
         into: 50,

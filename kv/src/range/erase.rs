@@ -1,5 +1,5 @@
-//! Removal of all versions that a replica holds, without a commit, to free space on a nearly full disk.
-//! It is the last step of [`crate::db::Db::discard`].
+//! Removal of all versions that a replica holds, without a commit, to free space on a nearly full disk. It is
+//! the last step of [`crate::db::Db::discard`], which frees a span that no transaction uses any more.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,8 @@ use crate::range::state::RangeState;
 use crate::storage::{Engine, Space};
 use crate::timestamp::Timestamp;
 
-/// The engine spans that hold the versions of `span`. Transactions clean up their own intents and records.
+/// The engine spans (keyspace, start, end) that hold the versions of `span`. Transactions clean up their own
+/// intents and records.
 pub(super) fn version_spans(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
     let spaces = spaces(span).into_iter();
     let spaces = spaces.filter(|(space, ..)| *space != Space::Meta);
@@ -35,8 +36,8 @@ pub(crate) fn holds_bytes(
     Ok(bytes >= bytes_min)
 }
 
-/// Removes the versions of a replica that lies within `span` and serves no read before `at`. Returns whether
-/// there were any. Blocks on the disk.
+/// Removes the versions of a replica, if it lies within `span` and its safe point has reached `at`. Returns
+/// whether it removed any. Blocks on the disk.
 ///
 /// Invariant: the safe point is durable before any version is removed, so no read sees partial data.
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {
@@ -59,7 +60,8 @@ pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bo
     Ok(true)
 }
 
-/// [`remove_rows`] for a nearly full disk: drops the files instead of waiting for compaction.
+/// Removes all keys of a span on a nearly full disk: like [`remove_rows`], but also drops their SST files
+/// instead of waiting for compaction.
 ///
 /// Invariant: every row has a tombstone before its file is dropped. Otherwise journal replay after a crash
 /// could restore the row when another replica holds these keys.
@@ -68,7 +70,7 @@ pub(crate) fn remove_with_files(engine: &dyn Engine, span: &Span) -> Result<(), 
     for (space, from, to) in version_spans(span) {
         engine.drop_tables(space, &from, &to)?;
     }
-    // The dropped files may have contained tombstones too.
+    // The dropped files may have contained tombstones too, whose rows in other files are visible again.
     remove_rows(engine, span)
 }
 

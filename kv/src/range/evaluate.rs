@@ -1,7 +1,8 @@
 //! Evaluation of a commit on the leader: checks against applied state, under latches.
 //!
-//! Write conflicts: a key that has a version newer than the one this transaction based its write
-//! on. Validation: a key of a span that was read has a version newer than the read.
+//! A write conflicts if its key has a version newer than the one that the transaction based it on. A read
+//! fails validation if its span has a version newer than the read. The module also defines the commit
+//! request, takes the commit timestamp, and encodes the versions to replicate.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -56,7 +57,7 @@ pub struct CommitRequest {
     pub catalog_at: Option<Timestamp>,
 }
 
-/// Takes a commit timestamp.
+/// Takes a commit timestamp from the oracle, whose reading also reports the last catalog change.
 ///
 /// Invariant: if the commit changes the catalog, every later timestamp reports that.
 pub(crate) async fn commit_reading(
@@ -166,24 +167,25 @@ pub(super) fn validate(
     let conflict = || Error::Conflict {
         reason: ConflictReason::ReadWrite,
     };
-    let mut unknown = Vec::new();
+    let mut uncached = Vec::new();
     {
         let mut recent = state.recent.lock();
         for read in reads {
             match recent.written_after(&read.span, read.at) {
                 Some(true) => return Err(conflict()),
                 Some(false) => {}
-                None => unknown.push(read),
+                None => uncached.push(read),
             }
         }
-        // Under the lock, so that every applied but untracked commit is below this timestamp.
-        if !unknown.is_empty()
+        // Enable the cache of recent writes for later validations. Taken under its lock, this timestamp is
+        // above every applied commit that the cache lacks.
+        if !uncached.is_empty()
             && let Some(now) = timestamps.try_now()
         {
             recent.begin(now);
         }
     }
-    for read in unknown {
+    for read in uncached {
         if written_after(state, read)? {
             return Err(conflict());
         }

@@ -1,9 +1,10 @@
-//! Replacing the state of a replica by a snapshot from a peer.
+//! Replacing the state of a replica by a snapshot from a peer. Also removes the rows of a span, and handles
+//! the local state of ranges that a merge absorbs.
 //!
 //! A range is too large for one write batch, so installation takes several steps. After a crash it is redone
 //! from the chunks spooled on disk:
 //!
-//! 1. The spooled chunks are sealed, and a marker that names them is made durable in the engine.
+//! 1. The spooled chunks are made durable, and then a marker in the engine that names them.
 //! 2. The old rows are removed and the snapshot's rows are written, in batches.
 //! 3. A final batch writes the metadata (bounds, applied position, merged ranges) and removes the marker.
 //!
@@ -32,7 +33,8 @@ use crate::storage::{Engine, EngineSnapshot, Space, WriteBatch};
 /// Rows that are removed in one batch.
 const REMOVAL_BATCH_KEYS: usize = 4_096;
 
-/// Stored as the highest removed replica id of a merged range, so that no replica of it is opened again.
+/// A store records the highest replica id that it has removed of each range, and opens no replica up to that
+/// id. A range that was merged into another gets this value.
 pub(crate) const ALL_REPLICAS_REMOVED: u64 = u64::MAX;
 
 /// Stages the removal of a merged range's metadata and records the removal. Its rows stay, as part of the
@@ -58,8 +60,9 @@ fn descriptors(snapshot: &dyn EngineSnapshot) -> Result<Vec<Descriptor>, Error> 
     Ok(found)
 }
 
-/// Whether `range` is frozen for a local replica that has not reached the outcome of the merge, by its log or
-/// by a complete snapshot. That replica takes the frozen rows from this store.
+/// Whether `range` is frozen for a merge whose outcome the left neighbour's replica on this store has not yet
+/// applied, from its log or a complete snapshot. The rows of `range` must then stay: a merge copies no rows,
+/// so that replica takes them over in place.
 pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> Result<bool, Error> {
     let stored = descriptors(snapshot)?;
     let right = stored.iter().find(|right| right.range == range);
@@ -71,7 +74,7 @@ pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> R
     else {
         return Ok(false);
     };
-    // By key, since the left range may not be split from its parent here.
+    // Found by key, not by id: this store may not have applied the split that creates the left range yet.
     let Some(left) = stored.iter().find(|left| left.span.contains(&frozen.start)) else {
         return Ok(false);
     };
@@ -83,7 +86,7 @@ pub(crate) fn awaits_local_merge(snapshot: &dyn EngineSnapshot, range: u64) -> R
     Ok(outcome.is_none() || installing.is_some())
 }
 
-/// The local ranges that a snapshot with descriptor `descriptor` shows to be merged: they are frozen for a merge into
+/// The local ranges that a snapshot with `descriptor` shows to be merged: they are frozen for a merge into
 /// that range and start within its bounds.
 ///
 /// # Errors
@@ -169,6 +172,7 @@ pub(crate) fn finish(engine: &dyn Engine, spool: &dyn SnapshotSpool) -> Result<(
     Ok(())
 }
 
+/// Runs steps 2 and 3 for `range`. `mark` is its stored marker: the spool id and the applied state.
 fn finish_one(
     engine: &dyn Engine,
     spool: &dyn SnapshotSpool,
@@ -282,7 +286,7 @@ pub(super) fn install(
     // Before writing the marker, so that a rejected snapshot changes nothing.
     let merged_ranges = merged_into(&*state.engine.snapshot(), &head.descriptor)?;
     mark(state, spool_id, &applied)?;
-    // Before the first row changes.
+    // Reads must be invalidated before the first row changes. `false`: the replica is not being removed.
     state.invalidate_reads(false);
     replace(&*state.engine, &head, &merged_ranges, &applied, chunks)?;
     chunks.discard();

@@ -15,14 +15,14 @@ use crate::storage::{Engine, EngineSnapshot, MemoryEngine, Space, WriteBatch};
 /// An engine that fails after a given number of writes and syncs.
 struct FailingEngine {
     engine: Arc<MemoryEngine>,
-    left: AtomicUsize,
+    operations_left: AtomicUsize,
 }
 
 impl FailingEngine {
-    fn take(&self) -> Result<(), Error> {
+    fn count_operation(&self) -> Result<(), Error> {
         let decrement = |left: usize| left.checked_sub(1);
         let left = self
-            .left
+            .operations_left
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement);
         left.map(|_| ()).map_err(|_| Error::Storage {
             message: "the disk has failed".into(),
@@ -40,11 +40,11 @@ impl Engine for FailingEngine {
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), Error> {
-        self.take().and_then(|()| self.engine.write(batch))
+        self.count_operation().and_then(|()| self.engine.write(batch))
     }
 
     fn persist(&self) -> Result<(), Error> {
-        self.take().and_then(|()| self.engine.persist())
+        self.count_operation().and_then(|()| self.engine.persist())
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -64,7 +64,7 @@ fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
 }
 
 /// The applied state and snapshot chunks of a range after a merge.
-fn sent() -> (AppliedState, Vec<Bytes>) {
+fn merged_snapshot() -> (AppliedState, Vec<Bytes>) {
     let ahead = Arc::new(MemoryEngine::new());
     let (mut left, right) = mergeable_pair(&ahead);
     left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
@@ -77,20 +77,21 @@ fn sent() -> (AppliedState, Vec<Bytes>) {
 }
 
 /// Installs the snapshot on a lagging store whose disk fails after `writes` writes. Returns whether that
-/// succeeded, the engine after a restart, and its contents before the installation.
-fn installed(
+/// succeeded, the engine after a restart, and its contents before the installation. With `loses_power`, the
+/// restart loses unsynced writes.
+fn install_and_restart(
     writes: usize,
     loses_power: bool,
     spool: &MemorySpool,
 ) -> (bool, MemoryEngine, Vec<(Space, Bytes, Bytes)>) {
-    let (applied, sent) = sent();
+    let (applied, sent) = merged_snapshot();
     let lagging = Arc::new(MemoryEngine::with_crashes());
     drop(mergeable_pair(&lagging));
     lagging.persist().unwrap();
     let before = content(&lagging);
     let failing = Arc::new(FailingEngine {
         engine: Arc::clone(&lagging),
-        left: AtomicUsize::new(writes),
+        operations_left: AtomicUsize::new(writes),
     });
     let mut left = TestReplica::open(&failing, 2, "a", "m");
     let rows_epoch = || left.state.rows_epoch.load(Ordering::SeqCst);
@@ -119,13 +120,13 @@ fn installed(
 #[test]
 fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
     let spool = MemorySpool::default();
-    let (_, whole, _) = installed(usize::MAX, true, &spool);
+    let (_, whole, _) = install_and_restart(usize::MAX, true, &spool);
     let whole = content(&whole);
     for loses_power in [false, true] {
         let (mut half_done, mut writes) = (0, 0);
         loop {
             let spool = MemorySpool::default();
-            let (done, engine, before) = installed(writes, loses_power, &spool);
+            let (done, engine, before) = install_and_restart(writes, loses_power, &spool);
             let engine = Arc::new(engine);
             let interrupted = is_interrupted(&*engine, 2).unwrap();
             let (reported, _events) = tokio::sync::mpsc::unbounded_channel();
@@ -151,7 +152,7 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
 #[test]
 fn a_snapshot_that_is_missing_is_not_taken_for_installed() {
     let spool = MemorySpool::default();
-    let (done, engine, _) = installed(4, true, &spool);
+    let (done, engine, _) = install_and_restart(4, true, &spool);
     assert!(!done && is_interrupted(&engine, 2).unwrap());
     let error = finish(&engine, &MemorySpool::default()).unwrap_err();
     assert!(error.to_string().contains("range 2"), "{error}");

@@ -1,8 +1,9 @@
 //! [`Intents`]: an in-memory index of a range's intents, which saves readers a lookup in the store.
 //!
 //! Every replica rebuilds it on open and after a snapshot, and updates it on apply. It holds each intent's
-//! transaction and primary key; the value is in the store. A long run of one transaction's intents is
-//! compressed to a span and a count; requests that overlap the span read the intents from the store.
+//! transaction, identified by its start timestamp (`start`), and the key that holds that transaction's record
+//! (`primary`); the value is in the store. A large batch of one transaction's intents is compressed to a
+//! *run*, a span and a count; requests that overlap the span read the intents from the store.
 //!
 //! Invariant: an intent is indexed before its prewrite releases its latches, and until its committed version,
 //! if any, is readable.
@@ -55,6 +56,7 @@ pub struct ForeignIntent {
 /// A compressed run of one transaction's intents.
 #[derive(Debug)]
 struct IntentRun {
+    /// The last key, inclusive.
     last: Bytes,
     /// Number of unresolved intents.
     unresolved: usize,
@@ -116,7 +118,9 @@ impl IntentRuns {
 
 #[derive(Debug, Default)]
 struct IntentIndex {
+    /// The intents that are indexed individually.
     by_key: BTreeMap<Bytes, IntentHeader>,
+    /// The compressed runs, by transaction.
     key_runs: BTreeMap<Timestamp, IntentRuns>,
     /// Number of intents in compressed runs.
     compressed_count: usize,
@@ -129,6 +133,7 @@ impl IntentIndex {
         self.by_key.len() + self.compressed_count
     }
 
+    /// Adds a run of `unresolved` intents; `keys` are its first and last key.
     fn add_run(
         &mut self,
         start: Timestamp,
@@ -198,7 +203,7 @@ impl Intents {
     /// Rebuilds the index from the stored intents of a span.
     pub(crate) fn load(&self, span: &Span) -> Result<(), Error> {
         let mut found = IntentIndex::default();
-        // Per transaction, the keys read but not yet indexed.
+        // Per transaction, its primary and the keys read but not yet indexed.
         let mut rows: BTreeMap<Timestamp, (Bytes, Vec<Bytes>)> = BTreeMap::new();
         self.visit(span, |key, Intent { start, primary, .. }| {
             let (_, keys) = rows.entry(start).or_insert_with(|| (primary, Vec::new()));
@@ -405,7 +410,7 @@ impl Intents {
         self.get_of(&mut Lookup::single(&*self.engine, Space::Meta), key, start)
     }
 
-    /// The same for one of many keys; `stored` looks up their intents in [`Space::Meta`].
+    /// Like [`Self::get`], for one of many keys; `stored` looks up their intents in [`Space::Meta`].
     pub(crate) fn get_of(
         &self,
         stored: &mut Lookup<'_>,
