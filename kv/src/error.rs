@@ -1,4 +1,4 @@
-//! The errors of the key-value layer: one variant for each decision that a caller takes.
+//! The errors of the key-value layer: one variant for each failure that callers handle differently.
 
 use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
@@ -31,10 +31,11 @@ pub enum Error {
     /// The transaction is over: committed, rolled back or failed.
     #[error("the transaction is no longer active")]
     Finished,
-    /// No leader answered in time; the operation did not happen (57P03).
+    /// No leader answered in time, the node is shutting down, or the coordinator refused the request; the
+    /// operation did not happen (57P03).
     #[error("range is unavailable: {message}")]
     Unavailable {
-        /// Which range, and why.
+        /// What is unavailable, and why.
         message: String,
     },
     /// The transaction's buffered writes exceed the limit (53200).

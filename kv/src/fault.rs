@@ -1,7 +1,7 @@
 //! Planted bugs: deliberate faults that the simulator must detect.
 //!
-//! A component asks its [`Planted`] at the place of the fault. Outside tests that has no size and answers with a
-//! constant, so the compiler removes the faulty branch.
+//! A component calls [`Planted::has`] at the place of the fault. Outside tests [`Planted`] is zero-sized and
+//! `has` is always false, so the compiler removes the faulty branch.
 
 #[cfg(test)]
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -26,7 +26,8 @@ pub(crate) enum Fault {
     EarlyLockTakeover,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
-    /// A spilled transaction takes its commit timestamp while its primary intent still lets readers pass.
+    /// A large transaction takes its commit timestamp while its primary intent is still marked open, which
+    /// tells readers not to wait for it.
     KeepsOpenMark,
     /// A leader closes a timestamp without waiting for commits in flight.
     ClosesEarly,
@@ -36,13 +37,13 @@ pub(crate) enum Fault {
     IgnoresRemovals,
     /// Foreign keys: the commit that removes a parent row does not validate that it has no new children.
     IgnoresChildren,
-    /// A change of the bounds does not wait for another one.
+    /// A split or merge does not wait for another change of the same range's bounds.
     OverlapsSplits,
     /// A new coordinator ignores its predecessors' catalog changes.
     ForgetCatalogChange,
     /// Readers do not wait for commits that are under way.
     SkipWaits,
-    /// Changes of the catalog are not announced.
+    /// The timestamp oracle does not announce catalog changes, so nodes keep stale cached catalogs.
     UnreportedCatalogChange,
     /// Ranges are merged before they are frozen on all nodes.
     SkipFreezeWait,
@@ -73,6 +74,7 @@ pub(crate) enum Fault {
 /// The bug planted in a component, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Planted {
+    /// The discriminant of the [`Fault`]; 0 for none.
     #[cfg(test)]
     fault: AtomicU8,
     /// Not a bug: a delay between taking the commit timestamp and writing the record, as on a busy node.
@@ -105,7 +107,8 @@ impl Planted {
 }
 
 impl Planted {
-    /// Whether the enabled bug breaks two-phase commits but rarely async commits.
+    /// Whether async commit is turned off, so that a transaction record decides every multi-range commit: the
+    /// planted bug would rarely show otherwise.
     pub(crate) fn needs_txn_record(&self) -> bool {
         self.has(Fault::ForgetsRollbacks) || self.has(Fault::UnreplicatedRollback)
     }

@@ -1,5 +1,8 @@
-//! Sends this node's heartbeats, and publishes the addresses of the ranges that it leads. A range's
-//! address is its bounds and members, stored in the system range for routing.
+//! Sends this node's heartbeats to the coordinator (the leader of the system range), relays those of other
+//! nodes, and installs the cluster view in the response: the nodes, their addresses and their liveness.
+//!
+//! The same task publishes the addresses of the ranges that this node leads. A range's address is its bounds
+//! and members, stored in the system range for routing.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -25,7 +28,7 @@ const RPC_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Timeout for a forwarded heartbeat; the original sender waits for [`RPC_TIMEOUT`].
 const RELAY_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// The last published generation and membership position of each range.
+/// By range id: the descriptor generation and the membership's log position that were last published.
 type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
 
 /// Publishes addresses and sends heartbeats until the node is dropped.
@@ -111,8 +114,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Sends a heartbeat to the coordinator, which may be this node. The response renews the node's lease and
-    /// its cluster view.
+    /// Sends a heartbeat to the coordinator, which may be this node. The response updates the cluster view
+    /// and renews the node's liveness lease.
     async fn send_heartbeat(&self, report: Report) {
         let sent_at = self.runtime.monotonic();
         let led_system_replica = self
@@ -157,8 +160,8 @@ impl Coordinator {
         }
     }
 
-    /// Records another node's heartbeat, or forwards it to the coordinator: the two may not know
-    /// each other's current address.
+    /// Records another node's heartbeat, or forwards it to the coordinator: the sender and the coordinator
+    /// may not know each other's current address.
     pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<Answer, Refusal> {
         let from = report.row.place.node;
         let leader_hint = match self.receive_report(report.clone()) {
@@ -218,7 +221,8 @@ impl Coordinator {
             self.router.view_cache.encode()?,
         );
         self.store.write_engine(batch).await?;
-        // Rare enough to sync. If a node loses its peers' addresses, they may not find it either.
+        // The view seldom changes, so a sync is affordable. After a restart at a new address, the stored
+        // addresses of its peers may be this node's only way back into the cluster.
         self.store.sync_engine().await
     }
 }

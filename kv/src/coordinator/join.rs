@@ -1,4 +1,5 @@
-//! Admits new nodes to the cluster: allocates ids and writes node rows.
+//! Admits new nodes to the cluster: allocates ids, reads and writes the node rows in the system range
+//! (range 1), and builds the cluster view that answers a join or a heartbeat.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -128,8 +129,9 @@ impl Coordinator {
                 .ok_or(Refusal::NotLeader(None))?;
             view = self.view_of(&system);
         }
-        // The new node needs at least one peer address, even if the view is still incomplete.
+        // A revision is (term, counter). The new node installs only a view above its initial (0, 0).
         view.revision = view.revision.max((0, 1));
+        // The new node needs at least one peer address, even if the view is still incomplete.
         let own = self.router.row.lock().clone();
         for row in [own, row] {
             let known = view.nodes.iter().map(|known| known.row.place.node);
@@ -172,7 +174,8 @@ impl Coordinator {
     }
 }
 
-/// The row of a node that has joined before; `None` if it is new.
+/// The row of a node that has joined before; `None` if it is new. Denies a decommissioned node, and an
+/// unknown store that already has a node id, which another cluster must have assigned.
 fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
     let mut candidates = known.iter();
     match candidates.find(|row| row.store_nonce == candidate.row.store_nonce) {

@@ -10,8 +10,10 @@ use crate::range::RequestSource;
 
 /// The time that a new leader needs to measure its range's request rate.
 const MEASURED_AFTER: Duration = Duration::from_secs(5);
-/// A new leader's main request source is trusted after this many requests, or after `FORGOTTEN_AFTER`.
+/// A new leader's main request source (the node that sends it the most requests) is trusted after this many
+/// requests.
 const SOURCE_REQUESTS_MIN: u64 = 300;
+/// After leading for this long, its source replaces that of the previous leader even with fewer requests.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// The last complete measurement of each range's request rate and main request source. Without it,
@@ -25,6 +27,7 @@ struct LoadSample {
     leader: NodeId,
     /// When `leader` was first seen to lead the range.
     since: Duration,
+    /// Requests per second.
     requests: u64,
     top_source: Option<RequestSource>,
 }

@@ -1,5 +1,6 @@
-//! Cluster coordination. Every node sends heartbeats to the leader of range 1, whose [`Coordinator`] tracks
-//! liveness, admits nodes, and has the steps of [`crate::placement`] and of operators executed.
+//! Cluster coordination. Every node sends heartbeats to the leader of range 1, the system range that holds
+//! the cluster metadata. That node's [`Coordinator`] tracks liveness, admits nodes, and sends range leaders
+//! the changes that [`crate::placement`] plans or that an operator requests.
 
 mod heartbeat;
 mod join;

@@ -1,9 +1,9 @@
 //! The coordinator's handling of operator requests to change ranges.
 //!
-//! A leadership transfer or a merge is one change, executed immediately. A move takes several
-//! steps, planned with all others ([`crate::placement`]), so its request is kept until it completes
-//! or becomes invalid. After a move or a transfer the range is pinned for a while: rebalancing
-//! skips it.
+//! A leadership transfer or a merge is one change, executed immediately. Moving a replica to another node
+//! takes several steps, which [`crate::placement`] plans along with repairs and rebalancing, so the request
+//! is kept until it completes or becomes invalid. After a move or a transfer the range is pinned for a while:
+//! rebalancing skips it.
 //!
 //! None of this is durable. A new coordinator has no requests, and completes or reverts a partial
 //! move like any other change.
@@ -38,7 +38,7 @@ pub(super) struct OperatorRequests {
 }
 
 impl OperatorRequests {
-    /// The pending moves, as changes.
+    /// The pending moves for the cluster overview, each shown as the addition of its target replica.
     pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
         self.moves.iter().map(|(range, (from, to, _))| Move {
             range: *range,

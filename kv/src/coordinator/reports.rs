@@ -1,4 +1,7 @@
-//! [`NodeReports`]: the coordinator's in-memory state, built from node heartbeats.
+//! [`NodeReports`]: the coordinator's in-memory state, built from node heartbeats (reports).
+//!
+//! It yields the cluster view and the input of the placement planner, tracks range changes in progress, and
+//! finds replicas that are orphaned or missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +16,8 @@ use crate::coordinator::load_history::LoadHistory;
 use crate::coordinator::operator::OperatorRequests;
 use crate::placement;
 
-/// Failures that lie further apart belong to different changes: a change of voters times out after 30 s.
+/// A longer gap between two failures to change a range starts a new series of failures. It exceeds the 30 s
+/// that one attempt to change the voters may take.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(45);
 /// A leadership transfer that no report confirms within this time has failed.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,7 +31,7 @@ struct Transfer {
     began: Duration,
 }
 
-/// The node reports and range changes of one term of range 1.
+/// The node reports and range changes of one Raft term of range 1, whose leader is the coordinator.
 #[derive(Debug, Default)]
 pub(crate) struct NodeReports {
     inner: Mutex<ReportState>,
@@ -39,10 +43,11 @@ struct ReportState {
     term: u64,
     /// When this node began coordinating in the term.
     since: Duration,
-    /// Counts all updates; part of the view's revision.
+    /// Counts heartbeats and loads of `rows`; part of the view's revision.
     changes: u64,
     /// Counts the updates that affect planning.
     report_changes: u64,
+    /// The nodes as stored in the system range.
     rows: BTreeMap<NodeId, NodeRow>,
     /// Each node's last heartbeat, and when it arrived.
     reports: BTreeMap<NodeId, (Report, Duration)>,
@@ -50,15 +55,15 @@ struct ReportState {
     changing: BTreeMap<u64, (Move, Duration)>,
     /// Leadership transfers, by range.
     transfers: BTreeMap<u64, Transfer>,
-    /// The first and the last of the consecutive failures to change a range.
+    /// By range: the times of the first and the last of the consecutive failures to change it.
     failures: BTreeMap<u64, (Duration, Duration)>,
     /// Orphaned replicas, which are not members of their range, and when each was first seen.
     orphans: BTreeMap<ReplicaLocation, Duration>,
     /// Members that are missing from their nodes, and since when.
     missing: BTreeMap<ReplicaLocation, Duration>,
-    /// Members that their nodes have removed permanently.
+    /// Members (range id, replica id) that their nodes have removed permanently.
     lost: BTreeSet<(u64, ReplicaId)>,
-    /// Each range's descriptor generation, and when it was first seen.
+    /// Each range's descriptor generation and when it was first seen, which gives the age of its bounds.
     bounds: BTreeMap<u64, (u64, Duration)>,
     /// The load of each range.
     load: LoadHistory,
@@ -129,7 +134,7 @@ impl NodeReports {
         inner.rows.iter().filter_map(differs).collect()
     }
 
-    /// Builds the cluster view.
+    /// Builds the cluster view; `system` lists the members of the system range.
     pub(super) fn view(&self, me: NodeId, system: Vec<Peer>, now: Duration) -> View {
         let inner = self.inner.lock();
         let statuses = inner.statuses(now).into_iter().map(|(status, _)| status);
@@ -226,7 +231,8 @@ impl NodeReports {
         inner.changing.insert(change.range, (change, now));
     }
 
-    /// Records the start of a leadership transfer, which reports show only a heartbeat after its end.
+    /// Records the start of a leadership transfer, so that the planner knows the new leader before that
+    /// node's next heartbeat reports it.
     pub(super) fn begin_transfer(&self, range: &RangeReport, to: ReplicaId, now: Duration) {
         if let Some(place) = range.membership.members.get(&to) {
             let transfer = Transfer {
@@ -247,8 +253,8 @@ impl NodeReports {
         begun.chain(wanted).collect()
     }
 
-    /// Returns for how long changes of a range have been failing. `is_done`: this one succeeded or is
-    /// obsolete.
+    /// Records the outcome of a change, and returns for how long changes of the range have been failing.
+    /// `is_done`: the change succeeded or is obsolete.
     pub(super) fn note_outcome(&self, range: u64, is_done: bool, now: Duration) -> Duration {
         let failures = &mut self.inner.lock().failures;
         let first = match failures.remove(&range) {
@@ -322,7 +328,7 @@ impl NodeReports {
 
 impl NodeReports {
     /// Members that have been missing from their live nodes for a grace period. This happens when a
-    /// replica catches up by snapshot and so skips a split.
+    /// replica catches up by snapshot and so skips the split that would have created the new range's replica.
     pub(super) fn missing(
         &self,
         planner_input: &placement::PlannerInput,

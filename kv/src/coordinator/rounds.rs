@@ -1,5 +1,6 @@
-//! The coordinator, which runs on the leader of range 1: it tracks heartbeats and drives replica
-//! placement.
+//! The coordinator, which runs on the leader of range 1 (the system range): it records heartbeats, and in
+//! periodic rounds plans replica placement and starts range changes. It also serves the cluster overview and
+//! sets the lifecycle state of nodes.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -60,6 +61,7 @@ struct PlanVersion {
     term: u64,
     /// The count of metadata writes.
     metadata_writes: u64,
+    /// The count of changes to node reports and to the range changes in progress.
     report_changes: u64,
     at: Duration,
 }
@@ -134,7 +136,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Closes replicas that are no members of their ranges, and opens members that have no replica.
+    /// Closes replicas that are not members of their ranges, and opens members that have no replica.
     fn reconcile_replicas(&self, planner_input: &PlannerInput, now: Duration) {
         for (node, range, replica) in self.node_reports.orphans(planner_input, now) {
             tracing::debug!(%node, range, %replica, "closing a replica that has left its range");

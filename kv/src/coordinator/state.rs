@@ -10,7 +10,7 @@ use crate::shell::Runtime;
 use crate::store::Store;
 use crate::txn::Gateway;
 
-/// Sends this node's heartbeats, and coordinates the cluster while the node leads range 1.
+/// Sends this node's heartbeats, and coordinates the cluster while the node leads range 1, the system range.
 pub struct Coordinator {
     /// For tasks that outlive the call that starts them.
     pub(crate) weak_self: Weak<Self>,

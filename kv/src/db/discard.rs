@@ -2,8 +2,8 @@
 //!
 //! A delete keeps the row as history, so it uses space. [`Db::discard`] writes nothing per row:
 //!
-//! 1. It waits until no range has an older intent, whose outcome could depend on the discarded
-//!    versions and transaction records.
+//! 1. It waits until no range has an intent of a transaction that began before the discard timestamp:
+//!    resolving such an intent could need the discarded versions and transaction records.
 //! 2. The span is split into its own ranges, which are not merged with their neighbours.
 //! 3. The safe point of those ranges advances, so that older reads fail with [`Error::HistoryGone`].
 //! 4. Each replica that has applied the safe point removes its versions (`store::reclaim`).
@@ -48,7 +48,7 @@ impl Db {
         Ok(answers.iter().all(is_done))
     }
 
-    /// How long replaced versions are kept where no rule says otherwise.
+    /// How long replaced versions are kept unless a table's placement rule sets its own retention.
     pub fn default_retention(&self) -> Duration {
         Duration::from_millis(self.node().router.config.retention_ms)
     }

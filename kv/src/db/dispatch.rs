@@ -116,6 +116,8 @@ impl Node {
         }
     }
 
+    /// Opens a replica even if the request is cancelled. Answers `Closed` if this store has removed that
+    /// replica permanently.
     async fn open_replica(&self, request: OpenReplica) -> Result<Answer, Refusal> {
         let store = Arc::clone(&self.store);
         let open = async move { store.open_member(&request).await };

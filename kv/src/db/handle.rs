@@ -1,4 +1,4 @@
-//! [`Db`]: the handle through which the layer above uses the store.
+//! [`Db`]: the handle through which the SQL layer and the server use the key-value store.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::txn::{Txn, TxnOptions};
 #[derive(Clone)]
 pub struct Db {
     node: Arc<Node>,
-    /// The runtime of a store in memory.
+    /// Keeps the runtime of an in-memory store alive; `None` if the node runs on the caller's runtime.
     _runtime: Option<Arc<OwnRuntime>>,
 }
 

@@ -41,7 +41,7 @@ pub struct DataStats {
     pub disk_bytes: u64,
     /// Transactions open on this node.
     pub active_txns: usize,
-    /// Rows locked or waited for, without the compressed locks of statements that lock many rows.
+    /// Rows locked or waited for. Excludes rows locked in bulk, whose locks are kept only as key hashes.
     pub locked_rows: usize,
     /// Requests that hold or wait for latches.
     pub latched_requests: usize,
@@ -142,7 +142,7 @@ impl Node {
         let persisted = self.store.persist().await;
         if persisted.is_ok() && !self.store.disk_budget.stats().refuses {
             let engine = Arc::clone(&self.engine);
-            // Only speeds up the next start: the data is already in the Raft log and the journal.
+            // Only speeds up the next start: the data is already in the Raft log and the engine's journal.
             if let Some(Err(error)) = self.router.runtime.blocking(move || engine.flush()).await {
                 tracing::warn!(
                     "the store was not flushed, so the next start takes longer: {error}"

@@ -1,4 +1,5 @@
-//! Opening a data directory.
+//! Opens a data directory `D`, establishes the store's identity by bootstrapping or joining a cluster, and
+//! starts the node.
 //!
 //! ```text
 //! D/LOCK       held by the running process, with its pid
@@ -63,9 +64,9 @@ impl HostEvents for EndProcess {
 
 /// A store's cluster settings, and its connections to the other nodes.
 pub struct ClusterOptions {
-    /// The node's row; its id is filled in when the store opens.
+    /// The node's row in the cluster metadata (addresses, locality, roles); its id is filled in on opening.
     pub row: NodeRow,
-    /// The locality in `row` is only a default: the locality of the last start overrides it.
+    /// If set, the locality in `row` is only a default: the locality of the last start overrides it.
     pub keeps_locality: bool,
     /// The addresses, `host:port`, through which a new store joins. If empty, it bootstraps a cluster.
     pub join: Vec<String>,
@@ -90,7 +91,7 @@ struct Identity {
     place: Place,
     /// The cluster id.
     cluster: u64,
-    /// A random id drawn when the store is created.
+    /// A random id drawn when the store is created; it identifies repeated join requests.
     store_nonce: u64,
     /// This store bootstrapped the cluster.
     creates_cluster: bool,
@@ -344,7 +345,7 @@ fn renew_own_row(
         None => rows.find(|row| row.place == place),
     };
     if let Some(last) = last {
-        compare_rows(options, &last);
+        reconcile_with_last_row(options, &last);
     }
     let mut batch = WriteBatch::default();
     batch.put(Space::Meta, meta::OWN_ROW, encode_row(&options.row)?);
@@ -352,7 +353,7 @@ fn renew_own_row(
 }
 
 /// Keeps the locality of the last start where none is given, and logs what has changed since then.
-fn compare_rows(options: &mut ClusterOptions, last: &NodeRow) {
+fn reconcile_with_last_row(options: &mut ClusterOptions, last: &NodeRow) {
     if options.keeps_locality {
         options.row.locality.clone_from(&last.locality);
     }
@@ -370,7 +371,7 @@ fn compare_rows(options: &mut ClusterOptions, last: &NodeRow) {
     }
 }
 
-/// Whether the node has the `data` role.
+/// Whether the node has the `data` role, that is, may hold replicas.
 fn has_data_role(cluster_options: &Option<ClusterOptions>) -> bool {
     cluster_options
         .as_ref()

@@ -56,7 +56,7 @@ pub struct NodeParts {
     pub me: Peer,
     /// The node's role in the bootstrap.
     pub bootstrap: Bootstrap,
-    /// The node's row; its node id and store id are taken from `me`.
+    /// The node's row in the cluster metadata; its node id and store id are taken from `me`.
     pub row: NodeRow,
     /// The cluster id; 0 if it is not assigned yet.
     pub cluster: u64,
@@ -83,7 +83,7 @@ impl NodeParts {
         if let Some(half @ 1..) = self.config.quiesce_after_ms.checked_div(2) {
             host_config.supervise_ms = host_config.supervise_ms.min(half);
         }
-        // Allow for keys and headers on top of the values that the limit counts.
+        // A Raft command carries headers on top of the writes that `txn_bytes_max` counts.
         let command_bytes = self.config.txn_bytes_max.saturating_mul(2).max(1 << 20);
         host_config.command_bytes_max = command_bytes.min(COMMAND_BYTES_MAX);
         host_config.log_bytes_kept = self.config.log_bytes_kept;

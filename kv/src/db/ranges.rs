@@ -1,4 +1,4 @@
-//! Splits and merges that the layer above asks for, and the pins that keep a split.
+//! Explicit range splits and merges, and pins: metadata rows that protect a split from automatic merging.
 
 use bytes::Bytes;
 
@@ -109,6 +109,7 @@ async fn pinned_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
     let mut scan = txn.scan(rows, ScanOptions::default());
     let mut found = Vec::new();
     while let Some(batch) = scan.next_batch().await? {
+        // A pin's key is one prefix byte followed by the split key.
         let keys = batch
             .iter()
             .map(|(key, _)| key.get(1..).unwrap_or_default());

@@ -1,4 +1,5 @@
-//! Opening and reopening of a data directory, and garbage collection of a whole node.
+//! Tests of a whole node: opening and reopening its data directory, splits and merges across crashes, opening
+//! and closing replicas, garbage collection, historical reads, and a full disk.
 
 #![expect(
     clippy::disallowed_methods,
@@ -232,7 +233,7 @@ async fn merges_survive_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_in_use_is_refused_with_the_owner() {
+async fn a_directory_in_use_is_refused_with_the_pid_of_its_owner() {
     let directory = tempfile::tempdir().unwrap();
     let db = open(directory.path()).await.unwrap();
     let twice = Db::open(directory.path(), DbConfig::default()).await;
@@ -250,6 +251,7 @@ async fn a_directory_in_use_is_refused_with_the_owner() {
     db.shutdown().await.unwrap();
 }
 
+/// The id of a range that a new store does not have.
 const RANGE: u64 = 900;
 
 /// The request for an empty replica of [`RANGE`].
@@ -298,7 +300,7 @@ async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
     let store = &db.node().store;
     store.open_member(&member(354)).await.unwrap();
 
-    // The steps of a removal, up to that of the log.
+    // The steps of a replica's removal, interrupted before its Raft log is deleted.
     let mut tombstone = WriteBatch::default();
     tombstone.put(
         Space::Meta,
@@ -503,7 +505,7 @@ async fn a_full_disk_refuses_commits_and_serves_reads() {
     put(&db, "k", Some("1")).await;
 
     disk.free.store(0, Ordering::SeqCst);
-    // Spans many refills of the timestamp window, each of which is a log entry.
+    // Long enough for the oracle to reserve timestamps many times, each time by a Raft log entry.
     for _ in 0..100 {
         db.node()
             .router

@@ -1,4 +1,4 @@
-//! The client side of a metadata watch, which outlasts changes of the coordinator.
+//! The client side of a metadata watch, which survives a failover of the coordinator that serves it.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Decoding of order-preserving keys.
 //!
 //! Every function reads from the front of a slice and advances it. Keys come from disk and from the network,
-//! so each function rejects malformed input.
+//! so each function rejects malformed input. `desc` means descending order, in which every byte is inverted.
 
 use crate::keys::encode::{ESCAPE, ESCAPED_ZERO, NOT_NULL, NULL_FIRST, NULL_LAST, TERMINATOR};
 
@@ -73,7 +73,7 @@ pub fn decode_f64(from: &mut &[u8], desc: bool) -> Result<f64, Malformed> {
     Ok(f64::from_bits(bits))
 }
 
-/// Calls `piece` with the parts of an escaped string, zeros included.
+/// Calls `piece` with the unescaped parts of a byte string, in order; with `desc` they are still inverted.
 fn walk(from: &mut &[u8], desc: bool, mut piece: impl FnMut(&[u8])) -> Result<(), Malformed> {
     let flip = |b: u8| if desc { !b } else { b };
     let mut rest = *from;

@@ -11,8 +11,8 @@ use crate::keys::space::USER_MIN;
 
 /// Maximum key length of the engine, in bytes.
 pub const ENGINE_KEY_BYTES_MAX: usize = 65_535;
-/// Maximum bytes that a derived key adds. The longest is a merge record: a kind, a terminator and two
-/// numbers.
+/// Maximum bytes that a derived key adds to a system key. The longest is the record of a range
+/// merge: a prefix byte, a terminator, a range id and a generation.
 const SYSTEM_KEY_HEADROOM: usize = 32;
 /// The same for user keys, which can also be embedded in keys of the system range.
 const USER_KEY_HEADROOM: usize = 64;
@@ -58,7 +58,7 @@ pub fn check_key_length(key: &[u8]) -> Result<(), TooLong> {
     })
 }
 
-/// Whether a key and its intent key fit the engine's limit.
+/// Whether a key and its intent key, which is one byte longer, fit the engine's limit.
 pub(crate) fn fits_engine(key: &[u8]) -> bool {
     key.len() < ENGINE_KEY_BYTES_MAX
 }

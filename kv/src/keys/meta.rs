@@ -4,11 +4,11 @@
 //! ```text
 //! i ‖ key               intent of a transaction on a key
 //! t ‖ encoded key ‖ start (8)   record of a transaction at its primary key
-//! m ‖ encoded key ‖ range (8) ‖ generation (8)   merge record: whether the frozen range was merged
-//!                       into the range that starts at the key
+//! m ‖ encoded key ‖ range (8) ‖ generation (8)   merge record: whether the range, frozen for a merge at that
+//!                       generation, was merged into the range that starts at the key
 //! s                     identity of the store
 //! n                     cached cluster view
-//! o                     the node's own row at its last start
+//! o                     the node's own row (addresses, locality, roles) at its last start
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
@@ -18,7 +18,7 @@
 //! r ‖ range id (8) ‖ z  highest replica id permanently removed from this store
 //! r ‖ range id (8) ‖ g  safe point of garbage collection
 //! r ‖ range id (8) ‖ n  timestamp of the last catalog change
-//! r ‖ range id (8) ‖ w  upper bound of the oracle's timestamp window
+//! r ‖ range id (8) ‖ w  upper bound of the timestamps that the oracle may issue
 //! ```
 
 use bytes::Bytes;
@@ -85,7 +85,7 @@ fn at_key(kind: u8, key: &[u8]) -> Vec<u8> {
     let mut to = Vec::with_capacity(4 + key.len());
     to.push(kind);
     encode_bytes(&mut to, key, false);
-    // Drop the terminator, so that "a" is a prefix of "a\0".
+    // Drop the two-byte terminator, so that the result for "a" is a prefix of that for "a\0".
     to.truncate(to.len().saturating_sub(2));
     to
 }
@@ -191,7 +191,7 @@ pub fn catalog_changed_at(range_id: u64) -> Vec<u8> {
     range(range_id, b'n')
 }
 
-/// Upper bound of the oracle's timestamp window (range 1).
+/// Replicated upper bound of the timestamps that the oracle may issue (range 1).
 pub fn window(range_id: u64) -> Vec<u8> {
     range(range_id, b'w')
 }

@@ -8,7 +8,7 @@
 //!  0x02    node id (8)                                1      node
 //!  0x03    name                                       1      cluster setting
 //!  0x05    first key of a range                       1      range address: bounds and members
-//!  0x06    node id (8)                                1      write probe
+//!  0x06    node id (8)                                1      health check that writes succeed
 //!  0x07                                               1      certificate authority of the cluster
 //!  0x08    hash of a join token (32)                  1      expiry of the token
 //!  0x09    random id of a node's store (8)            1      join token that the node used
@@ -22,6 +22,8 @@
 //!  0x20    table id (4) ‖ index id (4) ‖ columns      2..    rows and index entries
 //!  0x21    end of the keyspace
 //! ```
+//!
+//! Sizes are in bytes. Range 1 is the system range; `2..` stands for range 2 and the ranges split off it.
 //!
 //! Except for placement rules, SQL transactions write only at or above [`USER_MIN`], so in a new cluster they
 //! touch one range. Replica-local state (applied position, membership) is stored separately, in the `meta`

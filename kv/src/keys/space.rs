@@ -119,7 +119,7 @@ pub(crate) fn is_watched(key: &[u8]) -> bool {
 
 /// The next range id.
 pub fn next_range_key() -> Vec<u8> {
-    // Counter ids start at the top: older stores have descriptors under this prefix, by range id.
+    // Counter ids start at the top: older stores have range descriptors under this prefix, by range id.
     with_id(COUNTER, u64::MAX)
 }
 
@@ -189,11 +189,12 @@ pub fn catalog_prefix() -> Vec<u8> {
     vec![CATALOG]
 }
 
-/// Every transaction that changes the catalog writes this key. The oracle announces such commits: see
-/// [`crate::oracle`].
+/// Every transaction that changes the catalog writes this key. The timestamp oracle ([`crate::oracle`])
+/// reports the last such commit with every timestamp, so that nodes notice a stale cached catalog.
 pub const CATALOG_VERSION: &[u8] = &[CATALOG, b'v'];
 
-/// Prefix of sequence positions, which are written along with rows.
+/// Prefix of the counters of SQL sequences. Inserts write them, so on a nearly full disk they are refused
+/// like table rows.
 pub const SEQUENCE_POSITION: &[u8] = &[SQL_STATE, b's'];
 
 /// Prefix of job keys; the SQL layer defines the rest.
@@ -216,7 +217,7 @@ pub fn table_prefix(table: u32, index: u32) -> Vec<u8> {
     key
 }
 
-/// Decodes a [`table_prefix`] and advances `from` past it.
+/// Decodes a [`table_prefix`] into table id and index id, and advances `from` past it.
 pub fn decode_table_prefix(from: &mut &[u8]) -> Result<(u32, u32), Malformed> {
     let Some((&[TABLE, a, b, c, d, e, f, g, h], rest)) = from.split_first_chunk() else {
         return Err(Malformed);

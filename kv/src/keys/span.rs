@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A user key.
+/// A key as transactions see it, without a version timestamp.
 pub type Key = Bytes;
 
-/// A user value.
+/// A value as transactions see it, without a version header.
 pub type Value = Bytes;
 
 /// Keys from `start` (inclusive) to `end` (exclusive).
@@ -57,7 +57,7 @@ impl Span {
         })
     }
 
-    /// The parts of it that do not lie in another.
+    /// The parts of this span that lie outside `other`.
     pub fn without(&self, other: &Self) -> Vec<Self> {
         if self.intersection(other).is_none() {
             return vec![self.clone()];
@@ -79,7 +79,7 @@ impl Span {
         self.start.as_ref() <= key && key < self.end.as_ref()
     }
 
-    /// Whether all keys of `other` lie in it.
+    /// Whether all keys of `other` lie in this span.
     pub fn covers(&self, other: &Self) -> bool {
         self.start <= other.start && other.end <= self.end
     }

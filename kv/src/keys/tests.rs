@@ -17,6 +17,7 @@ fn pg_order(a: f64, b: f64) -> Ordering {
 }
 
 fn encoded<T: ?Sized>(value: &T, desc: bool, encode: impl Fn(&mut Vec<u8>, &T, bool)) -> Vec<u8> {
+    // An arbitrary prefix: the encoders append to a buffer that is not empty.
     let mut to = vec![7];
     encode(&mut to, value, desc);
     to
@@ -34,7 +35,7 @@ fn check_order<T: ?Sized>(
     assert_eq!(down, expected.reverse());
 }
 
-fn edgy_bytes() -> impl Strategy<Value = Vec<u8>> {
+fn bytes_with_escapes() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(
         prop_oneof![Just(0u8), Just(1), Just(0xfe), Just(0xff), any::<u8>()],
         0..9,
@@ -74,7 +75,7 @@ proptest! {
     }
 
     #[test]
-    fn strings(a in edgy_bytes(), b in edgy_bytes(), desc: bool) {
+    fn strings(a in bytes_with_escapes(), b in bytes_with_escapes(), desc: bool) {
         check_order(&a[..], &b[..], a.cmp(&b), encode_bytes);
         let mut key = Vec::new();
         encode_bytes(&mut key, &a, desc);
@@ -88,8 +89,8 @@ proptest! {
 
     #[test]
     fn tuples_sort_column_by_column(
-        a in (edgy_bytes(), any::<Option<i32>>(), edgy_bytes()),
-        b in (edgy_bytes(), any::<Option<i32>>(), edgy_bytes()),
+        a in (bytes_with_escapes(), any::<Option<i32>>(), bytes_with_escapes()),
+        b in (bytes_with_escapes(), any::<Option<i32>>(), bytes_with_escapes()),
     ) {
         let key = |(x, y, z): &(Vec<u8>, Option<i32>, Vec<u8>)| {
             let mut to = table_prefix(5, 1);

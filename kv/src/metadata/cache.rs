@@ -1,7 +1,8 @@
 //! [`MetadataCache`]: a node's copy of the cluster metadata, updated by a watch.
 //!
-//! The coordinator plans from this copy, and every node learns range addresses from the watch. Lag
-//! is harmless: a misrouted request is rejected, and the sender looks the range up.
+//! The coordinator (the leader of range 1) plans replica placement from this copy, and garbage collection
+//! takes its retention from it. Every node learns range addresses (bounds and members) from the watch. A
+//! stale address is harmless: a misrouted request is rejected, and the sender looks the range up.
 //!
 //! Invariant: the copy equals the metadata at its revision; a response is applied only if it starts
 //! at that revision.
@@ -26,8 +27,8 @@ use crate::timestamp::Timestamp;
 const TOPICS: [Topic; 4] = [Topic::Nodes, Topic::Ranges, Topic::Splits, Topic::Rules];
 /// How long a watch request may wait for a change.
 const WAIT_MS: u32 = 10_000;
-/// The pause between watch requests, which batches changes and delays retries. The coordinator
-/// reads the metadata locally and only pauses.
+/// The pause between watch requests, which batches changes and delays retries. On the coordinator, which
+/// reads the metadata locally, [`follow`] sends no requests.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A node's copy of the cluster metadata.
@@ -38,7 +39,9 @@ pub(crate) struct MetadataCache {
     /// The term and the metadata write count at which this node, as the coordinator, read the copy.
     metadata_writes: Option<(u64, u64)>,
     nodes: BTreeMap<Bytes, NodeRow>,
+    /// The requested split keys.
     splits: BTreeSet<Bytes>,
+    /// The placement rules, by table id.
     rules: BTreeMap<u32, Rule>,
 }
 
@@ -184,7 +187,7 @@ impl MetadataWatch {
         term: u64,
     ) -> Result<(Vec<NodeRow>, BTreeSet<Bytes>, Rules), Error> {
         loop {
-            // Sample the counter before the read: see `watch_local`.
+            // Sample the counter before the read, so that a write during the read causes another one.
             let metadata_writes = Some((term, system.state().metadata_writes.count()));
             {
                 let copy = self.cache.lock();

@@ -96,6 +96,7 @@ async fn a_watch_waits_for_its_topics_until_its_timeout() {
     let watching = settings(&db, nothing.revision, MINUTE);
     let writing = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
+        // Neither commit touches a setting, so the watch keeps waiting.
         node.gateway.probe_write().await.unwrap();
         node.coordinator.write_rows(&[]).await.unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -154,11 +155,11 @@ async fn pages_of_changes_never_split_a_commit() {
     let (mut delivered, mut since, mut pages) = (BTreeMap::<_, usize>::new(), begin, 0);
     while delivered.values().sum::<usize>() < written.values().sum() {
         let page = settings(&db, since, Duration::ZERO).await;
-        let one = page
+        let is_single_commit = page
             .events
             .windows(2)
             .all(|pair| pair[0].revision == pair[1].revision);
-        assert!(page.events.len() <= CHANGES_MAX || one);
+        assert!(page.events.len() <= CHANGES_MAX || is_single_commit);
         for event in &page.events {
             assert!(since < event.revision && event.revision <= page.revision);
             *delivered.entry(event.revision).or_default() += 1;
@@ -204,7 +205,7 @@ async fn a_revision_whose_history_is_gone_is_answered_with_the_rows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_rows_are_watched() {
+async fn nodes_ranges_and_pinned_splits_are_watched() {
     let (node, db) = db_with(DbConfig::default()).await;
     let split = Bytes::from(keys::table_prefix(7, 1));
     db.pin_split(&split).await.unwrap();

@@ -1,7 +1,9 @@
 //! [`Changes`]: the writes to spans between two timestamps, in commit order.
 //!
-//! The newest version shows whether a key has changed; earlier changes are in `history`. A span therefore
-//! costs one header per key, and one `history` seek per changed key.
+//! The newest version shows whether a key has changed; earlier changes are in `history`, the keyspace of
+//! replaced versions. A span therefore costs one version header per key, and one seek per changed key.
+//!
+//! [`rows_at`] returns all rows at one timestamp in the same form.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,7 @@ pub struct KeyChange {
 
 /// Collects changes, keeping only the earliest commits when there are too many.
 ///
-/// Invariant: it holds all changes of the commits at or below [`Self::upto`], and no others.
+/// Invariant: it holds all changes of the commits after `since` up to [`Self::upto`], and no others.
 #[derive(Debug)]
 pub struct Changes {
     found: BTreeMap<(Timestamp, Bytes), KeyChange>,
@@ -89,7 +91,7 @@ impl Changes {
                 match versions.next()? {
                     Some((_, stored)) => {
                         let version = Version::decode(stored)?;
-                        // Skip the tombstone mark that duplicates the newest version.
+                        // A tombstone that is the newest version has a GC marker in `history`; skip it.
                         if version.header.commit != newest_commit {
                             break Some(version);
                         }

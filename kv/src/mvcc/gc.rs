@@ -13,7 +13,7 @@ use crate::mvcc::version::{Header, decode_history_key, history_bound};
 use crate::storage::{Engine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
-/// An entry counts once more towards the limit for each multiple of this size.
+/// An entry of `history` counts once more towards the `limit` of [`collect`] for each multiple of this size.
 const ENTRY_BYTES: usize = 8 << 10;
 
 /// Progress of a garbage collection pass.
@@ -64,7 +64,8 @@ pub fn collect(
             continue;
         };
         let header = Header::decode(&stored)?;
-        // If the key has been overwritten as new, the mark counts as an ordinary old tombstone.
+        // A mark can outlive its tombstone: a leader that has already collected both rewrites the key without
+        // replacing this replica's mark. Such a mark is treated below as an ordinary old tombstone.
         if header.is_gc_marker
             && newest(engine, &key)?.is_some_and(|newest| newest.commit == commit)
         {

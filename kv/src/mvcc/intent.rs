@@ -10,8 +10,8 @@
 //! An intent is stored beside the versions of its key and names the primary key of its transaction. The
 //! record, stored at the primary key, holds the outcome and the spans that may still contain intents. A
 //! commit record exists until all intents are resolved. A rollback record has no spans, and stays until the
-//! safe point passes the transaction: it blocks a late intent at its key, which for an async commit may be
-//! any written key.
+//! safe point passes the transaction: it blocks a late intent at the key where it is stored. For an async
+//! commit that may be any written key, since one blocked intent prevents the commit.
 
 use std::sync::Arc;
 
@@ -22,10 +22,13 @@ use crate::error::Error;
 use crate::keys::Span;
 use crate::timestamp::Timestamp;
 
+/// The version of the storage format.
 const VERSION: u8 = 1;
+// Bits of an intent's `flags`.
 const TOMBSTONE: u8 = 1;
 const OPEN: u8 = 2;
 const ASYNC: u8 = 4;
+// Values of a record's `outcome`.
 const COMMITTED: u8 = 1;
 const ROLLED_BACK: u8 = 2;
 
@@ -55,7 +58,7 @@ pub enum Mark {
     Async {
         /// This intent's timestamp, above all earlier reads of its key.
         from: Timestamp,
-        /// At the primary key: all other keys that it writes.
+        /// At the primary key: all other keys that the transaction writes. Empty elsewhere.
         others: Arc<[Bytes]>,
     },
 }
@@ -83,16 +86,16 @@ impl Mark {
     /// Appends the flag and its payload.
     pub(crate) fn put(&self, to: &mut Vec<u8>) {
         to.push(self.flag());
-        self.put_rest(to);
+        self.put_payload(to);
     }
 
     /// Reads what [`Self::put`] wrote.
     pub(crate) fn take(from: &mut Bytes) -> Option<Self> {
         let flag = from.try_get_u8().ok()?;
-        Self::take_rest(flag, from)
+        Self::take_payload(flag, from)
     }
 
-    fn put_rest(&self, to: &mut Vec<u8>) {
+    fn put_payload(&self, to: &mut Vec<u8>) {
         let Self::Async { from, others } = self else {
             return;
         };
@@ -103,7 +106,7 @@ impl Mark {
         }
     }
 
-    fn take_rest(flag: u8, from: &mut Bytes) -> Option<Self> {
+    fn take_payload(flag: u8, from: &mut Bytes) -> Option<Self> {
         match flag {
             0 => Some(Self::None),
             OPEN => Some(Self::Open),
@@ -147,7 +150,7 @@ fn damaged(what: &str) -> Error {
 }
 
 fn put_bytes(to: &mut Vec<u8>, bytes: &[u8]) {
-    // Keys are far shorter: the limit on the bytes of a transaction counts them.
+    // The length fits: keys are far shorter than `u32::MAX` bytes.
     to.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     to.extend_from_slice(bytes);
 }
@@ -166,7 +169,7 @@ impl Intent {
         to.put_u64(start.0);
         to.push((u8::from(value.is_none()) * TOMBSTONE) | mark.flag());
         put_bytes(&mut to, primary);
-        mark.put_rest(&mut to);
+        mark.put_payload(&mut to);
         to.extend_from_slice(bytes);
         to.into()
     }
@@ -183,7 +186,7 @@ impl Intent {
         let start = Timestamp(from.try_get_u64().ok()?);
         let flags = from.try_get_u8().ok()?;
         let primary = take_bytes(&mut from)?;
-        let mark = Mark::take_rest(flags & !TOMBSTONE, &mut from)?;
+        let mark = Mark::take_payload(flags & !TOMBSTONE, &mut from)?;
         Some(Self {
             start,
             primary,
@@ -284,7 +287,7 @@ mod tests {
         }
 
         #[test]
-        fn records_round_trip_and_cuts_are_refused(
+        fn records_round_trip_and_truncated_ones_are_refused(
             commit in prop::option::of(any::<u64>()),
             spans in prop::collection::vec((bytes(), bytes()), 0..4),
         ) {

@@ -1,4 +1,6 @@
-//! Point reads, and the lookups that validation needs.
+//! Point reads, and the lookups that commits need to detect conflicts and to learn their own outcome.
+//!
+//! The keyspace `kv` holds a key's newest version, `history` the replaced ones.
 
 use std::ops::ControlFlow;
 
@@ -12,8 +14,9 @@ use crate::timestamp::Timestamp;
 /// The value of `key` as of `at`.
 ///
 /// The common case, where the newest version is old enough, is one lookup outside of a snapshot.
-/// Otherwise everything is read again in one: the newest version may have been seen a moment
-/// before the batch that wrote it became visible to snapshots.
+/// Otherwise both keyspaces are read in one engine snapshot. The newest version is read again because the
+/// first lookup may see a batch that snapshots do not see yet; the snapshot then still has the replaced
+/// version in `kv`, not in `history`.
 pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Error> {
     let Some(stored) = engine.get(Space::Kv, key)? else {
         return Ok(None);
@@ -34,7 +37,8 @@ pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Byte
     Ok(old.and_then(Version::into_value))
 }
 
-/// The newest version of `key` in `history` at or below `at`; `newest`, that in `kv`, is above it.
+/// The newest version of `key` in `history` at or below `at`. `newest` is the header of the version in
+/// `kv`, which is above `at`.
 ///
 /// # Errors
 /// [`Error::HistoryGone`] when the key is too long for its versions to be kept.

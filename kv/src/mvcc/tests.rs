@@ -1,4 +1,4 @@
-//! Versions against a naive model.
+//! Checks MVCC reads, scans, change lists and garbage collection against a naive model.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::storage::{Engine, Lookup, MemoryEngine, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
-/// For each key, its versions from old to new.
+/// For each key, its versions from old to new: commit timestamp and value (`None`: a tombstone).
 #[derive(Default)]
 struct Model {
     versions: BTreeMap<Vec<u8>, Vec<(u64, Option<u8>)>>,
@@ -37,7 +37,7 @@ fn commit(engine: &dyn Engine, writes: &[(Vec<u8>, Option<u8>)], at: u64, start:
     commit_as(engine, engine, writes, at, start);
 }
 
-/// Like `commit`, but evaluated against `leader`.
+/// Applies `writes` to `engine` as a follower does: the versions that they replace are looked up in `leader`.
 fn commit_as(
     leader: &dyn Engine,
     engine: &dyn Engine,
@@ -186,9 +186,9 @@ proptest! {
             for (key, value) in writes {
                 model.versions.entry(key).or_default().push((n * 10, value));
             }
-            if let Some(both) = collects {
+            if let Some(on_follower_too) = collects {
                 safe = (n * 10_u64).saturating_sub(lag * 10);
-                engines[..=usize::from(*both)].iter().for_each(|engine| collect_at(engine, safe));
+                engines[..=usize::from(*on_follower_too)].iter().for_each(|engine| collect_at(engine, safe));
             }
         }
         for engine in &engines {
@@ -226,7 +226,7 @@ proptest! {
         commits in prop::collection::vec(
             prop::collection::btree_map(a_key(), any::<Option<u8>>(), 1..4), 1..24),
         (bounds, since, at) in ((a_key(), a_key()), 0u64..26, 0u64..26),
-        most in 1usize..9,
+        page_limit in 1usize..9,
     ) {
         let (engine, mut model) = (MemoryEngine::new(), Model::default());
         for (n, writes) in (1..).zip(&commits) {
@@ -250,12 +250,12 @@ proptest! {
         prop_assert_eq!(known.clone().into_iter().collect::<Vec<_>>(), model.scan(start, end, since));
         let mut seen = Timestamp(since);
         loop {
-            let mut changes = Changes::new(seen, Timestamp(at), most);
+            let mut changes = Changes::new(seen, Timestamp(at), page_limit);
             changes.gather(&*engine.snapshot(), span).unwrap();
             let upto = changes.upto();
             let changes = changes.into_vec();
             let commits = changes.iter().map(|change| change.commit);
-            prop_assert!(changes.len() <= most || commits.clone().all(|at| at == changes[0].commit));
+            prop_assert!(changes.len() <= page_limit || commits.clone().all(|at| at == changes[0].commit));
             prop_assert!(commits.clone().is_sorted());
             for change in changes {
                 let before = match &change.value {

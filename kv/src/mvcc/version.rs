@@ -127,7 +127,7 @@ pub fn history_key(key: &[u8], commit: Timestamp) -> Vec<u8> {
 
 /// Whether `history` keeps versions of `key`. False for overlong keys written by older releases.
 pub(crate) fn has_history(key: &[u8]) -> bool {
-    // Escaping at most doubles the length.
+    // Escaping at most doubles the length; 16 leaves room for the terminator and the timestamp.
     key.len() < ENGINE_KEY_BYTES_MAX / 2 - 16
         || history_key(key, Timestamp::ZERO).len() <= ENGINE_KEY_BYTES_MAX
 }
@@ -136,6 +136,7 @@ pub(crate) fn has_history(key: &[u8]) -> bool {
 pub(crate) fn history_end(key: &[u8]) -> Vec<u8> {
     let mut to = Vec::with_capacity(key.len() + 16);
     keys::encode_bytes(&mut to, key, false);
+    // Sorts after every timestamp, which has eight bytes.
     to.extend_from_slice(&[0xff; 9]);
     to
 }
