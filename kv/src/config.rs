@@ -11,7 +11,7 @@ use crate::storage::FjallConfig;
 /// The settings with which a store is opened.
 #[derive(Clone, Debug)]
 pub struct DbConfig {
-    /// Memory and threads of the engine.
+    /// Memory and threads of the storage engine, Fjall.
     pub engine: FjallConfig,
     /// Timers of the Raft groups.
     pub timing: Timing,
@@ -42,7 +42,8 @@ pub struct DbConfig {
     pub placement: PlacementConfig,
     /// Disk space that commits leave free; `None` derives it from the file system size.
     pub disk_reserve_bytes: Option<u64>,
-    /// Called before a replica allocates its Raft group; the server pauses huge pages in it.
+    /// Called before a replica allocates its Raft group. The server uses it to pause transparent huge pages,
+    /// which would make the group's large, mostly untouched queues resident.
     pub before_replica: fn(),
 }
 
@@ -104,7 +105,8 @@ impl Default for DbConfig {
             log_segment_bytes: 16 << 20,
             initial_splits: Vec::new(),
             split_bytes: 512 << 20,
-            // A few processors' worth. A split slows every transaction that touches both halves.
+            // A load that keeps a few cores busy. It is this high because a split slows every transaction
+            // that touches both halves.
             split_requests: 10_000,
             placement: PlacementConfig::default(),
             disk_reserve_bytes: None,

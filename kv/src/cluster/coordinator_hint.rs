@@ -42,8 +42,8 @@ impl CoordinatorHint {
             state.presumed = hint;
         }
         state.hint = hint;
-        // A presumed coordinator that is skipped never fails, so it would stay and stall the
-        // round-robin.
+        // An excluded node is not called, so `failed` never clears it from `presumed`, and failures do not
+        // advance the round-robin while a node is presumed.
         if excluded.is_some() && state.presumed == excluded {
             state.presumed = None;
         }
@@ -114,7 +114,7 @@ mod tests {
         view_cache
     }
 
-    /// Makes `times` failed attempts and returns their targets.
+    /// Makes `times` failed attempts, with node 3 (the caller itself) excluded, and returns their targets.
     fn fail_attempts(
         coordinator_hint: &CoordinatorHint,
         view_cache: &ViewCache,

@@ -98,7 +98,7 @@ pub enum Call {
     CatalogTimestamp,
     /// Asks which of these transactions are open on the node.
     OpenTxns(Vec<Timestamp>),
-    /// Requests the blockers of one of the node's transactions, or of another one in its session.
+    /// Requests the transactions that block the session of this transaction, which runs on the node.
     BlockersOf(Owner),
     /// Requests the contended row locks in the ranges that the node leads.
     Locks,
@@ -116,16 +116,17 @@ pub enum Call {
     /// Requests the ranges that the node leads and that hold no intent of a transaction started
     /// before this timestamp.
     IntentFreeSpans(Timestamp),
-    /// Discards all versions of keys that are no longer read from a timestamp on.
+    /// Erases all versions of the keys of a span that is no longer used, such as a dropped table.
     Discard {
         /// The keys.
         span: Span,
-        /// The timestamp.
+        /// No transaction that starts at or after this timestamp uses the keys.
         at: Timestamp,
     },
-    /// The disk of a node is full: leaders refuse rows for it, and the coordinator moves its replicas away.
+    /// The disk of a node is full except for its reserve, the space kept for deletes and metadata. Leaders of
+    /// ranges with a replica there may refuse new rows, and the coordinator moves those replicas away.
     DiskFull(NodeId),
-    /// A node's disk reserve is used up too, and its replicas accept no log entries.
+    /// Like [`Self::DiskFull`], but the reserve is used up too: the node's replicas accept no log entries.
     ReserveExhausted(NodeId),
 }
 
@@ -163,7 +164,7 @@ pub struct Overview {
     pub view: View,
     /// The ranges, in the order of their keys.
     pub ranges: Vec<RangeReport>,
-    /// Ranges that lack replicas which no node can take, with the reason.
+    /// Under-replicated ranges for which no node can take another replica: range id and reason.
     pub stuck: Vec<(u64, String)>,
     /// Range changes in progress.
     pub moves: Vec<Move>,
@@ -337,7 +338,7 @@ pub enum Answer {
     Closed,
     /// To [`Call::Overview`].
     Overview(Overview),
-    /// To [`Call::Drain`]: the number of ranges that remain to be transferred.
+    /// To [`Call::Drain`]: the number of leaderships that remain to be transferred.
     Drained(u64),
     /// To [`Call::IsMerged`].
     Merged(bool),

@@ -1,14 +1,14 @@
-//! Cluster metadata and messages: node membership, addresses and liveness.
+//! Cluster metadata and messages: node membership, addresses, liveness, placement rules and watches.
 //!
 //! ```text
 //! new node --Join--> any node             a row in the system range, and a node id
-//! node --Heartbeat(Report)--> coordinator (leader of range 1)      tracks liveness, plans
+//! node --Heartbeat(Report)--> coordinator (leader of range 1)      tracks liveness, plans replica moves
 //!      <------View-----------             node addresses, liveness, members of range 1
 //! coordinator --Open, Change, Close--> nodes                       moves replicas
 //! ```
 //!
-//! The durable state is the rows of the system range. Each node persists a cached copy, its
-//! [`ViewCache`], to find its peers after a restart. Liveness is not durable: a new coordinator treats
+//! The durable state is the rows of the system range (range 1). Each node persists its last [`View`], held in
+//! its [`ViewCache`], to find its peers after a restart. Liveness is not durable: a new coordinator treats
 //! every node as live until one heartbeat timeout has passed.
 
 mod coordinator_hint;
@@ -30,6 +30,6 @@ pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
-// Raft types that appear in reports and overviews.
 pub use peers::{PeerError, Peers, Recipient};
+// Raft types that appear in reports and overviews.
 pub use pontoon_raft::{Membership, Peer, Place, ReplicaId};

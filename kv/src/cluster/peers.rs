@@ -12,7 +12,7 @@ use crate::range::{Refusal, into_error};
 /// Why a request to another node failed.
 #[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum PeerError {
-    /// The request has not arrived.
+    /// The request was not delivered and will not be executed.
     #[error("{reason}")]
     Unreachable {
         /// The transport's error message.

@@ -1,4 +1,6 @@
 //! Node rows, range addresses, heartbeat reports and the cluster view, with their encoding.
+//!
+//! Range 1, the system range, stores the cluster metadata; the node that leads it is the coordinator.
 
 use std::fmt;
 

@@ -1,9 +1,9 @@
 //! Placement rules: per-table overrides of the cluster-wide placement settings
 //! ([`PlacementConfig`](crate::placement::PlacementConfig)) and of the retention of old versions.
 //!
-//! Each rule is a row of the system range ([`keys::placement_rule_key`]), written by the
-//! transaction that changes the table and read by the coordinator with the other metadata in each
-//! round. A rule applies to ranges that lie within its span, so ranges are split at the bounds of
+//! Each rule is a row of the system range ([`keys::placement_rule_key`]), written by the transaction that
+//! changes the table. The coordinator (the leader of the system range) reads the rules whenever it plans
+//! replica moves. A rule applies to ranges that lie within its span, so ranges are split at the bounds of
 //! [`Rules`] and never merged across them.
 
 use std::fmt;
@@ -80,12 +80,14 @@ pub struct Rule {
     pub constraint: Option<Constraint>,
     /// The leader preference among those nodes.
     pub leaders: Option<Constraint>,
-    /// How long replaced versions are kept; `None` for the cluster default.
+    /// How long replaced versions are kept; `None` for the cluster default. [`Self::encode`] appends it to
+    /// the serialized fields.
     #[serde(skip)]
     pub retention_ms: Option<u64>,
 }
 
-/// The minimum retention of a rule: the outcome of unresolved transactions depends on old versions.
+/// The minimum retention of a rule. A retried commit learns the outcome of its earlier attempt from the
+/// versions that the attempt wrote, so these must outlast the retries.
 pub const RETENTION_MIN_MS: u64 = 600_000;
 
 impl Rule {
@@ -143,7 +145,7 @@ impl Rule {
 pub struct Rules(Vec<(Span, Rule)>);
 
 impl FromIterator<(u32, Rule)> for Rules {
-    /// Collects per-table rules. Adjacent tables with equal rules share a span, so they need no split.
+    /// Collects rules by table id. Adjacent tables with equal rules share a span, so they need no split.
     fn from_iter<T: IntoIterator<Item = (u32, Rule)>>(rules: T) -> Self {
         let rules = rules.into_iter();
         let mut all: Vec<_> = rules

@@ -1,4 +1,6 @@
 //! [`ViewCache`]: a node's cached view of the cluster.
+//!
+//! Range 1, the system range, stores the cluster metadata; the node that leads it is the coordinator.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +53,8 @@ impl ViewCache {
     /// Restores the view that [`Self::encode`] wrote before a restart.
     pub fn restore(&self, stored: &[u8]) -> Result<(), Error> {
         let mut view: View = decode_row(stored)?;
-        // Any view from the coordinator supersedes the restored one.
+        // Revisions are (term, counter). This one is above the empty view's (0, 0) and below that of any view
+        // from a coordinator.
         view.revision = (0, 1);
         self.learn(view);
         Ok(())

@@ -140,7 +140,7 @@ pub struct WatchEvent {
     pub key: Bytes,
     /// The new value; `None` for a deletion.
     pub value: Option<Bytes>,
-    /// The previous value; `None` if there was none or it is not reported.
+    /// The previous value; `None` if there was none, and in a snapshot.
     pub old: Option<Bytes>,
 }
 

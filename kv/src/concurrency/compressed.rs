@@ -1,9 +1,9 @@
 //! [`CompressedLocks`]: compressed row locks, at a few bytes per row.
 //!
-//! A statement that changes millions of rows locks them all. Uncontended rows are locked in runs that store
-//! only a hash per key. A request for such a row converts it into a regular lock with a wait queue
-//! ([`CompressedLocks::decompress_row`]). A hash collision, one pair of keys in four billion, causes only an unnecessary
-//! wait.
+//! A statement that changes millions of rows locks them all. Uncontended rows are locked in runs: batches
+//! that store their bounds and a hash per key. A request for such a row that the requester does not hold yet
+//! converts it into a regular lock with a wait queue ([`CompressedLocks::decompress_row`]). A hash collision,
+//! one pair of keys in four billion, causes only an unnecessary wait.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -56,7 +56,7 @@ impl OwnerRuns {
     }
 }
 
-/// The compressed locks of a range.
+/// The compressed locks of a range, by the start timestamp of the owning transaction.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CompressedLocks(BTreeMap<Timestamp, OwnerRuns>);
 

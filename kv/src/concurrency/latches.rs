@@ -9,6 +9,9 @@
 //!                         \___ read spans are released after validation
 //! ```
 //!
+//! A committing request latches its reads while it validates that they are unchanged. Plain readers take no
+//! latches; they only wait for writers ([`Latches::blocks_read`]).
+//!
 //! Once a request is proposed, the state machine releases its latches on apply. The proposing task cannot: it
 //! may be cancelled while the entry still applies, or it may acknowledge the commit before apply, when only
 //! the latches prevent stale reads. Latches of earlier terms are released when an entry of a later term is
@@ -97,7 +100,7 @@ struct Request {
     reads: Vec<ReadSpan>,
     /// Earlier requests that have to finish first.
     blockers: usize,
-    /// Later requests that wait for this one, and whether each conflicts with its writes.
+    /// Later requests that wait for this one; true if for this one's writes, false if only for its reads.
     dependents: Vec<(Id, bool)>,
     /// Readers waiting for its commit timestamp or completion.
     readers: Vec<oneshot::Sender<()>>,
@@ -125,7 +128,7 @@ struct Table {
 #[derive(Default)]
 pub struct Latches {
     table: Mutex<Table>,
-    /// Number of requests, to spare readers the lock when there is none.
+    /// Number of requests; at zero, readers skip the mutex of `table`.
     count: AtomicUsize,
     /// The fault that a test injects, if any.
     pub(crate) planted: Planted,
@@ -179,7 +182,7 @@ impl Conflicts {
 }
 
 impl Table {
-    fn big_writers(&self) -> impl Iterator<Item = (Id, &Request)> {
+    fn unindexed_requests(&self) -> impl Iterator<Item = (Id, &Request)> {
         self.unindexed_writers
             .iter()
             .filter_map(|id| Some((*id, self.requests.get(id)?)))
@@ -213,7 +216,7 @@ impl Table {
             .iter()
             .filter(|(_, span)| overlaps(writes, span));
         found.add(ranges.map(|(id, _)| *id), false);
-        for (id, other) in self.big_writers() {
+        for (id, other) in self.unindexed_requests() {
             if have_common(writes, &other.writes) {
                 found.add([id], true);
             }
@@ -245,7 +248,7 @@ impl Table {
             }
             ReadSpan::Range(_) => {}
         }
-        for (id, request) in self.big_writers() {
+        for (id, request) in self.unindexed_requests() {
             let hit = match read {
                 ReadSpan::Point(key) => contains(&request.writes, key),
                 ReadSpan::Range(span) => overlaps(&request.writes, span),
@@ -296,6 +299,7 @@ impl Table {
         }
     }
 
+    /// Removes a request and wakes its dependents and readers; false if it is already removed.
     fn complete(&mut self, id: Id) -> bool {
         let Some(request) = self.requests.remove(&id) else {
             return false;
@@ -344,8 +348,8 @@ impl Latches {
         self: &Arc<Self>,
         request: LatchRequest,
     ) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
-        // Before anything else, and so before a commit timestamp is fetched: a reader that sees
-        // no request has a smaller timestamp than any request that comes after.
+        // Counted before the request fetches its commit timestamp. A reader that sees a count of zero already
+        // has its read timestamp, so this request commits above it and the reader need not wait.
         self.count.fetch_add(1, Ordering::SeqCst);
         let mut table = self.table.lock();
         table.last_id += 1;
@@ -511,8 +515,8 @@ impl LatchGuard {
         }
     }
 
-    /// The request is about to be proposed in `term`: from now on only [`Latches::complete`] ends
-    /// it, unless [`Self::not_proposed`] is called.
+    /// The request is about to be proposed in `term`: from now on only [`Latches::complete`] or
+    /// [`Latches::complete_before`] ends it, unless [`Self::not_proposed`] is called.
     pub fn in_flight(&mut self, term: u64) {
         if let Some(request) = self.latches.table.lock().requests.get_mut(&self.id) {
             request.term = Some(term);

@@ -5,9 +5,12 @@
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
 //! ([`crate::txn::Gateway::detect_deadlock`]).
 //!
-//! Requests of a remote transaction (one on another node) may be lost, so it keeps its position between them
-//! ([`LockTicket::park`]). The table tracks all its locks and releases them together, on request or when its
-//! node reports that it has ended.
+//! A remote transaction (one on another node) waits by repeating its lock request, since messages may be
+//! lost, and keeps its queue position between the requests ([`LockTicket::park`]). The table tracks all locks
+//! of such a transaction and releases them together, on request or when its node reports that it has ended.
+//!
+//! Large batches of rows are locked in compressed form ([`LockTable::acquire_many`]). Locks follow their rows
+//! in a leadership transfer or a split ([`MovedLocks`]).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -36,7 +39,7 @@ pub struct Owner {
     pub txn: Timestamp,
     /// The transaction's gateway node.
     pub node: NodeId,
-    /// The session id assigned by the layer above; 0 for none.
+    /// The id of its SQL session; 0 for none.
     pub session: i32,
 }
 
@@ -182,7 +185,7 @@ impl MovedLocks {
 #[derive(Default)]
 pub struct LockTable {
     rows: Mutex<LockedRows>,
-    /// Number of locked rows, to spare the lock when there is none.
+    /// Number of entries in `LockedRows::rows`, readable without the mutex.
     count: AtomicUsize,
 }
 
@@ -298,8 +301,9 @@ impl LockTable {
 
     /// The same for a transaction of another node.
     ///
-    /// Invariant: a remote transaction's lock is acquired and registered in `remote_holders` atomically, because the
-    /// table may be cleared at any time.
+    /// Invariant: the lock is acquired and registered in `remote_holders` atomically. If the table were
+    /// cleared between the two steps, a lock could stay unregistered, and [`Self::release_remote`] would miss
+    /// it.
     pub fn acquire_remote(
         self: &Arc<Self>,
         owner: Owner,
@@ -574,8 +578,9 @@ impl LockTable {
     /// The transactions that block `txn` on a row: the conflicting holders or, if there are none, the
     /// conflicting earlier waiters.
     ///
-    /// Earlier waiters wait for the same holders, directly or transitively. A cycle through such a waiter
-    /// also passes through a holder, and is detected once the direct conflicts are gone.
+    /// While a holder conflicts, earlier waiters are left out: they too wait for holders of this row,
+    /// directly or transitively. A deadlock that runs only through such a waiter is detected later, once no
+    /// holder conflicts with `txn` and the waiters are reported.
     pub fn blockers(&self, txn: TxnId, key: &Bytes) -> Vec<Owner> {
         let rows = self.rows.lock();
         let Some(row) = rows.rows.get(key) else {

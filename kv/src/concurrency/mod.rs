@@ -6,8 +6,8 @@
 //! * [`LockTable`] holds row locks, which last until their transaction ends. They are an optimization that
 //!   makes writers queue instead of abort; a leader change can lose them.
 //!
-//! Both are in memory and independent of MVCC, the oracle and replication. [`Waits`] is per node: it tracks
-//! the locks that the node's transactions are waiting for.
+//! Both are in memory and independent of MVCC, the timestamp oracle and replication. [`Waits`] is per node:
+//! it tracks the locks that the node's transactions are waiting for.
 
 mod compressed;
 mod latches;

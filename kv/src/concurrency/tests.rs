@@ -1,5 +1,5 @@
-//! Latches: mutual exclusion, fairness, what readers wait for. Locks: the conflict table, queues,
-//! deadlocks.
+//! Tests of latches (mutual exclusion, fairness, what readers wait for) and row locks (the conflict table,
+//! queues, blockers, remote waiters, compressed locks and their transfer).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,7 +118,7 @@ fn read_latches_are_given_back_after_validation() {
 }
 
 #[test]
-fn readers_wait_for_commits_that_may_lie_below() {
+fn readers_wait_for_commits_that_may_be_at_or_below_their_timestamp() {
     let latches = Arc::new(Latches::default());
     let mut a = Box::pin(latches.acquire(request(&["k"], vec![])));
     let mut guard = ready(&mut a).unwrap();

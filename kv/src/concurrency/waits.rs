@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use super::Owner;
 use crate::timestamp::Timestamp;
 
-/// Identifies a session, or a transaction without one. A session may hold locks through several transactions
-/// but waits in one at a time.
+/// Identifies a session as `(session id, ZERO)`, or a transaction without one as `(0, start timestamp)`. A
+/// session may hold locks through several transactions but waits in one at a time.
 type WaiterId = (i32, Timestamp);
 
 fn waiter(owner: &Owner) -> WaiterId {
@@ -31,7 +31,8 @@ impl Owner {
 pub enum WaitsFor {
     /// The lock of a row.
     Row(Bytes),
-    /// The holders of a session lock, which are not in the leader's lock table.
+    /// The holders of a session lock (an advisory lock). They are recorded in a stored row, and the leader's
+    /// lock table may not know them, so the wait lists them.
     Holders(Vec<Owner>),
 }
 

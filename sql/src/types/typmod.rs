@@ -1,5 +1,9 @@
 //! Type modifiers: the length of character types, precision and scale of numeric, fractional
 //! digits of times, fields of intervals.
+//!
+//! [`apply`] fits a value to a modifier. The encoding is PostgreSQL's: -1 is no modifier; those of character
+//! types and numeric are offset by 4 (`VARHDRSZ`); an interval's has a mask of fields in the high 16 bits and
+//! the precision in the low 16.
 
 use std::sync::Arc;
 
@@ -94,6 +98,7 @@ pub fn apply(value: Datum, ty: PgType, explicit: bool) -> Result<Datum, SqlError
             )?),
             Oid::BPCHAR => {
                 let cut = fit_length(text, ty.typmod - 4, explicit, "character")?;
+                // `char(n)` datums are unpadded; output adds the blanks
                 let trimmed = cut.trim_end_matches(' ');
                 if trimmed.len() == cut.len() {
                     Datum::Text(cut)
@@ -187,7 +192,7 @@ fn fit_numeric(value: Numeric, typmod: i32) -> Result<Numeric, SqlError> {
     Ok(rounded)
 }
 
-/// Rounds microseconds to that many digits, half away from zero.
+/// Rounds microseconds to `digits` fractional digits of a second, half away from zero.
 fn round(micros: i64, digits: i32) -> i64 {
     if !(0..6).contains(&digits) || micros == INFINITY || micros == NEG_INFINITY {
         return micros;

@@ -1,11 +1,12 @@
-//! User-defined types: their descriptors, and OIDs that encode the representation of their values.
+//! User-defined types (only enums): their descriptors, and OIDs whose bits show that a type is an enum or an
+//! array of one.
 //!
 //! ```text
 //! OID = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
 //! ```
 //!
-//! Storage, comparison and plan fragments on other nodes therefore need no catalog. Only names, input and output
-//! do, through [`UserTypes`].
+//! The OID thus determines how values are represented, so storage, comparison and plan fragments on other
+//! nodes need no catalog. Only type names, input and output do, through [`UserTypes`].
 
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +88,7 @@ impl Oid {
     }
 }
 
-/// The properties of a user-defined type or its array type, without names.
+/// The `pg_type` properties of a user-defined type or its array type, without names.
 pub(super) fn type_info(oid: Oid) -> Option<TypeInfo> {
     let element = oid.user_element()?;
     let scalar = TypeInfo {

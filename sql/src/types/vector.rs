@@ -1,5 +1,6 @@
-//! Vectorized kernels for the most common operations: integer and float arithmetic, conversions between
-//! machine numbers, a few text functions. All propagate NULL and raise the same errors as the scalar bodies.
+//! Vectorized kernels for the most common operations: integer and float arithmetic, casts between number
+//! types, date subtraction, a few text functions. All propagate NULL and raise the same errors as the
+//! row-at-a-time implementations.
 //!
 //! Digits in a kernel's name are the byte widths of its operands: `add48` adds an int4 and an int8.
 
@@ -179,12 +180,12 @@ fn float_div(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
     })
 }
 
-fn narrow(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
+fn int8_int4(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
     unary::<Int64Type, Int32Type>(column(c, 0)?, |v| {
         i32::try_from(v).map_err(|_| out_of_range("integer"))
     })
 }
-fn widen(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
+fn int4_int8(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
     unary::<Int32Type, Int64Type>(column(c, 0)?, |v| Ok(i64::from(v)))
 }
 fn int4_float8(_: &dyn EvalContext, c: &[ArrayRef], _: usize) -> Column {
@@ -312,8 +313,8 @@ pub(super) const VECTORS: &[Vector] = &[
     ("float8mi", float_sub),
     ("float8mul", float_mul),
     ("float8div", float_div),
-    ("int84", narrow),
-    ("int48", widen),
+    ("int84", int8_int4),
+    ("int48", int4_int8),
     ("i4tod", int4_float8),
     ("i8tod", int8_float8),
     ("ftod", float4_float8),

@@ -62,7 +62,7 @@ pub fn wire_binary(value: &Datum, ty: PgType, types: &dyn UserTypes, out: &mut V
     }
 }
 
-/// A value of `char(n)`, or an array of them, with its blanks.
+/// Pads a `char(n)` value, or each in an array, with blanks to `width` characters: datums are unpadded.
 pub(crate) fn with_blanks(value: &Datum, width: usize) -> Datum {
     match value {
         Datum::Text(v) => {

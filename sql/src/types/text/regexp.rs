@@ -1,4 +1,4 @@
-//! Caches compiled regular expressions by pattern and flags, and iterates over matches.
+//! Caches compiled regular expressions, parses the `flags` argument, and iterates over matches.
 
 use std::cell::RefCell;
 use std::rc::Rc;

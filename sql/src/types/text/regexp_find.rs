@@ -19,7 +19,7 @@ fn texts(items: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(ArrayValue::vector(Oid::TEXT, items)))
 }
 
-/// The options of an argument that may be missing, and whether `g` is among them.
+/// Parses argument `i`, the optional `flags`; also returns whether it contains `g`.
 fn options(a: &[Datum], i: usize) -> Result<(Options, bool), SqlError> {
     if i >= a.len() {
         return Ok((Options::default(), false));
@@ -250,7 +250,7 @@ fn regexp_count(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Int4(count))
 }
 
-/// Where a group of the `nth` match from a position on has matched.
+/// The byte span that `group` captures in the `nth` match from the 1-based character position `start` on.
 fn nth_match(
     a: &[Datum],
     (start, nth, group): (i64, i64, i64),
@@ -333,6 +333,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("regexp_instr_no_subexpr", regexp_instr),
 ];
 
+/// Set-returning functions: `prosrc`, implementation, and named result columns (none here).
 pub(super) const SET_FUNCTIONS: &[Set] = &[
     ("regexp_matches", regexp_matches, &[]),
     ("regexp_matches_no_flags", regexp_matches, &[]),

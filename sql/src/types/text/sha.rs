@@ -5,6 +5,7 @@
     reason = "the indexes are fixed by the algorithm"
 )]
 
+/// The round constants of SHA-512; SHA-256 uses the high halves of the first 64.
 const K: [u64; 80] = [
     0x428a2f98d728ae22,
     0x7137449123ef65cd,
@@ -147,12 +148,12 @@ macro_rules! rounds {
     };
 }
 
-rounds!(short u32, 4, 64, 32, [7, 18, 3], [17, 19, 10], [2, 13, 22], [6, 11, 25]);
-rounds!(long u64, 8, 80, 0, [1, 8, 7], [19, 61, 6], [28, 34, 39], [14, 18, 41]);
+rounds!(hash_32_bit_words u32, 4, 64, 32, [7, 18, 3], [17, 19, 10], [2, 13, 22], [6, 11, 25]);
+rounds!(hash_64_bit_words u64, 8, 80, 0, [1, 8, 7], [19, 61, 6], [28, 34, 39], [14, 18, 41]);
 
 /// SHA-256
 pub(super) fn sha256(message: &[u8]) -> Vec<u8> {
-    short(
+    hash_32_bit_words(
         message,
         [
             0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab,
@@ -163,7 +164,7 @@ pub(super) fn sha256(message: &[u8]) -> Vec<u8> {
 
 /// SHA-224
 pub(super) fn sha224(message: &[u8]) -> Vec<u8> {
-    let mut out = short(
+    let mut out = hash_32_bit_words(
         message,
         [
             0xc1059ed8, 0x367cd507, 0x3070dd17, 0xf70e5939, 0xffc00b31, 0x68581511, 0x64f98fa7,
@@ -176,7 +177,7 @@ pub(super) fn sha224(message: &[u8]) -> Vec<u8> {
 
 /// SHA-512
 pub(super) fn sha512(message: &[u8]) -> Vec<u8> {
-    long(
+    hash_64_bit_words(
         message,
         [
             0x6a09e667f3bcc908,
@@ -193,7 +194,7 @@ pub(super) fn sha512(message: &[u8]) -> Vec<u8> {
 
 /// SHA-384
 pub(super) fn sha384(message: &[u8]) -> Vec<u8> {
-    let mut out = long(
+    let mut out = hash_64_bit_words(
         message,
         [
             0xcbbb9d5dc1059ed8,

@@ -29,7 +29,8 @@ fn split_part(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(part.unwrap_or("")))
 }
 
-/// Parts as values; each takes more memory than its text.
+/// Converts parts to datums; a part that equals `null` becomes NULL. Checks the memory limit, because many
+/// short parts take far more memory than the text they come from.
 fn values<'a>(
     parts: impl Iterator<Item = &'a str>,
     null: Option<&str>,
@@ -108,6 +109,7 @@ fn array_to_string(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     out.finish().map(Datum::Text)
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("split_part", split_part),
     ("text_to_array", string_to_array),
@@ -116,6 +118,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("array_to_text_null", array_to_string),
 ];
 
+/// Set-returning functions: `prosrc`, implementation, and named result columns (none here).
 pub(super) const SET_FUNCTIONS: &[Set] = &[
     ("text_to_table", string_to_table, &[]),
     ("text_to_table_null", string_to_table, &[]),

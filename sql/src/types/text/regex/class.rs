@@ -39,7 +39,7 @@ pub(super) fn named_class(name: &str) -> Option<&'static CharSet> {
     Some(SETS.get(at)?.get_or_init(|| ranges_of(members)))
 }
 
-/// The set that an expression of one character describes.
+/// The set that a character class in the syntax of `regex-syntax` describes.
 fn ranges_of(members: &str) -> CharSet {
     let parsed = regex_syntax::parse(members);
     debug_assert!(parsed.is_ok(), "{members}: {parsed:?}");
@@ -64,7 +64,7 @@ pub(super) fn both_cases(c: u32) -> [u32; 2] {
     }
 }
 
-/// POSIX's names of ASCII characters, from code 0 on; where there are two, both are accepted.
+/// POSIX's names of ASCII characters, indexed by code. A space separates synonyms; letters have no name.
 const NAMES: [&str; 128] = [
     "NUL",
     "SOH",

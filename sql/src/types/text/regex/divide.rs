@@ -12,7 +12,7 @@ use super::scan::{Scanner, Starts};
 use crate::error::SqlError;
 use crate::types::text::case::lower_char;
 
-/// Where each group has matched; the first is the whole match.
+/// The start and end byte offsets of each capture, by group number; entry 0 is the whole match.
 pub(in crate::types::text) type Groups = Vec<Option<(usize, usize)>>;
 
 /// Divides the text from `from` to `to`, which the piece's NFA fragment matches. False if a back reference
@@ -97,8 +97,8 @@ pub(super) fn matches_exactly(
     Ok(matches)
 }
 
-/// The preferred end of a piece that begins at `from`, among those that satisfy `fits`. With `tried`, the
-/// next best one.
+/// The end of the longest or shortest match (by greediness) of a piece that begins at `from`, among the ends
+/// that satisfy `fits`. `tried` is an earlier result that the caller rejects: the next best end is returned.
 pub(super) fn preferred_end(
     scanner: &mut Scanner<'_>,
     piece: &Piece,
@@ -109,7 +109,7 @@ pub(super) fn preferred_end(
     let shortest = piece.shortest;
     let (after, to) = match tried {
         Some(tried) if shortest => (tried + 1, to),
-        // the position before is within the last character, where no match ends
+        // a greedy piece now has to end at least one character earlier
         Some(tried) if tried > from => (from, scanner.before(tried)),
         Some(_) => return Ok(None),
         None => (from, to),
@@ -161,7 +161,7 @@ fn sequence(
     groups: &mut Groups,
 ) -> Result<bool, SqlError> {
     let suffix_starts = suffix_starts(scanner, pieces, (from, to))?;
-    // begin and end of the pieces so far
+    // for each piece so far: its begin, and the end last tried for it
     let mut chosen_spans: Vec<(usize, Option<usize>)> = vec![(from, None)];
     while let Some((begin, tried)) = chosen_spans.last().copied() {
         let at = chosen_spans.len() - 1;

@@ -80,6 +80,7 @@ impl Lexer<'_> {
     }
 
     /// A number of `min` to `max` digits.
+    /// Like PostgreSQL, it rejects numbers above `CHR_MAX`, 0x7FFF_FFFE.
     fn digits(&mut self, base: u32, min: usize, max: usize) -> Result<u32, PatternError> {
         let mut number = 0_u32;
         let start = self.at;

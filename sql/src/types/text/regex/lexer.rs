@@ -10,7 +10,7 @@ use super::class::both_cases;
 use super::error::PatternError;
 use super::options::{Options, Syntax};
 
-/// The largest count of a bound.
+/// The largest count in a bound, `{m,n}`.
 const REPEAT_MAX: u32 = 255;
 
 /// A unit of a pattern.
@@ -87,7 +87,8 @@ pub(super) struct Lexer<'a> {
 }
 
 impl<'a> Lexer<'a> {
-    /// Creates a lexer and consumes the pattern's directors and embedded options, which override `options`.
+    /// Creates a lexer and consumes the pattern's syntax prefix (`***=`, `***:`) and embedded options, which
+    /// override `options`.
     pub(super) fn new(pattern: &'a [char], options: Options) -> Result<Self, PatternError> {
         let mut lexer = Self {
             pattern,
@@ -343,9 +344,9 @@ impl<'a> Lexer<'a> {
             }
             self.skip();
         }
-        let escaped = self.options.syntax != Syntax::Basic || self.eat('\\');
+        let brace_may_close = self.options.syntax != Syntax::Basic || self.eat('\\');
         match self.take() {
-            Some('}') if escaped => {}
+            Some('}') if brace_may_close => {}
             None if self.options.syntax != Syntax::Basic => return Err(PatternError::Braces),
             _ => return Err(PatternError::Bound),
         }

@@ -19,15 +19,15 @@ use crate::error::SqlError;
 /// Bytes of text that are matched before it pays to compile the pattern for the `regex` crate too.
 const QUICK_AFTER_BYTES: usize = 1 << 16;
 
-/// Fixed cost per input text, in bytes.
-const TEXT_BYTES: usize = 16;
+/// The fixed cost of a search, in bytes: each text counts this much extra towards [`QUICK_AFTER_BYTES`].
+const TEXT_OVERHEAD_BYTES: usize = 16;
 
 /// Work limit for one call of the `regex` crate, in text bytes times states: it cannot be interrupted.
 const QUICK_WORK_MAX: usize = 1 << 26;
 
 /// Maximum searches by the `regex` crate in one text. Each may scan to the end of the text, while the DFA
 /// finds all match starts in one pass.
-const QUICK_MATCHES_MAX: u32 = 4;
+const QUICK_SEARCHES_MAX: u32 = 4;
 
 /// A compiled pattern.
 pub(in crate::types::text) struct Regex {
@@ -107,7 +107,7 @@ impl Regex {
         let input_bytes = self
             .input_bytes
             .get()
-            .saturating_add(text.len() + TEXT_BYTES);
+            .saturating_add(text.len() + TEXT_OVERHEAD_BYTES);
         self.input_bytes.set(input_bytes);
         if input_bytes < QUICK_AFTER_BYTES {
             return None;
@@ -125,7 +125,7 @@ impl Regex {
         Ok(Matcher {
             regex: self,
             quick: self.quick(text),
-            quick_matches: 0,
+            quick_searches: 0,
             scanner: Scanner::new(
                 &self.program,
                 text,
@@ -142,7 +142,7 @@ pub(in crate::types::text) struct Matcher<'a> {
     regex: &'a Regex,
     quick: Option<&'a regex::Regex>,
     /// Searches done with the fast path.
-    quick_matches: u32,
+    quick_searches: u32,
     scanner: Scanner<'a>,
     /// Where matches begin, once that is known.
     starts: Option<Positions>,
@@ -164,9 +164,9 @@ impl Matcher<'_> {
     /// The first position from `from` on where a match may begin.
     fn start(&mut self, from: usize) -> Result<Option<usize>, SqlError> {
         if let Some(quick) = self.quick
-            && self.quick_matches < QUICK_MATCHES_MAX
+            && self.quick_searches < QUICK_SEARCHES_MAX
         {
-            self.quick_matches += 1;
+            self.quick_searches += 1;
             let text = self.scanner.text();
             return Ok((from <= text.len())
                 .then(|| quick.find_at(text, from).map(|found| found.start()))

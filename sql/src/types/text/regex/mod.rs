@@ -3,12 +3,14 @@
 //!
 //! The match is the leftmost one; among those, the longest or shortest, by the greediness of the whole
 //! pattern. Automata find it in time proportional to text and pattern. Captures are computed afterwards by
-//! dividing the match. Only back references require backtracking.
+//! dividing the matched text among the subexpressions. Only back references require backtracking.
 //!
 //! ```text
-//! lexer, bracket --> parser --> program (graph of states, alphabet) --> automaton, scan
+//! lexer, bracket --> parser --> program (NFA) --> automaton (DFA), scan
 //!                          \--> piece (tree of subexpressions) --> divide, repeat
 //! ```
+//!
+//! `matcher` is the entry point; `quick` is its fast path through the `regex` crate.
 
 mod alphabet;
 mod automaton;

@@ -3,11 +3,11 @@
 /// The syntax of a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Syntax {
-    /// AREs: PostgreSQL's own syntax, the default.
+    /// Advanced regular expressions (AREs): PostgreSQL's own syntax, the default.
     Advanced,
-    /// EREs of POSIX.
+    /// Extended regular expressions (EREs) of POSIX.
     Extended,
-    /// BREs of POSIX.
+    /// Basic regular expressions (BREs) of POSIX.
     Basic,
     /// Every character is literal.
     Literal,
@@ -43,7 +43,7 @@ impl Options {
     /// Applies a letter of a function's `flags`; false if there is none of that name.
     pub(in crate::types::text) fn apply_flag(&mut self, letter: char) -> bool {
         match letter {
-            // as an argument this letter makes PostgreSQL read BREs, in a pattern EREs
+            // PostgreSQL selects BRE syntax for `e` in `flags`, although `(?e)` selects ERE syntax
             'e' => self.apply('b'),
             letter => self.apply(letter),
         }

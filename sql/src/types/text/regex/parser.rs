@@ -29,14 +29,14 @@ pub(super) enum Condition {
 /// A part of a pattern.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    /// One character of `Pattern::sets`.
+    /// One character of the set at this index of `Pattern::sets`.
     Set(usize),
     Condition(Condition),
     /// Concatenation; an empty one matches the empty text.
     Sequence(Vec<Node>),
     /// Alternation.
     Either(Vec<Node>),
-    /// A capturing group.
+    /// A capturing group and its number, counted from 1.
     Group(usize, Box<Node>),
     /// A back reference to that group.
     Backref(usize),
@@ -75,7 +75,7 @@ struct Parser<'a> {
     depth: usize,
     /// Look-around constraints around the current position; in them groups do not capture.
     lookaround_depth: usize,
-    /// Atoms parsed so far, bounded by the NFA builder's visit limit.
+    /// Atoms parsed so far. The NFA builder visits at most [`VISITS_MAX`] nodes, so more are rejected early.
     atoms: u32,
 }
 

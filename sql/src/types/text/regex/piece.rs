@@ -57,10 +57,12 @@ impl Traits {
 pub(super) struct Piece {
     pub(super) kind: Kind,
     pub(super) fragment: Fragment,
+    /// It is non-greedy.
     pub(super) shortest: bool,
-    /// It has back references, so a match of the fragment may be a false positive.
+    /// It has back references, which the NFA only approximates: a match of the fragment may be a false
+    /// positive.
     pub(super) has_backrefs: bool,
-    /// The groups within.
+    /// The numbers of the capturing groups within.
     pub(super) groups: Range<usize>,
 }
 
@@ -69,7 +71,7 @@ pub(super) struct Piece {
 pub(super) enum Kind {
     /// Not at all.
     Plain,
-    /// A group that captures the text.
+    /// The group of this number captures the text.
     Group(usize, Box<Piece>),
     /// A concatenation of one or more pieces.
     Sequence(Vec<Piece>),
@@ -98,13 +100,14 @@ struct Draft<'p> {
 
 enum DraftKind<'p> {
     Plain(Vec<&'p Node>),
-    /// A plain part, repeated.
+    /// A repeated node whose captures are ignored, with the minimum and maximum count.
     PlainRepeat(&'p Node, u32, Option<u32>),
     Group(usize, Box<Draft<'p>>),
     Sequence(Vec<Draft<'p>>),
     Either(Vec<Draft<'p>>),
     /// A repeated part with captures or back references: its node, its draft, the minimum and maximum count.
     Repeat(&'p Node, Box<Draft<'p>>, u32, Option<u32>),
+    /// The group number, the minimum and maximum count.
     Backref(usize, u32, Option<u32>),
 }
 

@@ -16,7 +16,8 @@ const STATES_MAX: u32 = 60_000;
 /// Maximum number of pattern nodes visited while expanding repetition counts.
 pub(super) const VISITS_MAX: u32 = 1_000_000;
 
-/// Maximum number of distinct conditions in a pattern: the bits of a mask.
+/// Maximum number of distinct conditions (anchors, word edges, look-arounds) in a pattern. The scanner keeps
+/// those that hold at a position in a 64-bit mask.
 const CONDITIONS_MAX: usize = 64;
 
 /// A state, numbered from 0.
@@ -26,9 +27,9 @@ pub(super) type State = u32;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Label {
     Epsilon,
-    /// The condition of that number holds.
+    /// The condition at this index of `Program::conditions` holds.
     Condition(usize),
-    /// A character of the set is read.
+    /// A character of the set at this index of `Pattern::sets` is read.
     Set(usize),
 }
 
@@ -42,6 +43,7 @@ pub(super) struct Fragment {
 /// Edges by the state at one of their ends.
 #[derive(Debug, Default)]
 pub(super) struct Edges {
+    /// The edges of state `s` are `edges[first[s]..first[s + 1]]`.
     first: Vec<usize>,
     edges: Vec<(Label, State)>,
 }
@@ -96,6 +98,7 @@ pub(super) struct Program {
     pub(super) backward: Edges,
     pub(super) conditions: Vec<Condition>,
     pub(super) lookarounds: Vec<LookaroundFragment>,
+    /// The classes of characters that the pattern does not distinguish.
     pub(super) alphabet: Alphabet,
     /// Case-insensitive matching.
     pub(super) insensitive: bool,
@@ -103,6 +106,7 @@ pub(super) struct Program {
 
 /// Adds parts of a pattern to a graph.
 pub(super) struct Builder<'p> {
+    /// The contents of each capturing group, by number, for back references.
     groups: Vec<Option<&'p Node>>,
     states: State,
     visits: u32,
@@ -198,7 +202,8 @@ impl<'p> Builder<'p> {
         self.add_node(node, from, true)
     }
 
-    /// Approximates a back reference by its group without conditions, repeated.
+    /// Approximates a back reference by `min` to `max` copies of its group. The copies omit conditions, which
+    /// need to hold only where the group has captured its text.
     pub(super) fn add_backref(
         &mut self,
         group: usize,
@@ -225,7 +230,7 @@ impl<'p> Builder<'p> {
         &mut self,
         node: &'p Node,
         from: State,
-        conditions: bool,
+        with_conditions: bool,
     ) -> Result<State, PatternError> {
         self.visits += 1;
         if self.visits > VISITS_MAX {
@@ -233,29 +238,29 @@ impl<'p> Builder<'p> {
         }
         match node {
             Node::Set(set) => self.follow(from, Label::Set(*set)),
-            Node::Condition(_) if !conditions => Ok(from),
+            Node::Condition(_) if !with_conditions => Ok(from),
             Node::Condition(condition) => {
                 let label = Label::Condition(self.condition(*condition)?);
                 self.follow(from, label)
             }
             Node::Sequence(nodes) => nodes
                 .iter()
-                .try_fold(from, |at, node| self.add_node(node, at, conditions)),
+                .try_fold(from, |at, node| self.add_node(node, at, with_conditions)),
             Node::Either(nodes) => {
                 let exit = self.state()?;
                 for node in nodes {
-                    let end = self.add_node(node, from, conditions)?;
+                    let end = self.add_node(node, from, with_conditions)?;
                     self.link(end, Label::Epsilon, exit);
                 }
                 Ok(exit)
             }
-            Node::Group(_, node) => self.add_node(node, from, conditions),
+            Node::Group(_, node) => self.add_node(node, from, with_conditions),
             Node::Backref(group) => match self.groups.get(*group).copied().flatten() {
                 Some(node) => self.add_node(node, from, false),
                 None => self.state(),
             },
             Node::Repeat(node, repeat) => {
-                self.expand_repeat(node, repeat.min, repeat.max, from, conditions)
+                self.expand_repeat(node, repeat.min, repeat.max, from, with_conditions)
             }
         }
     }
@@ -266,7 +271,7 @@ impl<'p> Builder<'p> {
         min: u32,
         max: Option<u32>,
         from: State,
-        conditions: bool,
+        with_conditions: bool,
     ) -> Result<State, PatternError> {
         let mut at = from;
         let copies = if max.is_none() {
@@ -275,12 +280,12 @@ impl<'p> Builder<'p> {
             min
         };
         for _ in 0..copies {
-            at = self.add_node(node, at, conditions)?;
+            at = self.add_node(node, at, with_conditions)?;
         }
         match max {
             None => {
                 let start = self.follow(at, Label::Epsilon)?;
-                let end = self.add_node(node, start, conditions)?;
+                let end = self.add_node(node, start, with_conditions)?;
                 if end != start {
                     self.link(end, Label::Epsilon, start);
                 }
@@ -294,7 +299,7 @@ impl<'p> Builder<'p> {
                 let exit = self.state()?;
                 for _ in min..max {
                     self.link(at, Label::Epsilon, exit);
-                    at = self.add_node(node, at, conditions)?;
+                    at = self.add_node(node, at, with_conditions)?;
                 }
                 self.link(at, Label::Epsilon, exit);
                 Ok(exit)

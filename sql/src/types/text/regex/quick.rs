@@ -1,7 +1,8 @@
 //! Translates a pattern for the `regex` crate, as a fast path.
 //!
 //! That crate chooses different matches, but agrees on whether one exists and where the first begins, and is
-//! faster. Patterns with conditions that it lacks, or for which its classes differ, are not translated.
+//! faster. Patterns with back references or look-arounds, which it lacks, or with word edges, for which it
+//! defines word characters differently, are not translated.
 
 use std::fmt::Write;
 

@@ -1,6 +1,7 @@
 //! Divides a match among the repetitions of a piece (subexpression); the last one's captures are kept.
 //!
-//! Each repetition follows the piece's greediness. None is empty unless the minimum count requires it.
+//! Each repetition follows the piece's greediness. In a non-empty text, none is empty unless the minimum
+//! count requires it.
 
 use super::automaton::Direction;
 use super::divide::{Groups, clear, divide, matches_exactly, preferred_end};
@@ -9,7 +10,7 @@ use super::positions::Positions;
 use super::scan::{Scanner, Starts};
 use crate::error::SqlError;
 
-/// Divides the text from `from` to `to` among `min` to `max` matches of a piece.
+/// Divides the text from `from` to `to` among `min` to `max` matches of a piece; false if that is impossible.
 pub(super) fn repeat(
     scanner: &mut Scanner<'_>,
     piece: &Piece,
@@ -19,7 +20,7 @@ pub(super) fn repeat(
 ) -> Result<bool, SqlError> {
     clear(piece, groups);
     if from == to && min == 0 {
-        // one empty repetition is longer than none
+        // a greedy piece prefers one empty repetition to none, so its groups capture the empty text
         if !piece.shortest
             && matches_exactly(scanner, piece, (from, to))?
             && !divide(scanner, piece, (from, to), groups)?
@@ -42,7 +43,8 @@ fn last_start(
     max: Option<u32>,
     (from, to): (usize, usize),
 ) -> Result<usize, SqlError> {
-    // the positions that reach `to`, by repetition count; the last entry also covers higher counts
+    // `reach[n]`: the positions from which at most `n` repetitions reach `to`. The last entry also covers
+    // higher counts; without `max`, a single chained scan computes it.
     let mut reach = vec![Positions::new(from, to)];
     if let Some(end) = reach.first_mut() {
         end.insert(to);
@@ -98,7 +100,7 @@ fn search(
 ) -> Result<bool, SqlError> {
     let min = min.max(1) as usize;
     let max = max.map_or(usize::MAX, |max| max as usize);
-    // begin and end of the repetitions so far
+    // for each repetition so far: its begin, and the end last tried for it
     let mut chosen_spans: Vec<(usize, Option<usize>)> = vec![(from, None)];
     while let Some((begin, tried)) = chosen_spans.last().copied() {
         let number = chosen_spans.len();

@@ -81,7 +81,7 @@ impl<'a> Scanner<'a> {
             cancel_checks: 0,
         };
         for lookaround in &program.lookarounds {
-            let mut holds = Positions::new(0, text.len());
+            let mut matches_at = Positions::new(0, text.len());
             let (direction, from, to) = if lookaround.ahead {
                 (Direction::Backward, text.len(), 0)
             } else {
@@ -89,10 +89,10 @@ impl<'a> Scanner<'a> {
             };
             let everywhere = Starts::Everywhere;
             scanner.run(lookaround.fragment, direction, everywhere, from, to, |at| {
-                holds.insert(at);
+                matches_at.insert(at);
                 false
             })?;
-            scanner.lookarounds.push(holds);
+            scanner.lookarounds.push(matches_at);
         }
         Ok(scanner)
     }
@@ -172,8 +172,8 @@ impl<'a> Scanner<'a> {
             if conditional {
                 mask = context.mask(at);
             }
-            let color = program.alphabet.color(u32::from(c));
-            state = automaton.step(program, visited_states, state, color, mask);
+            let char_class = program.alphabet.color(u32::from(c));
+            state = automaton.step(program, visited_states, state, char_class, mask);
         }
     }
 }
