@@ -32,7 +32,7 @@ pub enum TransactionStatus {
 /// Some rows of a result.
 #[derive(Clone, Debug)]
 pub enum RowBatch {
-    /// Rows of single values, from statements that bypass DataFusion.
+    /// Row-major values, from statements that bypass DataFusion.
     Rows(Vec<Vec<Datum>>),
     /// Columns, from DataFusion; all have `rows` values.
     Columns {
@@ -66,8 +66,7 @@ pub trait RowSource: Send {
 
 /// The result of one statement.
 pub enum Outcome {
-    /// Rows, then a command tag made of `tag` and the number of rows ("SELECT 5"). A write with
-    /// RETURNING has done its work before the first row.
+    /// Rows, then a command tag. A write with RETURNING has done its work before the first row.
     Rows {
         /// Columns.
         columns: Arc<[OutputColumn]>,
@@ -138,6 +137,6 @@ pub struct WireValue {
 pub enum SideMessage {
     /// NOTICE, WARNING, INFO.
     Notice(SqlError),
-    /// A reported variable has a new value.
+    /// ParameterStatus: the name and the new value of a configuration variable.
     Parameter(&'static str, String),
 }

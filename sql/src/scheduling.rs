@@ -8,8 +8,8 @@
 //! socket and timers are polled. Work that cannot yield, such as binding and planning, keeps its thread and
 //! hands the other sessions to a new one ([`hand_off_if_long`]).
 //!
-//! A session's executor polls it through [`poll`] and moves the future on request. Without such an executor,
-//! as in tests, nothing here waits.
+//! The server polls a session's future through [`poll`] and moves the future on request. If a future is
+//! polled directly, as in tests, the moves, yields and handoffs do nothing.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -96,7 +96,7 @@ pub async fn move_to_pool() {
     move_off(Place::SessionThread).await;
 }
 
-/// Yields if this poll has run long, so that the session can handle pending events.
+/// If this poll has run long, moves to the pool, or yields if the session is already there.
 pub async fn yield_if_long() {
     let state = STATE.get();
     if state.began.is_some_and(|began| began.elapsed() >= LONG) {
@@ -109,9 +109,10 @@ pub async fn yield_if_long() {
 
 /// Hands this thread's other sessions to another thread if this poll has run long.
 ///
-/// Tokio offers the worker to another thread during `block_in_place`, and reclaims it afterwards unless that
-/// thread has taken it. Running a task proves the takeover, except when that thread offers the worker at the
-/// same moment and this one reclaims it. The offer is therefore repeated; without the worker it is a no-op.
+/// During `block_in_place`, Tokio offers this thread's worker (its task queue) to another thread, and takes
+/// it back afterwards if it is still free. This function therefore blocks until a probe task has run on the
+/// new thread. The worker can still come back if the new thread is itself in `block_in_place` just then, so
+/// the handoff repeats every [`HANDOFF_AFTER`]. A repeat has no effect once the worker is gone.
 pub(crate) fn hand_off_if_long(now: Instant) {
     let state = STATE.get();
     let is_long = |began| now.saturating_duration_since(began) >= HANDOFF_AFTER;
@@ -143,6 +144,7 @@ pub async fn return_to_session_thread() {
     move_off(Place::Pool).await;
 }
 
+/// If the session runs at `place`, requests a move and waits until it is polled at the other place.
 async fn move_off(place: Place) {
     poll_fn(|cx| {
         let state = STATE.get();

@@ -1,4 +1,5 @@
-//! Reports a session's statements to `pg_stat_activity`, `pg_stat_statements` and the node's log.
+//! Reports a session's statements to `pg_stat_activity`, `pg_stat_statements` and the node's log, and answers
+//! `CREATE EXTENSION pg_stat_statements`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ impl SharedSession {
 }
 
 impl Session {
-    /// Marks the session as active on `text` since `now`.
+    /// Marks the session as running the query `text` since `now`, in microseconds since 1970.
     pub(super) fn report_active(&self, text: &str, now: i64) {
         let mut activity = self.shared.activity.lock();
         activity.state = BackendState::Active;
@@ -154,7 +155,7 @@ impl Session {
         }
     }
 
-    /// The fingerprint of the statement that runs, for [`Self::record_resumed_portal`].
+    /// The query id of the running statement in `pg_stat_statements`, for [`Self::record_resumed_portal`].
     pub fn fingerprint(&self) -> Option<i64> {
         self.statistics_key.as_ref().map(|(id, _)| *id)
     }

@@ -33,7 +33,7 @@ impl Session {
         }
         let tx = self.transaction();
         if tx.has_begun() {
-            // A replay would run earlier statements under different modes.
+            // After a conflict, a replay would rerun the earlier statements under the new constraint modes.
             tx.replay_log = None;
         }
         self.shared.deferred.set(constraints, deferred);
@@ -47,7 +47,7 @@ impl Session {
         }
         let checked = async move {
             let (txn, catalog) = self.begin_kv_statement().await?;
-            // The statements that queued the events already registered the catalog dependencies.
+            // Adds no catalog rows to validate at commit: the writes that queued the checks declared theirs.
             txn.depend_on(&[]);
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));

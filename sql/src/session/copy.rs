@@ -11,7 +11,7 @@ use crate::result::Outcome;
 use crate::session::{Session, StatementToRun, read_only_error};
 
 impl Session {
-    /// COPY.
+    /// COPY. `is_whole_txn`: it is the only statement of an implicit transaction.
     pub(crate) async fn copy(
         &mut self,
         copy: &Copy,
@@ -61,7 +61,7 @@ impl Session {
         options: CopyOptions,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
-        // A write must not commit yet: without RETURNING the statement fails below.
+        // With the flag set, a write would commit before the check for RETURNING below can reject it.
         let is_whole_txn = is_whole_txn && matches!(statement, Statement::Query(_));
         let outcome = self
             .run_bound(

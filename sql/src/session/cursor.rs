@@ -17,9 +17,11 @@ pub(crate) struct Cursor {
     pub(crate) columns: Arc<[OutputColumn]>,
     /// WITH HOLD: outlives its transaction, if that commits.
     with_hold: bool,
-    /// How many savepoints its transaction had set before it; `None` once that has committed.
+    /// How many savepoints the transaction had set before DECLARE. `None` for a WITH HOLD cursor whose
+    /// transaction has committed.
     savepoints_before: Option<u64>,
     scroll: bool,
+    /// The rows not read yet; `None` once they are exhausted.
     source: Option<Box<dyn RowSource>>,
     /// Buffered rows, from offset `start` of the source.
     rows: Vec<Vec<Datum>>,
@@ -87,6 +89,7 @@ impl Cursor {
         .with_hint("Declare it with SCROLL option to enable backward scan."))
     }
 
+    /// Moves the cursor and returns the rows that FETCH sends. A negative `Forward` moves backward.
     async fn move_by(&mut self, direction: FetchDirection) -> Result<Vec<Vec<Datum>>, SqlError> {
         let mut out = Vec::new();
         match direction {
@@ -132,6 +135,7 @@ impl Cursor {
         Ok(out)
     }
 
+    /// Moves to row `target` and appends that row, if it exists, to `out`.
     async fn jump(&mut self, target: i64, out: &mut Vec<Vec<Datum>>) -> Result<(), SqlError> {
         // Refetching the current row also counts as a backward scan.
         if target < self.at || (target == self.at && (1..=self.count()).contains(&target)) {
@@ -145,7 +149,7 @@ impl Cursor {
 }
 
 impl Session {
-    /// DECLARE CURSOR.
+    /// DECLARE CURSOR. `work` is the same statement, in its prepared form if it has one.
     pub(crate) async fn declare(
         &mut self,
         declare: &DeclareCursor,

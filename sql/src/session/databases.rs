@@ -92,15 +92,16 @@ impl Engine {
 }
 
 impl Session {
-    /// Checks the preconditions of a database command: no transaction block, and no other session in the
-    /// database. The catalog change reports all other errors.
+    /// Checks that CREATE and DROP DATABASE run outside a transaction block, and waits until no other session
+    /// uses the database to copy, drop or rename. FORCE terminates those sessions. All other errors are left
+    /// to the execution of the command, which follows. `tag` names the command in errors.
     pub(super) async fn prepare_database_command(
         &mut self,
         name: &str,
         command: &DatabaseCommand,
         tag: &str,
     ) -> Result<(), SqlError> {
-        let (used, what, terminates) = match command {
+        let (subject, what, terminates) = match command {
             DatabaseCommand::Create(options) => (template_name(options), "source database", false),
             DatabaseCommand::Drop { force, .. } => (name, "database", *force),
             DatabaseCommand::Rename(_) => (name, "database", false),
@@ -114,16 +115,16 @@ impl Session {
             return Err(inside_block(tag));
         }
         let (runner, catalog) = self.catalog_now().await?;
-        let Ok(database) = catalog.databases.named(used) else {
+        let Ok(database) = catalog.databases.named(subject) else {
             return Ok(());
         };
         let is_current = database.oid == catalog.database;
-        let is_refused = match command {
+        let fails_anyway = match command {
             DatabaseCommand::Create(_) => catalog.databases.named(name).is_ok(),
             DatabaseCommand::Drop { .. } => is_current || database.is_template,
             _ => is_current,
         };
-        if is_refused {
+        if fails_anyway {
             return Ok(());
         }
         let request = SessionsRequest {
@@ -141,7 +142,7 @@ impl Session {
             }
             runner.interrupts.check()?;
         };
-        let message = format!("{what} \"{used}\" is being accessed by other users");
+        let message = format!("{what} \"{subject}\" is being accessed by other users");
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail))
     }
 }

@@ -32,6 +32,7 @@ const OTHER_PLANNER_SETTINGS: [&str; 10] = [
 ];
 
 impl Session {
+    /// EXPLAIN. `work` is the same statement, in its prepared form if it has one.
     pub(super) async fn explain(
         &mut self,
         explain: &Explain,

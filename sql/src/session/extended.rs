@@ -17,7 +17,7 @@ use crate::types::{Datum, Oid, PgType, io};
 /// The columns of a portal and the format of each.
 type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);
 
-/// A bound statement.
+/// A prepared statement with the parameter values and result formats of a Bind message.
 pub(crate) struct Portal {
     prepared: Arc<Prepared>,
     params: Arc<[Datum]>,
@@ -122,7 +122,8 @@ impl Session {
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
         }
-        // Rebind on the long-statement pool, where its constants are folded.
+        // The statement calls a potentially slow function. The binder does not constant-fold such a call on a
+        // thread that serves other sessions, so bind again on the thread pool for long statements.
         scheduling::move_to_pool().await;
         Prepared::bindable(parsed, &types, &runner, &catalog)
     }
@@ -168,8 +169,8 @@ impl Session {
         result
     }
 
-    /// Looks a statement up. Loads the current catalog if a parameter has a user-defined type, which may have
-    /// new labels.
+    /// Looks a statement up. Loads the current catalog if a parameter has a user-defined type: its value may
+    /// be an enum label added since Parse.
     async fn statement_to_bind(&mut self, name: &str) -> Result<Arc<Prepared>, SqlError> {
         let prepared = self.statement_named(name)?;
         self.check_not_failed(&prepared.parsed.statement)?;
@@ -275,7 +276,8 @@ impl Session {
         }))
     }
 
-    /// Execute: starts a portal. The server keeps the source of a portal that it suspends.
+    /// Execute: starts a portal, once. If a row limit suspends the portal, the server keeps the returned row
+    /// stream and serves later Execute messages from it.
     pub async fn execute(&mut self, portal: &str) -> Result<Outcome, SqlError> {
         self.begin_command();
         let interrupts = self.interrupts();
@@ -325,6 +327,7 @@ impl Session {
     }
 }
 
+/// Decodes the parameter at zero-based position `number` as a value of type `oid`.
 fn decode(
     value: &WireValue,
     oid: Oid,

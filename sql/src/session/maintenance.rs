@@ -1,5 +1,5 @@
-//! VACUUM and ANALYZE. Background jobs collect old versions, and the planner counts rows as it reads them, so
-//! the statements have no work. They check their options, tables and columns as PostgreSQL does.
+//! VACUUM and ANALYZE. Background jobs remove old row versions, and the planner uses no column statistics, so
+//! these statements have no work. They check their options, tables and columns as PostgreSQL does.
 
 use super::state::Session;
 use super::statement::done;

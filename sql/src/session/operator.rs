@@ -1,5 +1,5 @@
-//! Administrative requests that reach the SQL layer through the inter-node address: formatting keys and
-//! setting split points.
+//! Serves the administrative tools, which have no SQL connection: describes key spans by their tables and key
+//! values, and splits or merges ranges. The *operator* is the administrator of the cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +71,8 @@ impl Engine {
         Ok(notices.collect())
     }
 
-    /// Opens a superuser session in the database `postgres` without contacting the cluster.
+    /// Opens a superuser session, with backend pid 0, in the database `postgres` without contacting the
+    /// cluster.
     fn operator_session(self: &Arc<Self>) -> Result<Session, SqlError> {
         let database = self.catalogs.latest_databases().named("postgres");
         let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);

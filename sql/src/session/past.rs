@@ -1,4 +1,4 @@
-//! `AS OF SYSTEM TIME`: resolves the timestamp and sets up historical reads.
+//! Reads at a past timestamp: `AS OF SYSTEM TIME` and `SET TRANSACTION SNAPSHOT`.
 
 use std::sync::Arc;
 
@@ -29,25 +29,25 @@ fn invalid(message: String) -> SqlError {
     )
 }
 
-/// Converts a value to a timestamp; `now` is the cluster time.
+/// Converts the value of an AS OF clause to a timestamp. An interval is added to `now`, the cluster time.
 fn as_of_timestamp(
     value: &Datum,
     now: Timestamp,
     cx: &dyn EvalContext,
 ) -> Result<Timestamp, SqlError> {
-    let ago = |span| {
+    let now_plus = |span| {
         let now = i64::try_from(now.millis()).unwrap_or(i64::MAX);
         add_interval_tz(now.saturating_mul(1_000), span, cx.time_zone())
     };
     let micros = match value {
         Datum::Timestamptz(at) => *at,
         Datum::Timestamp(local) => cx.time_zone().to_utc(*local)?,
-        Datum::Interval(span) => ago(*span)?,
+        Datum::Interval(span) => now_plus(*span)?,
         Datum::Text(text) => {
             let input = |oid| io::input(text, PgType::new(oid), cx).ok();
             match (input(Oid::TIMESTAMPTZ), input(Oid::INTERVAL)) {
                 (Some(Datum::Timestamptz(at)), _) => at,
-                (_, Some(Datum::Interval(span))) => ago(span)?,
+                (_, Some(Datum::Interval(span))) => now_plus(span)?,
                 _ => return Err(invalid(format!("{AS_OF_CLAUSE}: \"{text}\" is no time"))),
             }
         }
@@ -66,7 +66,8 @@ fn as_of_timestamp(
 }
 
 impl Runner {
-    /// A runner and catalog at the AS OF timestamp of the statement's source query, if it has one.
+    /// The runner (statement context) and catalog with which CREATE TABLE AS or UNDROP reads its past source;
+    /// `None` without an AS OF clause.
     pub(crate) async fn source_runner(
         &self,
     ) -> Result<Option<(Self, Arc<CatalogSnapshot>)>, SqlError> {

@@ -64,7 +64,8 @@ impl Session {
         runner: &'a Runner,
     ) -> Option<BoxFuture<'a, ()>> {
         let current_rows = exec::rows_to_prefetch(statement, cx)?;
-        // A plain read of one row takes one round trip anyway.
+        // A lone statement gains only if it locks rows or finds them `through` an index entry: a plain read
+        // by key takes one round trip anyway.
         if self.pipelined.is_empty()
             && !current_rows
                 .iter()

@@ -75,7 +75,7 @@ impl Prepared {
         }
     }
 
-    /// Binds a statement for the first time.
+    /// Prepares a query or DML by binding it. `declared` are the parameter types that the client specified.
     pub(crate) fn bindable(
         parsed: Arc<Parsed>,
         declared: &[Oid],

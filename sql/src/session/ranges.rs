@@ -70,8 +70,8 @@ impl Session {
     }
 }
 
-/// Splits ranges at the requested points, or merges them at removed ones. Returns the reason for each merge
-/// that cannot happen yet.
+/// SPLIT AT splits ranges and *pins* the new boundaries, which prevents automatic merges. UNSPLIT unpins
+/// boundaries and merges at them. Returns the reason for each merge that cannot happen yet.
 async fn apply_split_points(
     runner: &Runner,
     catalog: &Arc<CatalogSnapshot>,
@@ -80,7 +80,7 @@ async fn apply_split_points(
     db: &Db,
 ) -> Result<Vec<String>, SqlError> {
     let mut merge_failures = Vec::new();
-    let unpinned = match what {
+    let removed_points = match what {
         SplitPoints::Split(query) => {
             for point in points(runner, catalog, target, query).boxed().await? {
                 db.pin_split(&point).boxed().await?;
@@ -97,7 +97,7 @@ async fn apply_split_points(
         }
         SplitPoints::UnsplitAll => db.unpin_splits(&target.span()).boxed().await?,
     };
-    for point in unpinned {
+    for point in removed_points {
         if let Err(error) = db.merge_at(&point).boxed().await {
             merge_failures.push(error.to_string());
         }

@@ -1,15 +1,16 @@
-//! [`ReplayLog`]: records an open transaction's statements and results for transaction replay.
+//! Transaction replay: records an open transaction's statements and results in a [`ReplayLog`], and runs them
+//! again after a conflict.
 //!
 //! A transaction fails when another has changed rows that it read or wants to write. Replay hides the
 //! conflict: if the same statements return the same results at a new timestamp, the transaction simply
 //! serializes later. If any result differs, the client receives the conflict.
 //!
-//! Results are stored as digests. Row order counts only under ORDER BY, whose keys need not be in the result.
-//! Sequence values from the first attempt are reused.
+//! Results are stored as digests. Row order counts only under ORDER BY: there the same rows can come in
+//! another order if a sort key outside the result has changed. Sequence values from the first attempt are
+//! reused.
 //!
-//! Invariant: a replay covers the whole transaction. Statements with effects outside the transaction, or
-//! whose results the client may not have read completely, are not logged, and a missing statement invalidates
-//! the log.
+//! Invariant: a replay covers the whole transaction. It is refused if the log lacks a statement, such as a
+//! schema change or COPY FROM, or if the client has not read a result to its end.
 
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hasher};
@@ -31,7 +32,7 @@ use crate::types::{Datum, arrow};
 
 /// Maximum statements and savepoints logged per transaction.
 const STEPS_MAX: usize = 1_000;
-/// Maximum rows hashed per statement.
+/// Maximum rows hashed per statement. A larger result prevents replay.
 const ROWS_MAX: u64 = 10_000;
 /// Maximum replay attempts.
 const REPLAYS_MAX: u32 = 20;
@@ -40,6 +41,7 @@ const REPLAYS_MAX: u32 = 20;
 #[derive(Default)]
 pub(crate) struct ReplayLog {
     steps: Vec<Step>,
+    /// How many of the `steps` are statements.
     statements: u32,
 }
 
@@ -73,15 +75,17 @@ struct ResultDigest(Mutex<Digest>);
 struct Digest {
     /// The tag, of a statement without rows.
     tag: Option<String>,
+    /// Number of rows; `u64::MAX` once it exceeds [`ROWS_MAX`].
     rows: u64,
     /// Sum of the row hashes.
     sum: u64,
     /// A row's hash includes its position.
     is_ordered: bool,
-    /// The client has received the complete result.
+    /// The result was read to its end and all its rows are hashed, so the digest can be compared.
     ended: bool,
 }
 
+/// Feeds formatted text to a hasher.
 struct Hashing(DefaultHasher);
 
 impl fmt::Write for Hashing {
@@ -93,16 +97,16 @@ impl fmt::Write for Hashing {
 
 impl Digest {
     fn add_row(&mut self, row: impl Iterator<Item = Datum>) {
-        let mut hashing = Hashing(DefaultHasher::new());
+        let mut hasher = Hashing(DefaultHasher::new());
         if self.is_ordered {
-            hashing.0.write_u64(self.rows);
+            hasher.0.write_u64(self.rows);
         }
         for value in row {
             // Neither formatting nor hashing fails.
-            let _ = write!(hashing, "{value:?}\0");
+            let _ = write!(hasher, "{value:?}\0");
         }
         self.rows += 1;
-        self.sum = self.sum.wrapping_add(hashing.0.finish());
+        self.sum = self.sum.wrapping_add(hasher.0.finish());
     }
 
     /// Adds rows; `None` marks the end of the result.
@@ -295,7 +299,7 @@ impl Session {
 
     /// Replays the log; returns whether all results match.
     async fn repeat(&mut self, log: &ReplayLog) -> Result<bool, SqlError> {
-        let (time, messages) = (self.statement_time, self.shared.begin_retry());
+        let (time, messages_before) = (self.statement_time, self.shared.begin_retry());
         self.transaction().statements = 0;
         let mut same = Ok(true);
         for step in &log.steps {
@@ -309,7 +313,7 @@ impl Session {
         }
         self.replayed_settings = None;
         self.statement_time = time;
-        self.shared.end_retry(messages);
+        self.shared.end_retry(messages_before);
         same
     }
 
@@ -328,7 +332,7 @@ impl Session {
             }
             ReplaySource::Text(text) => {
                 let parsed = parse::split(text)?;
-                // COPY and cursors run queries too.
+                // The text may be that of a COPY or DECLARE around the logged query; these are not replayed.
                 let [one] = parsed.as_slice() else {
                     return Ok(false);
                 };

@@ -1,10 +1,14 @@
 //! One connection's session: the server's entry points, and execution of queries and writes with transparent
 //! retries.
 //!
-//! The server runs the statements of a query string one after another ([`Session::run`]) or steps
-//! through the extended protocol ([`super::extended`]), and calls [`Session::finish`] at the end of
-//! the string or at Sync. After it has sent an error it calls [`Session::fail`]; the state is
-//! already that of a failed statement then.
+//! The server runs the statements of a query string one after another ([`Session::run`]) or steps through the
+//! extended protocol ([`super::extended`]), and calls [`Session::finish`] at the end of the string or at
+//! Sync. After it has sent an error it calls [`Session::fail`].
+//!
+//! There are three kinds of retry. A *rerun* repeats a statement in the same transaction, after locking a row
+//! has advanced the read timestamp. A *restart* repeats the transaction's first statement in a new KV
+//! transaction after a conflict. A *replay* handles a later conflict: it repeats the earlier statements too,
+//! and succeeds only if their results are unchanged.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -82,6 +86,7 @@ impl StatementToRun<'_> {
 
 /// A session.
 pub struct Session {
+    /// The state shared with running statements: settings, notices, advisory locks and the like.
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) transaction: Option<Transaction>,
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
@@ -93,7 +98,8 @@ pub struct Session {
     pub(super) replayed_settings: Option<Arc<SettingValues>>,
     /// An earlier statement of the transaction may still stream rows to the client.
     pub(super) has_open_readers: bool,
-    /// The last statement's catalog, if it has user-defined types: results can be formatted after the commit.
+    /// The last statement's catalog, if it has user-defined types. Formatting their values needs it, and may
+    /// happen after the transaction has ended.
     pub(super) result_catalog: Option<Arc<CatalogSnapshot>>,
     /// Start of the current statement, in microseconds since 1970.
     pub(super) statement_time: i64,
@@ -103,10 +109,11 @@ pub struct Session {
     deadline: Option<Instant>,
     /// The running statement and its `log_min_duration_statement`, if enabled.
     pub(super) duration_log: Option<(Arc<str>, Duration)>,
-    /// The fingerprint and the text under which it counts in `pg_stat_statements`.
+    /// The query id and the text under which the running statement counts in `pg_stat_statements`.
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
-    /// Pipelined statements, starting with the next to run; empty if no others follow that one.
+    /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
     pub(super) pipelined: VecDeque<PipelinedStatement>,
+    /// Keeps the session in this node's list of open sessions.
     _registration: Registration,
 }
 
@@ -219,7 +226,7 @@ impl Session {
         self.shared.termination.clone()
     }
 
-    /// The reported variables, for the start of the connection.
+    /// The names and values to send as ParameterStatus at the start of the connection.
     pub fn parameter_statuses(&self) -> Vec<(&'static str, String)> {
         let values = self.shared.values();
         crate::settings::table::VARIABLES
@@ -314,7 +321,7 @@ impl Session {
         }
     }
 
-    /// Builds the runner for a statement of this transaction.
+    /// Builds the runner: the session and transaction state with which one statement is bound and executed.
     pub(crate) fn runner(&mut self, txn: pontoon_kv::Txn) -> Runner {
         let interrupts = self.interrupts();
         let statement_time = self.statement_time;
@@ -383,7 +390,8 @@ impl Session {
         })
     }
 
-    /// Whether it holds advisory or catalog locks. If so, [`Self::reason_to_end`] also applies while idle.
+    /// Whether the session holds advisory locks or has an uncommitted schema change. If so, the server polls
+    /// [`Self::reason_to_end`] while the session is idle.
     pub fn has_locks(&self) -> bool {
         self.shared.advisory.holds_any()
             || self
@@ -411,8 +419,9 @@ impl Session {
             .await
     }
 
-    /// Runs a query or a write. `is_whole_txn` means that the statement is the whole transaction and the client has
-    /// seen no results, so a write commits at once.
+    /// Binds and runs a query or a write, with a restart or replay after a conflict. `is_whole_txn` means
+    /// that the statement is the whole transaction and the client has seen no results, so a write commits at
+    /// once.
     pub(crate) async fn run_bound(
         &mut self,
         work: &StatementToRun<'_>,
@@ -460,6 +469,7 @@ impl Session {
         Err(pontoon_kv::Error::Conflict { reason }.into())
     }
 
+    /// One attempt to bind and run a query or a write.
     async fn try_bound(
         &mut self,
         work: &StatementToRun<'_>,
@@ -472,7 +482,7 @@ impl Session {
         let mut bound = work.bound(&runner, &catalog)?;
         if bound.is_long && scheduling::is_on_session_thread() {
             scheduling::move_to_pool().await;
-            // Rebind on the long-statement pool, where its constants are folded.
+            // Bind again: slow calls are constant-folded only on the pool, where they block no other session.
             bound = work.bound(&runner, &catalog)?;
         }
         let BoundExecutable {
@@ -500,7 +510,7 @@ impl Session {
             .run(Box::pin(exec::execute(&bound, context)))
             .await?;
         if writes && is_whole_txn {
-            // A failure leaves no transaction, and the statement may be run again.
+            // No replay: a failed commit closes the transaction, and `run_bound` restarts the statement.
             self.transaction().replay_log = None;
             self.commit_work().await?;
         } else {
@@ -576,7 +586,8 @@ impl Session {
         Ok(done.tag)
     }
 
-    /// The catalog for the steps before execution (Parse, Describe).
+    /// A runner and catalog for name lookups, as in Parse. Uses the session's KV transaction if that has
+    /// begun, else a separate read-only one, so that the lookup does not fix the session's snapshot.
     pub(crate) async fn catalog_now(&mut self) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
             let (txn, catalog) = self.begin_kv_statement().await?;
@@ -593,9 +604,9 @@ impl Session {
             Ok((txn, catalog))
         };
         let (txn, catalog) = self.interrupts().run(begun).await?;
-        let implicit = self.transaction.is_none();
+        let had_no_transaction = self.transaction.is_none();
         let runner = self.runner(txn);
-        if implicit {
+        if had_no_transaction {
             self.transaction = None;
         }
         Ok((runner, catalog))
@@ -637,7 +648,7 @@ pub(super) fn check_read_only(bound: &exec::Executable) -> Result<(), SqlError> 
     Err(read_only_error(command))
 }
 
-/// `25006`.
+/// The error for running the command `what` in a read-only transaction.
 pub(crate) fn read_only_error(what: &str) -> SqlError {
     SqlError::new(
         SqlState::READ_ONLY_SQL_TRANSACTION,

@@ -30,12 +30,14 @@ pub(crate) fn text_column(name: &str) -> OutputColumn {
     }
 }
 
+/// The result of a statement that returns only its command tag.
 pub(crate) fn done(tag: impl Into<String>) -> Result<Outcome, SqlError> {
     Ok(Outcome::Done(tag.into()))
 }
 
 impl Session {
-    /// Runs a statement of any kind.
+    /// Runs a statement of any kind. `work` is the same statement, in its prepared form if it has one.
+    /// `is_whole_txn`: no other query or write shares its implicit transaction, so a write commits at once.
     pub(crate) async fn dispatch(
         &mut self,
         statement: &Statement,
@@ -167,7 +169,7 @@ impl Session {
                 self.set_transaction(false, &transaction_mode(name, value)?)?;
             }
             (_, value) => {
-                // Opens a transaction so that a failure rolls the change back.
+                // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.
                 self.transaction();
                 self.shared.assign(name, value, set.local)?;
             }

@@ -1,6 +1,7 @@
-//! Carries a session's temporary objects into and out of its transactions.
+//! ON COMMIT actions of temporary tables, and DISCARD TEMP.
 //!
-//! They are stored as the KV transaction's *private rows*, which no other session sees.
+//! Temporary objects are stored as the KV transaction's *private rows*: writes that reach no range, and that
+//! the session passes from each committed transaction to its next.
 
 use pontoon_kv::PrivateRows;
 
@@ -18,6 +19,7 @@ impl Session {
     /// DISCARD TEMP; a rollback undoes it.
     pub(super) async fn discard_temporary(&mut self) -> Result<(), SqlError> {
         let (txn, _) = self.begin_kv_statement().await?;
+        // Declares that no change to the shared catalog conflicts with this statement.
         txn.depend_on(&[]);
         if txn.has_private_rows() {
             txn.set_private_rows(&PrivateRows::default());

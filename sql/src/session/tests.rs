@@ -36,7 +36,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
 /// A test client that renders responses as lines.
 struct Client(Session);
 
-fn shown(error: &SqlError) -> String {
+fn error_line(error: &SqlError) -> String {
     let mut out = format!("{} {}", error.state.code(), error.message);
     for extra in [&error.detail, &error.hint, &error.context]
         .into_iter()
@@ -116,18 +116,20 @@ impl Client {
         Ok(out)
     }
 
+    /// Runs any query string, with `copy_data` as the input of COPY FROM STDIN. Returns the rows and command
+    /// tags, or else the error, followed by the notices.
     async fn copy(&mut self, sql: &str, copy_data: &str) -> String {
         let mut lines = Vec::new();
         match self.try_sql(sql, copy_data).await {
             Ok(out) => lines.extend(out),
             Err(error) => {
                 self.0.fail();
-                lines.push(shown(&error));
+                lines.push(error_line(&error));
             }
         }
         for message in self.0.take_messages() {
             if let SideMessage::Notice(notice) = message {
-                lines.push(format!("{:?}: {}", notice.severity, shown(&notice)));
+                lines.push(format!("{:?}: {}", notice.severity, error_line(&notice)));
             }
         }
         lines.join("\n")
@@ -137,7 +139,7 @@ impl Client {
         self.copy(sql, "").await
     }
 
-    /// Fails the test with both texts when they differ.
+    /// Runs `sql` and asserts that its rendered response is `expected`.
     async fn check(&mut self, sql: &str, expected: &str) {
         let found = self.sql(sql).await;
         assert_eq!(found, expected, "\n{sql}");
@@ -569,7 +571,7 @@ async fn sequences() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writers_at_every_level_notice_a_new_index() {
+async fn writes_never_bypass_a_concurrent_new_index_or_constraint() {
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let engine = engine().await;
         let (mut a, mut b) = (connect(&engine), connect(&engine));
@@ -577,7 +579,7 @@ async fn writers_at_every_level_notice_a_new_index() {
         b.check("CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE")
             .await;
 
-        // A writer that began before CREATE INDEX commits after it: the replay adds the index entry.
+        // The commit conflicts with CREATE INDEX; the session reruns the INSERT, which adds the index entry.
         a.check(&begin, "BEGIN").await;
         a.check("INSERT INTO t VALUES (1, 7)", "INSERT 0 1").await;
         b.check("CREATE INDEX i ON t (v)", "CREATE INDEX").await;
@@ -588,7 +590,7 @@ async fn writers_at_every_level_notice_a_new_index() {
         )
         .await;
 
-        // COPY writes too.
+        // COPY conflicts in the same way, but cannot be rerun, so the commit fails.
         a.check(&begin, "BEGIN").await;
         assert_eq!(a.copy("COPY t FROM STDIN", "2\t7\n").await, "COPY 1");
         b.check("CREATE INDEX j ON t (v)", "CREATE INDEX").await;

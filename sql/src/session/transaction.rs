@@ -1,5 +1,8 @@
 //! A session's transaction, implicit or a block: lazy start of the KV transaction, savepoints, commit and
 //! rollback.
+//!
+//! After a conflict the session may *replay* the transaction: run its logged statements again in a new KV
+//! transaction, and continue if their results are unchanged.
 
 use std::sync::Arc;
 
@@ -17,12 +20,12 @@ use crate::parse::statement::{Isolation, TransactionModes};
 use crate::session::replay::ReplayLog;
 use crate::settings::values::{SavedSettings, isolation_name};
 
-/// A named savepoint.
+/// A named savepoint, with the transaction state that ROLLBACK TO restores.
 pub(crate) struct SavepointEntry {
     name: String,
     /// Its number in the transaction.
     number: u64,
-    /// `None` if a conflict ended the KV transaction and replay has not reached this savepoint.
+    /// The KV savepoint; `None` if a conflict ended the KV transaction and replay has not recreated it.
     point: Option<pontoon_kv::Savepoint>,
     catalog: Option<Arc<CatalogSnapshot>>,
     has_changed_catalog: bool,
@@ -105,7 +108,7 @@ impl Transaction {
         self.statements > 0 || !self.savepoints.is_empty()
     }
 
-    /// Rolls the store's transaction back.
+    /// Rolls back the KV transaction and the previous attempt, if any.
     fn roll_back(&mut self) {
         for txn in [self.txn.take(), self.previous_attempt.take()]
             .into_iter()
@@ -173,16 +176,17 @@ impl Session {
         interrupts.run(self.begin_uninterrupted()).await
     }
 
+    /// [`Self::begin_kv_statement`] without the checks for cancellation and timeout.
     async fn begin_uninterrupted(&mut self) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
         let shared = Arc::clone(&self.shared);
         let (engine, advisory) = (&shared.engine, &shared.advisory);
         let (has_open_readers, session) = (self.has_open_readers, self.shared.pid);
         let tx = self.transaction();
-        let mut fresh = false;
+        let mut is_new = false;
         let txn = match &tx.txn {
             Some(txn) => txn.clone(),
             None => {
-                fresh = true;
+                is_new = true;
                 let options = TxnOptions {
                     isolation: tx.isolation,
                     read_only: tx.read_only,
@@ -192,7 +196,7 @@ impl Session {
                     ..TxnOptions::default()
                 };
                 let txn = match tx.previous_attempt.take() {
-                    Some(before) => before.begin_retry().boxed().await?,
+                    Some(previous) => previous.begin_retry().boxed().await?,
                     None => engine.db.begin(options).await?,
                 };
                 shared.temporary.attach(&txn);
@@ -200,17 +204,17 @@ impl Session {
                 txn
             }
         };
-        if !fresh {
+        if !is_new {
             txn.begin_statement(has_open_readers).await?;
             // After acquiring an advisory lock, the transaction must see the previous holder's writes.
             if tx.isolation == IsolationLevel::Serializable && advisory.take_snapshot_stale() {
                 txn.catch_up().boxed().await?;
             }
         }
-        // The snapshot may have advanced past changes to tables that the transaction has not used yet.
+        // Except at REPEATABLE READ, the read timestamp can advance past schema changes: reload the catalog.
         let snapshot_may_advance = tx.isolation != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
-            Some(catalog) if !fresh && (tx.has_changed_catalog || !snapshot_may_advance) => {
+            Some(catalog) if !is_new && (tx.has_changed_catalog || !snapshot_may_advance) => {
                 Arc::clone(catalog)
             }
             _ => shared.load_catalog(&txn).await?,
@@ -235,8 +239,8 @@ impl Session {
                 entry.point = None;
             }
             tx.previous_attempt = tx.previous_attempt.take().or(tx.txn.take());
-            if !keeps_locks && let Some(before) = tx.previous_attempt.take() {
-                before.rollback();
+            if !keeps_locks && let Some(previous) = tx.previous_attempt.take() {
+                previous.rollback();
             }
         }
     }
@@ -362,7 +366,7 @@ impl Session {
             None => {}
         }
         if !tx.has_begun() {
-            // Begun under other modes, but nothing was read in it.
+            // A KV transaction may be open with the old modes. No query has used it, so it is discarded.
             tx.txn = None;
             tx.catalog = None;
         }
@@ -445,14 +449,14 @@ impl Session {
         Ok(())
     }
 
-    /// SET TRANSACTION and SET SESSION CHARACTERISTICS.
+    /// SET TRANSACTION or, with `session`, SET SESSION CHARACTERISTICS.
     pub(crate) fn set_transaction(
         &mut self,
         session: bool,
         modes: &TransactionModes,
     ) -> Result<(), SqlError> {
         if session {
-            // Opens a transaction so that a failure rolls the change back.
+            // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.
             self.transaction();
             if let Some(isolation) = modes.isolation {
                 let name = isolation_name(level(isolation));
@@ -481,6 +485,7 @@ impl Session {
             return Err(not_in_block("SAVEPOINT"));
         }
         let (txn, _) = self.begin_kv_statement().await?;
+        // Declares that no catalog change conflicts with this statement.
         txn.depend_on(&[]);
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.transaction_hold_count();

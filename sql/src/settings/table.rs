@@ -6,6 +6,8 @@
 
 use super::variables::{Changeable, Kind, Variable};
 
+/// One variable. `changeable` is its `pg_settings.context`; a `reported` one is sent to the client in
+/// ParameterStatus messages.
 #[expect(
     clippy::too_many_arguments,
     reason = "one for each column of the table below"
@@ -36,7 +38,7 @@ const fn int(min: i64, max: i64) -> Kind {
     Kind::Int { min, max }
 }
 
-/// All variables, sorted by folded name.
+/// All variables, sorted by lowercase name.
 #[rustfmt::skip]
 pub static VARIABLES: &[Variable] = &[
     row("application_name", Kind::Text, "", "", Changeable::User, true, "Reporting and Logging / What to Log", "Sets the application name to be reported in statistics and logs."),

@@ -1,5 +1,5 @@
-//! A session's variables, as three copy-on-write layers: startup, session and transaction. Rolling back a
-//! transaction or savepoint restores two pointers.
+//! A session's configuration variables, as three copy-on-write layers: the values at its `start`, those of
+//! the `session`, and the `current` ones, which include SET LOCAL. A rollback restores the last two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::error::{SqlError, SqlState};
 use crate::settings::table::VARIABLES;
 use crate::types::datetime::Zone;
 
-/// The values of all variables, with parsed copies of those on the statement path.
+/// The values of all variables, with parsed copies of those that statements read often.
 #[derive(Clone, Debug)]
 pub(crate) struct SettingValues {
     /// Canonical values that are not the defaults, by PostgreSQL's spelling of the name.
@@ -38,7 +38,7 @@ pub(crate) struct SettingValues {
     pub(crate) log_min_duration: Option<Duration>,
     /// `log_lock_waits`.
     pub(crate) logs_lock_waits: bool,
-    /// `deadlock_timeout`; deadlock detection itself runs sooner.
+    /// `deadlock_timeout`: only the wait after which `log_lock_waits` logs. Deadlock detection ignores it.
     pub(crate) deadlock_timeout_ms: u64,
     /// `default_transaction_isolation`.
     pub(crate) isolation: IsolationLevel,
@@ -48,11 +48,11 @@ pub(crate) struct SettingValues {
     pub(crate) is_replica: bool,
     /// `search_path`, split.
     pub(crate) search_path: Arc<[String]>,
-    /// `pontoon.broadcast_max`, in bytes.
+    /// `pontoon.broadcast_max`: the largest join side, in bytes, that is broadcast instead of shuffled.
     pub(crate) broadcast_max: usize,
-    /// `pontoon.distribute`.
+    /// `pontoon.distribute`: fragments of large queries run on the leaders of their ranges.
     pub(crate) distribute: bool,
-    /// `pontoon.fast_path`.
+    /// `pontoon.fast_path`: statements that access rows by key bypass the general planner.
     pub(crate) fast_path: bool,
     /// Whether `client_min_messages` admits notices.
     pub(crate) notices: bool,
@@ -199,7 +199,7 @@ pub(crate) fn isolation_name(level: IsolationLevel) -> &'static str {
     }
 }
 
-/// The layers as saved by a savepoint.
+/// The layers as saved at the start of a transaction or by a savepoint.
 #[derive(Clone, Debug)]
 pub(crate) struct SavedSettings {
     session: Arc<SettingValues>,
@@ -215,7 +215,7 @@ pub(crate) struct Settings {
     session: Arc<SettingValues>,
     /// The values in effect now. SET LOCAL changes only this layer.
     current: Arc<SettingValues>,
-    /// Reported variables that changed since they were last taken.
+    /// Changed variables that are yet to be reported to the client in ParameterStatus messages.
     reports: Vec<&'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! Values at the limits of the store, the number of columns, and the ids of rows without a key.
+//! Limits on key size, column count and name length, and the hidden row ids of tables without a primary key.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -119,7 +119,8 @@ async fn the_longest_keys_can_be_changed_and_deleted() {
     let engine = engine().await;
     let mut c = connect(&engine);
     c.sql("CREATE TABLE t (k text PRIMARY KEY, v int)").await;
-    // Prefix and end of the key take 11 bytes, and the zeros among them count twice.
+    // The limit of 65,471 bytes includes 11 of key prefix and terminator, whose zero bytes are escaped to
+    // two.
     for letters in 65_440..65_480 {
         let output = c
             .sql(&format!("INSERT INTO t VALUES (repeat('x', {letters}), 1)"))
@@ -157,8 +158,8 @@ async fn names_that_are_too_long_are_cut_off_with_a_notice() {
     c.check(&string, "10000\nSELECT 1").await;
 }
 
-/// Two engines on one store generate row ids from the same clock. This models nodes 1 and 1,025, or a node
-/// restarted after its clock went back.
+/// Two engines on one store stand for two nodes. Their row ids come from the timestamp oracle, so they are
+/// unique across both and ascend in insertion order.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_without_a_key_never_replace_each_other() {
     let db = Db::in_memory();

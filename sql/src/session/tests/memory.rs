@@ -1,4 +1,5 @@
-//! Queries that exceed the memory limit, and their effect on concurrent queries.
+//! Queries under a memory limit: failing, spilling, streaming, and the effect on concurrent queries. Also
+//! checks that errors keep their SQLSTATE through joins.
 
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use pontoon_kv::Db;
@@ -36,7 +37,7 @@ const NON_EQUI_JOINS: &[(&str, u32)] = &[
     ("l LEFT JOIN r ON l.v > r.w", 45_151),
     ("l RIGHT JOIN r ON l.v > r.w", 54_551),
     ("l FULL JOIN r ON l.v > r.w", 54_852),
-    // The input join emits final rows that a second execution would not emit again.
+    // Nested joins: the inner one emits its unmatched rows only once, so executing it again would lose them.
     ("l LEFT JOIN (r FULL JOIN s ON w = k) ON l.v > r.w", 45_151),
     ("l RIGHT JOIN (r FULL JOIN s ON w = k) ON l.v > r.w", 55_151),
     ("l FULL JOIN (r LEFT JOIN s ON w = k) ON l.v > r.w", 54_852),
@@ -65,8 +66,9 @@ async fn non_equi_joins_are_correct_or_run_out_of_memory() {
     assert!(refused > 0, "memory was never short");
 }
 
-/// Rows with text are refused while they are measured. Only rows of numbers reach the limit within
-/// DataFusion's join, which loses the unmatched rows of `l` when its last batch is the one that does not fit.
+/// DataFusion's join can lose the unmatched rows of `l` if memory runs out at its last input batch; the query
+/// must fail instead. The columns are numbers because rows with text run out of memory before the join, in
+/// the read-ahead that measures row width.
 #[tokio::test(flavor = "multi_thread")]
 async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
     let db = Db::in_memory();

@@ -1,4 +1,4 @@
-//! Historical reads.
+//! Historical reads: AS OF SYSTEM TIME, exported snapshots, UNDROP TABLE and `pontoon_diff`.
 
 use std::time::Duration;
 
