@@ -1,4 +1,4 @@
-//! One value of any type.
+//! [`Datum`], one SQL value of any type, and [`Interval`].
 //!
 //! The Arrow representation of each type, shared by the executors and the kernels:
 //!
@@ -19,12 +19,13 @@
 //! | uuid | FixedSizeBinary(16) | |
 //! | arrays | Binary | [`super::array`]'s form |
 //! | record | Binary | [`super::array`]'s form |
-//! | all others | Binary | bytes that sort by value ([`super::other`]) |
+//! | xml, tsvector, tsquery, aclitem | Utf8 | the text form |
+//! | inet, cidr, enums | Binary | bytes that sort by value ([`super::other`]) |
 //! | void | Utf8 | the empty text |
 //!
-//! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric with equal value and
-//! other scale, interval, arrays, jsonb) are compared, grouped, joined and sorted through their
-//! *sort key*: a function to Binary that wraps the expression in the DataFusion plan.
+//! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric, where 1.0 equals 1.00;
+//! interval, timetz, arrays, records, jsonb) are compared, grouped, joined and sorted by their *sort key*:
+//! bytes that do. The DataFusion plan wraps such an expression in a function that computes the key.
 
 use std::sync::Arc;
 
@@ -104,7 +105,7 @@ pub enum Datum {
     Float8(f64),
     /// numeric
     Numeric(Numeric),
-    /// text, varchar, bpchar (without padding), name, "char", unknown
+    /// text, varchar, bpchar (without padding), name, "char", unknown; also xml, tsvector, tsquery, aclitem
     Text(Arc<str>),
     /// json, jsonb (canonical text); functions take [`Datum::Text`] in its place too
     Json(Arc<str>),
@@ -128,7 +129,7 @@ pub enum Datum {
     Array(Arc<ArrayValue>),
     /// record
     Record(Arc<RecordValue>),
-    /// inet, cidr and every other type without a variant
+    /// inet, cidr, enums
     Other(OtherValue),
 }
 

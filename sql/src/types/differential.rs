@@ -1,4 +1,5 @@
 //! Differential tests against results of PostgreSQL 15 in `testdata/*.tsv`; see each file's header.
+//! Also tests ties in `min` and `max`, and the conversion of a row to JSON.
 
 use super::arrow::{build_array, datum_at};
 use super::datetime::Zone;
@@ -8,8 +9,8 @@ use super::sort_key;
 use super::testing::FixedContext;
 use super::{Datum, call, compare, io};
 
-/// `oid \t type,... \t result type \t argument ... \t = \t expected`: an argument or result is a
-/// text, `\N` for NULL, `!SQLSTATE message` for an error.
+/// Checks the function calls in `table`, one per line: `function oid \t argument type,... \t result type \t
+/// argument ... \t = \t expected`. A value is its text or `\N` for NULL; an error is `!SQLSTATE message`.
 fn check(name: &str, table: &str) {
     let cx = FixedContext::in_zone(Zone::parse("Europe/Berlin").unwrap());
     let (mut good, mut bad) = (0, Vec::new());
@@ -37,7 +38,7 @@ fn check(name: &str, table: &str) {
                 });
             }
             let value = call(function, &args, &cx)?;
-            // The same on columns, where there is a kernel.
+            // The vectorized implementation, if there is one, must give the same value.
             if let FunctionBody::Scalar {
                 vector: Some(kernel),
                 ..
@@ -166,7 +167,7 @@ fn types_read_and_write_as_postgresql() {
 }
 
 #[test]
-fn the_last_of_equal_values_is_the_greatest_and_the_least() {
+fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;
     for name in ["max", "min"] {
@@ -190,7 +191,7 @@ fn the_last_of_equal_values_is_the_greatest_and_the_least() {
 }
 
 #[test]
-fn a_row_with_names_becomes_an_object() {
+fn column_names_and_values_become_a_json_object() {
     let cx = FixedContext::in_zone(Zone::UTC);
     let function = registry().functions_named("pontoon_json_row")[0];
     let names = io::input("{a,b}", PgType::new(Oid::TEXT_ARRAY), &cx).unwrap();

@@ -25,18 +25,20 @@ impl Clone for ElementSetCache {
     }
 }
 
-/// The elements of one array, as sort keys.
+/// The elements of one array, as sort keys: bytes that are equal exactly if the values are.
 #[derive(Debug)]
 pub struct ElementSet {
-    /// The source array; `None` if the expression is constant.
+    /// The source array, to detect a change of it; `None` for a list of constants, which cannot change.
     array: Option<Arc<ArrayValue>>,
+    /// The type of the values that are looked up.
     ty: Oid,
     keys: HashSet<Vec<u8>>,
     has_null: bool,
 }
 
 impl ElementSetCache {
-    /// The element set of a constant array expression. `items` returns the constants, or `None`.
+    /// The element set of `ARRAY[...]` or an IN list. `items` is called while the cache is empty; it returns
+    /// `None`, as does this function, if an item is not a constant.
     ///
     /// # Errors
     /// The statement is interrupted.
@@ -54,7 +56,7 @@ impl ElementSetCache {
         Ok(cached.clone())
     }
 
-    /// The element set of an array that may differ between executions.
+    /// The element set of an array that may differ between executions; `None` if it is too short to hash.
     ///
     /// # Errors
     /// The statement is interrupted.
@@ -80,7 +82,7 @@ impl ElementSetCache {
     }
 }
 
-/// Whether key equality matches value equality between these types.
+/// Whether a value of one type can be looked up among elements of the other: equal values have equal keys.
 pub fn are_hash_compatible(a: Oid, b: Oid) -> bool {
     let is_integer = |ty| matches!(ty, Oid::INT2 | Oid::INT4 | Oid::INT8);
     a == b || is_integer(a) && is_integer(b)

@@ -29,7 +29,7 @@ pub(crate) struct EnumValue {
     pub(crate) oid: Oid,
     pub(crate) label: String,
     key: Vec<u8>,
-    /// `enumsortorder`, which is only shown.
+    /// `pg_enum.enumsortorder`, for display only: comparisons use `key`.
     pub(crate) sort_order: f32,
 }
 
@@ -37,13 +37,13 @@ pub(crate) struct EnumValue {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EnumValues(Vec<EnumValue>);
 
-/// A short key above `low` and below `high`.
+/// A short key above `low` and below `high`. An empty `low` or an absent `high` is no bound.
 fn key_between(low: &[u8], mut high: Option<&[u8]>) -> Vec<u8> {
     let mut key = Vec::new();
     loop {
         let digit = |bound: &[u8]| bound.get(key.len()).copied().unwrap_or(0);
         let (lower, upper) = (digit(low), high.map(digit));
-        // Without an upper bound the smallest step is best: most values are appended.
+        // Most values are appended, so without an upper bound step by one, which leaves the most short keys.
         let next = upper.map_or(lower.saturating_add(1), |upper| lower.midpoint(upper));
         key.push(next);
         if next > lower {
@@ -102,7 +102,7 @@ impl EnumValues {
                 sort_order,
             },
         );
-        // Repeated halving exhausts the precision of the sort order.
+        // Renumber once repeated midpoints exhaust the precision of `f32` and two sort orders are equal.
         if !self.0.is_sorted_by(|a, b| a.sort_order < b.sort_order) {
             for (number, value) in (1_u32..).zip(&mut self.0) {
                 value.sort_order = number as f32;
@@ -146,7 +146,8 @@ pub(super) fn label<'a>(value: &OtherValue, types: &'a dyn UserTypes) -> Option<
     Some(&values.get(found.ok()?)?.label)
 }
 
-/// The enum type of a call. The binder appends its OID, since the first argument may be NULL.
+/// The enum type of a call. The binder passes its OID as an extra last argument, because the other
+/// arguments may be NULL, which carries no type.
 fn type_argument(args: &[Datum]) -> Result<Oid, SqlError> {
     args.oid(args.len().saturating_sub(1))
 }

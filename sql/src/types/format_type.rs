@@ -1,4 +1,4 @@
-//! Types as SQL writes them: "character varying(10)", "timestamp(3) with time zone", "int4[]".
+//! Types as SQL writes them: "character varying(10)", "timestamp(3) with time zone", "integer[]".
 
 use super::oid::{Oid, PgType};
 use super::registry::registry;
@@ -21,6 +21,7 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
             format_type(PgType::with_typmod(info.element, ty.typmod), types)
         );
     }
+    // As in PostgreSQL, the typmods of character types and numeric are offset by 4 (`VARHDRSZ`).
     let modifier = ty.typmod;
     match ty.oid {
         Oid::BPCHAR if modifier < 0 => "bpchar".to_owned(),

@@ -1,8 +1,8 @@
 //! RANGE window frames: tests whether a value is within an offset of another.
 //!
-//! PostgreSQL has an `in_range` support function for each pair of types. These add or subtract like the
-//! operators, except where the result would overflow, wrap around midnight or be NaN: then the sort order of
-//! the values decides.
+//! PostgreSQL has an `in_range` support function for each pair of types. Like those, this module computes
+//! the bound as `+` and `-` do, except that integers do not overflow, times do not wrap around midnight, and
+//! NaN is greater than any other value.
 
 use std::cmp::Ordering;
 
@@ -165,6 +165,7 @@ mod tests {
     use super::super::{Oid, PgType, io};
     use super::*;
 
+    /// `values` are the value and the base, of type `ty`, and the offset, of type `by`. `None` is an error.
     fn check(ty: Oid, by: Oid, values: [&str; 3], subtract: bool, less: bool) -> Option<bool> {
         let cx = FixedContext::in_zone(Zone::parse("Europe/Berlin").unwrap());
         let [value, base] = [0, 1].map(|i| io::input(values[i], PgType::new(ty), &cx).unwrap());

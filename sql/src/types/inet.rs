@@ -1,7 +1,8 @@
 //! `inet` and `cidr`: an IPv4 or IPv6 address with the length of its network prefix. A `cidr` has no bits set
 //! after the prefix.
 //!
-//! A value's bytes are the family, the network, the prefix length and the address, which gives PostgreSQL's order.
+//! A value is stored as the address width, the network, the prefix length and the address; these bytes
+//! sort in PostgreSQL's order.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -59,6 +60,7 @@ const V6: u8 = 128;
 struct Inet {
     /// [`V4`] or [`V6`].
     width: u8,
+    /// The length of the network prefix in bits.
     prefix: u8,
     address: u128,
 }
@@ -94,7 +96,8 @@ fn parse_octets(text: &str, is_cidr: bool) -> Option<Vec<u8>> {
     }
 }
 
-/// The prefix of a `cidr` that states none: that of its address class, or all `given` bits.
+/// The prefix length of a `cidr` written without one: that of its address class, widened to the `given` bits
+/// of the written octets. A bare `224` is the multicast network 224/4.
 fn classful_prefix(first_octet: u8, given: u8) -> u8 {
     match first_octet {
         224 if given == 8 => 4,
@@ -134,6 +137,7 @@ impl Inet {
         Self::new(V4, prefix, from_octets(&octets) << missing)
     }
 
+    /// Reads PostgreSQL's binary format: family 2 is IPv4, 3 is IPv6. `name` is the type, for errors.
     fn receive(bytes: &[u8], name: &str) -> Result<Self, SqlError> {
         let invalid = |part| {
             SqlError::new(
@@ -194,6 +198,7 @@ impl Inet {
         OtherValue::datum(CIDR.oid, &self.network().encode())
     }
 
+    /// The value as a `cidr`; fails if host bits are set, which [`Self::cidr`] would clear.
     fn exact_cidr(self, error: impl FnOnce() -> SqlError) -> Value {
         match self.address & self.host_mask() {
             0 => Ok(self.cidr()),
@@ -418,6 +423,7 @@ const FUNCTIONS: &[Scalar] = &[
     ("inetpl", |_, args| {
         argument(args, 0)?.plus(args.int(1)?.into())
     }),
+    // `bigint + inet`, which PostgreSQL defines in SQL, by OID.
     ("sql_2631", |_, args| {
         argument(args, 1)?.plus(args.int(0)?.into())
     }),

@@ -20,21 +20,24 @@ const ROMAN: [&str; 12] = [
 
 /// The fields available to a template. Those of an interval may be negative and of any size.
 struct Parts {
+    /// For a timestamp, 0 is 1 BC.
     year: i64,
     month: i64,
     day: i64,
     hour: i64,
     minute: i64,
     second: i64,
+    /// The fraction of the second.
     micros: i64,
     /// Days since 1970-01-01.
     days: i64,
+    /// The value is an interval, not a timestamp.
     interval: bool,
-    /// The instant and its display zone.
+    /// For a timestamptz: the instant in microseconds, and its display zone.
     utc: Option<(i64, Zone)>,
 }
 
-/// A number and its width, which for most fields excludes a minus sign.
+/// A number and the width to which it is padded with zeros. For most fields the width excludes a minus sign.
 struct Number(i64, usize);
 
 fn no_calendar() -> SqlError {
@@ -45,7 +48,7 @@ fn no_calendar() -> SqlError {
     .with_hint("Intervals are not tied to specific calendar dates.")
 }
 
-/// The last digits of a year.
+/// The last `digits` digits of a year; the whole year if `digits` is 4.
 fn short_year(year: i64, digits: u8) -> Number {
     let cut = match digits {
         4 => year,
@@ -70,7 +73,7 @@ fn cased(text: &str, case: Case) -> String {
 }
 
 impl Parts {
-    /// Years BC count from 1.
+    /// The year as printed: 0 (1 BC) becomes 1, -1 becomes 2. The years of an interval keep their sign.
     fn shown_year(&self, year: i64) -> i64 {
         if self.interval || year > 0 {
             year
@@ -188,6 +191,7 @@ impl Parts {
         )
     }
 
+    /// Writes a name, an era, AM or PM, a roman month or a zone offset. These take no ordinal suffix.
     fn write_word(&self, field: Field<'_>, out: &mut String) {
         let padded = |text: &str, width: usize| {
             let text = cased(text, field.case);

@@ -1,4 +1,5 @@
-//! Words of date and time texts: months, days, units, and the splitting of a text into fields.
+//! Lexical parts of date and time texts: names of months, days and units, ordinal suffixes, fractions of a
+//! second, and the splitting of a text into fields.
 
 use crate::error::{SqlError, SqlState};
 
@@ -28,7 +29,7 @@ pub(super) const DAYS: [&str; 7] = [
     "Saturday",
 ];
 
-/// Number of a month name or its abbreviation.
+/// The number, 1 to 12, of a lower-case month name or abbreviation.
 pub(super) fn month(word: &str) -> Option<i64> {
     if word == "sept" {
         return Some(9);
@@ -40,7 +41,7 @@ pub(super) fn month(word: &str) -> Option<i64> {
     i64::try_from(found).ok().map(|i| i + 1)
 }
 
-/// Whether it is the name of a day of the week.
+/// Whether a lower-case word names or abbreviates a day of the week.
 pub(super) fn is_weekday(word: &str) -> bool {
     matches!(word, "tues" | "weds" | "wednes" | "thur" | "thurs")
         || DAYS.iter().any(|d| {
@@ -112,14 +113,14 @@ pub fn ordinal(digits: &str, upper: bool) -> Result<&'static str, SqlError> {
             format!("\"{digits}\" is not a number"),
         ));
     }
-    let (low, high) = match unit {
+    let (lower_case, upper_case) = match unit {
         _ if ten == Some(b'1') => ("th", "TH"),
         Some(b'1') => ("st", "ST"),
         Some(b'2') => ("nd", "ND"),
         Some(b'3') => ("rd", "RD"),
         _ => ("th", "TH"),
     };
-    Ok(if upper { high } else { low })
+    Ok(if upper { upper_case } else { lower_case })
 }
 
 /// The lexical class of a field.
@@ -127,7 +128,7 @@ pub fn ordinal(digits: &str, upper: bool) -> Result<&'static str, SqlError> {
 pub(super) enum Shape {
     /// Digits, perhaps with a fraction.
     Number,
-    /// Letters.
+    /// Letters, or a zone name such as `europe/berlin`.
     Word,
     /// Parts joined by `-`, `/` or `.`.
     Date,
@@ -142,7 +143,8 @@ pub(super) enum Shape {
 /// A field: its shape and its text in lower case.
 pub(super) type Field = (Shape, String);
 
-/// Splits a text into fields by PostgreSQL's rules; `None` on an invalid character.
+/// Splits a text into fields by PostgreSQL's rules; `None` on an invalid character, or with more than 25
+/// fields (PostgreSQL's `MAXDATEFIELDS`).
 pub(super) fn split(text: &str) -> Option<Vec<Field>> {
     let bytes: Vec<u8> = text.bytes().map(|b| b.to_ascii_lowercase()).collect();
     let at = |i: usize| bytes.get(i).copied().unwrap_or(0);

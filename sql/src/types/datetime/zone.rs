@@ -20,10 +20,11 @@ pub enum Zone {
     Fixed(i32),
 }
 
-/// Last year covered by chrono's transition tables.
+/// chrono-tz lists daylight saving transitions for some years only; its tables are used up to this one.
 const LAST_YEAR: i64 = 2090;
 
-/// Maps an instant to a year that the tables cover and that has the same calendar.
+/// Moves an instant from [`LAST_YEAR`] on to an earlier year with the same weekdays and length, and thus the
+/// same daylight saving dates. The calendar repeats every 28 years.
 fn shift_to_covered_year(micros: i64) -> i64 {
     if micros < days_from_civil(LAST_YEAR, 1, 1) * DAY {
         return micros;
@@ -143,7 +144,8 @@ impl Zone {
         chrono_tz::TZ_VARIANTS.iter().map(row).collect()
     }
 
-    /// Seconds east of UTC for a local time: in a gap the offset before it, in an overlap the later one.
+    /// Seconds east of UTC for a local time. A time that a clock change skips gets the offset before the
+    /// change; a time that occurs twice gets the offset after it.
     pub fn offset_of_local(&self, local_micros: i64) -> i32 {
         let Self::Named(tz) = self else {
             return self.offset_at(local_micros);
@@ -153,7 +155,7 @@ impl Zone {
             chrono::LocalResult::Ambiguous(_, later) => Some(later.fix().local_minus_utc()),
             chrono::LocalResult::None => None,
         };
-        // Some zones have skipped a whole day.
+        // A skipped time has no offset, so step back out of the gap. Some zones have skipped a whole day.
         let before = [0, 4 * HOUR, 25 * HOUR].map(|back| local_micros.saturating_sub(back));
         before
             .into_iter()
@@ -230,7 +232,7 @@ fn posix(name: &str) -> Option<i32> {
     parse_hms(digits).map(|s| sign * s)
 }
 
-/// "5", "05", "0530", "5:30", "5:30:15" as seconds.
+/// "5", "05", "0530", "5:30", "5:30:15" as seconds. As in PostgreSQL, an offset is less than a week.
 pub fn parse_hms(text: &str) -> Option<i32> {
     let all_digits = |t: &str| !t.is_empty() && t.bytes().all(|b| b.is_ascii_digit());
     let parts: Vec<&str> = text.split(':').collect();
@@ -258,6 +260,7 @@ pub fn parse_hms(text: &str) -> Option<i32> {
 
 /// PostgreSQL's default abbreviations (those in wide use), in seconds east of UTC.
 pub fn abbreviation(name: &str) -> Option<i32> {
+    // Offsets are written as hhmm: 1030 is +10:30.
     const TABLE: &[(&str, i32)] = &[
         ("acdt", 1030),
         ("acst", 930),

@@ -28,6 +28,7 @@ const PRIVILEGES: &[(char, &str)] = &[
     ('A', "ALTER SYSTEM"),
 ];
 
+/// Calls a catalog information function by its SQL name.
 fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> Value {
     cx.catalog().describe(function, &[arg])
 }
@@ -53,7 +54,8 @@ fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
     })
 }
 
-/// `acldefault(kind, owner)`: the privileges on an object without explicit grants.
+/// `acldefault(kind, owner)`: the privileges on an object without explicit grants. `kind` is PostgreSQL's
+/// letter for the object type, such as `r` for a table, `s` for a sequence, `n` for a schema.
 fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let kind = a.text(0)?;
     // The privileges of PUBLIC and of the owner.

@@ -24,7 +24,8 @@ fn lock(a: &[Datum]) -> Result<AdvisoryLock, SqlError> {
     })
 }
 
-/// Acquires a lock. The non-blocking variants return whether they succeeded.
+/// Acquires a lock. The non-blocking variants return whether they succeeded. With `in_transaction` the lock
+/// lasts until the end of the transaction, otherwise until it is unlocked or the session ends.
 fn take(
     cx: &dyn EvalContext,
     a: &[Datum],
@@ -53,6 +54,7 @@ macro_rules! takes {
     )*};
 }
 
+// Columns: function, shared, in_transaction, waits.
 takes! {
     take_exclusive false false true;
     take_shared true false true;

@@ -1,4 +1,5 @@
-//! Functions and operators on arrays.
+//! Functions and operators on arrays. A dimension is a pair (length, lower bound); all items
+//! are one list in row-major order.
 
 use std::sync::Arc;
 
@@ -32,7 +33,7 @@ fn incompatible(detail: String) -> SqlError {
 }
 
 /// The single dimension of an array that must have at most one.
-fn flat(array: &ArrayValue) -> Result<(i32, i32), SqlError> {
+fn single_dimension(array: &ArrayValue) -> Result<(i32, i32), SqlError> {
     match array.dims.as_slice() {
         [] => Ok((0, 1)),
         [one] => Ok(*one),
@@ -49,7 +50,7 @@ fn append(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Ok(make(element, vec![(1, 1)], vec![a.datum(1).clone()]));
     }
     let array = a.array(0)?;
-    let (length, lower) = flat(array)?;
+    let (length, lower) = single_dimension(array)?;
     let mut items = array.items.clone();
     items.push(a.datum(1).clone());
     Ok(make(array.element, vec![(length + 1, lower)], items))
@@ -60,7 +61,7 @@ fn prepend(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Ok(make(element, vec![(1, 1)], vec![a.datum(0).clone()]));
     }
     let array = a.array(1)?;
-    let (length, lower) = flat(array)?;
+    let (length, lower) = single_dimension(array)?;
     let mut items = vec![a.datum(0).clone()];
     items.extend(array.items.iter().cloned());
     // the new element goes first, and the lower bound stays
@@ -134,6 +135,7 @@ fn dims(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .collect();
     Ok(Datum::text(text))
 }
+/// The dimension of the first argument that the second selects, counting from 1.
 fn dim(a: &[Datum]) -> Result<Option<(i32, i32)>, SqlError> {
     let i = a.int(1)?;
     Ok(usize::try_from(i - 1)
@@ -162,6 +164,7 @@ fn same(a: &Datum, b: &Datum) -> bool {
     }
 }
 
+/// The first subscript of an array that is to be searched; refuses a multidimensional one.
 fn search_lower_bound(array: &ArrayValue) -> Result<i32, SqlError> {
     if array.dims.len() > 1 {
         return Err(SqlError::unsupported(

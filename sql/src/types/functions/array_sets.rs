@@ -1,4 +1,5 @@
-//! unnest, generate_subscripts, and the catalog's own set-returning functions.
+//! Set-returning functions on arrays (`unnest`, `generate_subscripts`) and those that catalog queries use
+//! (keywords, time zone names, options, partition ancestors).
 
 use crate::error::SqlError;
 use crate::memory_limit;

@@ -13,6 +13,7 @@ use crate::types::oid::{Oid, PgType};
 use crate::types::registry::EvalContext;
 use crate::types::{regclass, typmod};
 
+/// Range-checks a result. Here and in `int4` and `int8`, `None` is a value that does not even fit 64 bits.
 fn int2(v: Option<i64>) -> Value {
     v.and_then(|v| i16::try_from(v).ok())
         .map(Datum::Int2)
@@ -82,6 +83,7 @@ fn narrow(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Float4(single))
 }
 
+/// A float keeps its guaranteed significant digits: 6 for float4, 15 for float8.
 fn to_numeric(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Numeric(match a.datum(0) {
         Datum::Float4(v) => Numeric::from_f64(f64::from(*v), 6),
@@ -90,6 +92,7 @@ fn to_numeric(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
+/// Rounds to an integer; `None` if it exceeds 64 bits. NaN and infinity are errors that name the target `ty`.
 pub(super) fn integral(v: &Numeric, ty: &'static str) -> Result<Option<i64>, SqlError> {
     if v.is_finite() {
         return Ok(v.to_i64());
@@ -142,6 +145,7 @@ fn bool_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn same(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(a.datum(0).clone())
 }
+/// Truncates to 63 bytes, PostgreSQL's `NAMEDATALEN - 1`.
 fn to_name(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let text = a.text(0)?;
     let mut end = text.len().min(63);
@@ -170,7 +174,7 @@ fn int4_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
         Err(_) => Err(out_of_range("\"char\"")),
     }
 }
-/// `bpchar(text, typmod, explicit)` and `varchar(...)`.
+/// `bpchar(text, typmod, explicit)`. Like all `fit_` functions, it applies the typmod in the second argument.
 fn fit_bpchar(_: &dyn EvalContext, a: &[Datum]) -> Value {
     typmod::apply(
         a.datum(0).clone(),
@@ -185,6 +189,7 @@ fn fit_varchar(_: &dyn EvalContext, a: &[Datum]) -> Value {
         a.bool(2)?,
     )
 }
+/// Rounds the seconds of any time or timestamp type: for these `typmod::apply` ignores the OID.
 fn fit_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
     typmod::apply(
         a.datum(0).clone(),

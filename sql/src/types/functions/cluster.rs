@@ -1,4 +1,6 @@
-//! The functions of pontoon_internal, and `pontoon_diff`. The executor sends their cluster requests.
+//! Declares the set-returning functions that query the cluster: `pontoon_internal.watch` (changes to cluster
+//! metadata), `pontoon_internal.revision` (the current metadata revision) and `pontoon_diff` (the rows of a
+//! table that differ between two times). The response is asynchronous, so the executor sends the request.
 
 use crate::types::Oid;
 use crate::types::registry::{ClusterCall, SetBody};
@@ -21,7 +23,7 @@ const DIFF: Columns = &[
     ("new", Oid::JSONB),
 ];
 
-/// The body of a routine, with the columns of its result.
+/// The request and the result columns of the function with this `pg_proc.prosrc`, if it queries the cluster.
 pub(in crate::types) fn cluster(prosrc: &str) -> Option<(SetBody, Columns)> {
     let (call, columns) = match prosrc {
         "pontoon_watch" => (ClusterCall::Watch, WATCH),

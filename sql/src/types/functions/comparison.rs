@@ -1,4 +1,5 @@
-//! Comparison: one body for each of the six operators, for all types; dates against timestamps.
+//! The six comparison operators, each implemented once for all types but `bpchar`, and the `_cmp`, `_larger`
+//! and `_smaller` functions.
 
 use std::cmp::Ordering;
 
@@ -35,9 +36,11 @@ fn char_order(args: &[Datum]) -> Ordering {
     trimmed(args.datum(0)).cmp(trimmed(args.datum(1)))
 }
 
+/// A date or timestamp as microseconds since 1970. `zoned` means that one operand is a timestamptz, so local
+/// values are converted from the session time zone to UTC.
 fn instant(cx: &dyn EvalContext, value: &Datum, zoned: bool) -> i128 {
     let local = match value {
-        // Finite dates reach beyond the range of timestamps.
+        // A finite date can exceed `INFINITY` in microseconds, so infinity needs a larger value.
         Datum::Date(DATE_INFINITY) | Datum::Timestamp(INFINITY) | Datum::Timestamptz(INFINITY) => {
             return i128::MAX;
         }
@@ -77,12 +80,12 @@ fn ge(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     Ok(Datum::Bool(order(cx, args)?.is_ge()))
 }
 
-/// Records are equal field by field, NULLs with each other.
+/// Records are equal field by field, and a NULL field equals a NULL field.
 fn record_eq(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     eq(cx, args)
 }
 
-/// The body for an operator on arguments of these types.
+/// The implementation of a comparison operator for these argument types; `None` unless there are two.
 pub(in crate::types) fn comparison(meaning: Comparison, args: &[Oid]) -> Option<ScalarFn> {
     if args.len() != 2 {
         return None;

@@ -1,4 +1,5 @@
-//! Operators and functions on dates, times and intervals.
+//! Operators and functions on dates, times and intervals. Names use PostgreSQL's abbreviations: `pl` is plus,
+//! `mi` minus, `um` unary minus; `pli` and `mii` take an integer.
 
 use crate::error::{SqlError, SqlState};
 use crate::types::body::{Args, Scalar, Value};
@@ -102,6 +103,7 @@ fn timestamp_pl(_: &dyn EvalContext, a: &[Datum]) -> Value {
         a.interval(1)?,
     )?))
 }
+/// `timestamp - interval`
 fn timestamp_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Timestamp(arith::add_interval(
         a.temporal(0)?,
@@ -129,6 +131,7 @@ fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 fn interval_pl_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     timestamptz_pl(cx, &[a.datum(1).clone(), a.datum(0).clone()])
 }
+/// `timestamp - timestamp`
 fn timestamps_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(arith::subtract(
         a.temporal(0)?,
@@ -136,6 +139,7 @@ fn timestamps_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )?))
 }
 
+/// Adds (`sign` 1) or subtracts (-1) an interval; `time` and `span` are the positions of the operands in `a`.
 fn time_shift(a: &[Datum], time: usize, span: usize, sign: i64) -> Value {
     let by = a.interval(span)?.micros % DAY * sign;
     Ok(match a.datum(time) {
@@ -152,6 +156,7 @@ fn interval_pl_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn time_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     time_shift(a, 0, 1, -1)
 }
+/// `time - time`
 fn times_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Interval(Interval {
         months: 0,
@@ -214,6 +219,7 @@ fn age_tz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         zone.to_local(a.temporal(1)?),
     )?))
 }
+/// The local midnight that begins the day of the transaction start.
 fn today(cx: &dyn EvalContext) -> i64 {
     cx.time_zone()
         .to_local(cx.transaction_time())
@@ -304,7 +310,7 @@ fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         Datum::Timestamp(v) => Datum::Timestamptz(zone.to_utc(*v)?),
         Datum::Timestamptz(v) => Datum::Timestamp(zone.to_local(*v)),
         Datum::TimeTz(v, old_offset) => {
-            // a time of day has the offset that is valid now
+            // A timetz has no date, so it gets the zone's offset at the transaction start.
             let offset = zone.offset_at(cx.transaction_time());
             let shift = i64::from(offset - old_offset) * 1_000_000;
             Datum::TimeTz((v + shift).rem_euclid(DAY), offset)
@@ -380,7 +386,7 @@ fn make_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let zone = if a.len() > 6 {
         let name = a.text(6)?;
         match Zone::parse(name)? {
-            // Unlike in AT TIME ZONE, a bare offset counts eastwards.
+            // `Zone::parse` reads "+2" as west of UTC (POSIX); this function takes it as east (ISO).
             Zone::Fixed(offset) if name.starts_with(['+', '-']) => Zone::Fixed(-offset),
             zone => zone,
         }
@@ -395,15 +401,15 @@ fn make_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let months = int(0)? * 12 + int(1)?;
     let days = int(2)? * 7 + int(3)?;
     let micros = (int(4)? * 3600 + int(5)? * 60) as i128 * 1_000_000;
-    let fraction = (seconds * 1_000_000.0).round_ties_even();
-    if !fraction.is_finite() || fraction.abs() > 9.3e18 {
+    let seconds_as_micros = (seconds * 1_000_000.0).round_ties_even();
+    if !seconds_as_micros.is_finite() || seconds_as_micros.abs() > 9.3e18 {
         return Err(arith::interval_out_of_range());
     }
     let span = || {
         Some(Interval {
             months: i32::try_from(months).ok()?,
             days: i32::try_from(days).ok()?,
-            micros: i64::try_from(micros + fraction as i128).ok()?,
+            micros: i64::try_from(micros + seconds_as_micros as i128).ok()?,
         })
     };
     span()
@@ -428,6 +434,7 @@ fn float_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
         }));
     }
     let micros = (seconds * 1_000_000.0).round_ties_even();
+    // Just below `i64::MAX`, at which the cast would saturate.
     if micros.abs() >= 9.223e18 {
         return Err(datetime_out_of_range("timestamp"));
     }

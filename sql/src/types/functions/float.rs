@@ -8,7 +8,7 @@ use crate::types::datum::Datum;
 use crate::types::fault::{division_by_zero, float_overflow, float_underflow};
 use crate::types::registry::EvalContext;
 
-fn input_range() -> SqlError {
+fn input_out_of_range() -> SqlError {
     SqlError::new(
         SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
         "input is out of range",
@@ -16,8 +16,8 @@ fn input_range() -> SqlError {
 }
 
 /// Rejects an infinite result unless an operand was infinite, and zero unless `zero_ok`.
-fn checked(v: f64, infinite_in: bool, zero_ok: bool) -> Result<f64, SqlError> {
-    if v.is_infinite() && !infinite_in {
+fn checked(v: f64, has_infinite_operand: bool, zero_ok: bool) -> Result<f64, SqlError> {
+    if v.is_infinite() && !has_infinite_operand {
         return Err(float_overflow());
     }
     if v == 0.0 && !zero_ok {
@@ -34,6 +34,7 @@ enum Op {
     Div,
 }
 
+/// With `single`, the result is rounded to float4 before the range check.
 fn compute(op: Op, a: f64, b: f64, single: bool) -> Result<f64, SqlError> {
     let infinite = a.is_infinite() || b.is_infinite();
     let narrow = |v: f64| if single { f64::from(v as f32) } else { v };
@@ -64,7 +65,7 @@ arithmetic! {
     div4 div8 Op::Div;
 }
 
-fn each(a: &[Datum], f: impl Fn(f64) -> f64) -> Value {
+fn map_keeping_width(a: &[Datum], f: impl Fn(f64) -> f64) -> Value {
     Ok(match a.datum(0) {
         Datum::Float4(v) => Datum::Float4(f(f64::from(*v)) as f32),
         _ => Datum::Float8(f(a.float(0)?)),
@@ -72,10 +73,10 @@ fn each(a: &[Datum], f: impl Fn(f64) -> f64) -> Value {
 }
 
 fn abs(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    each(a, f64::abs)
+    map_keeping_width(a, f64::abs)
 }
 fn neg(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    each(a, |v| -v)
+    map_keeping_width(a, |v| -v)
 }
 fn plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(a.datum(0).clone())
@@ -87,7 +88,7 @@ const LARGE: f64 = (1u32 << 28) as f64;
 /// asinh that matches the C library to the last digit, which Rust's does not.
 fn libc_asinh(v: f64) -> f64 {
     let x = v.abs();
-    let area = if !v.is_finite() || x < 1.0 / LARGE {
+    let magnitude = if !v.is_finite() || x < 1.0 / LARGE {
         return v;
     } else if x > LARGE {
         x.ln() + LN_2
@@ -97,7 +98,7 @@ fn libc_asinh(v: f64) -> f64 {
         let square = v * v;
         (x + square / (1.0 + (1.0 + square).sqrt())).ln_1p()
     };
-    area.copysign(v)
+    magnitude.copysign(v)
 }
 
 /// acosh that matches the C library, for arguments of at least 1.
@@ -115,13 +116,13 @@ fn libc_acosh(v: f64) -> f64 {
 /// atanh that matches the C library, for arguments from -1 to 1.
 fn libc_atanh(v: f64) -> f64 {
     let x = v.abs();
-    let area = if x < 0.5 {
+    let magnitude = if x < 0.5 {
         let double = x + x;
         0.5 * (double + double * x / (1.0 - x)).ln_1p()
     } else {
         0.5 * ((x + x) / (1.0 - x)).ln_1p()
     };
-    area.copysign(v)
+    magnitude.copysign(v)
 }
 
 /// Defines functions of one float8, without an implicit overflow check.
@@ -154,7 +155,7 @@ plain! {
     cot |v| 1.0 / finite(v)?.tan();
     asin |v| within(v, -1.0, 1.0)?.asin();
     acos |v| within(v, -1.0, 1.0)?.acos();
-    acosh |v| if v < 1.0 { return Err(input_range()) } else { libc_acosh(v) };
+    acosh |v| if v < 1.0 { return Err(input_out_of_range()) } else { libc_acosh(v) };
     atanh |v| libc_atanh(within(v, -1.0, 1.0)?);
     sind |v| { let q = Quadrant::of(finite(v)?); sin_first(q.angle) * q.sin };
     cosd |v| { let q = Quadrant::of(finite(v)?); cos_first(q.angle) * q.cos };
@@ -178,7 +179,7 @@ plain! {
 
 fn finite(v: f64) -> Result<f64, SqlError> {
     if v.is_infinite() {
-        Err(input_range())
+        Err(input_out_of_range())
     } else {
         Ok(v)
     }
@@ -186,7 +187,7 @@ fn finite(v: f64) -> Result<f64, SqlError> {
 
 fn within(v: f64, min: f64, max: f64) -> Result<f64, SqlError> {
     if v < min || v > max {
-        Err(input_range())
+        Err(input_out_of_range())
     } else {
         Ok(v)
     }
@@ -251,8 +252,8 @@ fn sin_to_30(x: f64) -> f64 {
 }
 /// Cosine up to 60 degrees, scaled so that 60 gives exactly 0.5.
 fn cos_to_60(x: f64) -> f64 {
-    let less = 1.0 - (x * RADIANS_PER_DEGREE).cos();
-    1.0 - less / (1.0 - (60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
+    let one_minus_cos = 1.0 - (x * RADIANS_PER_DEGREE).cos();
+    1.0 - one_minus_cos / (1.0 - (60.0 * RADIANS_PER_DEGREE).cos()) / 2.0
 }
 /// Sine in the first quadrant, in degrees; likewise the other `_first` functions.
 fn sin_first(x: f64) -> f64 {

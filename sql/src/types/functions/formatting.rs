@@ -91,7 +91,8 @@ fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-/// One side of OVERLAPS: its two ends in order, of which one may be unknown.
+/// One side of OVERLAPS as (start, end), in order. If one end is NULL, the other is the start; `None` if both
+/// are. The argument `end` may be an interval from `start`.
 fn period(
     cx: &dyn EvalContext,
     start: &Datum,
@@ -168,6 +169,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("overlaps_timestamp", overlaps),
     ("overlaps_time", overlaps),
     ("overlaps_timetz", overlaps),
+    // The forms of OVERLAPS with an interval, which PostgreSQL defines in SQL, by OID.
     ("sql_1305", overlaps),
     ("sql_1306", overlaps),
     ("sql_1307", overlaps),

@@ -1,4 +1,5 @@
-//! Integer arithmetic, checked: `22003` out of range, `22012` division by zero.
+//! Integer arithmetic, bit operators and `to_hex`. Errors: `22003` out of range, `22012` division
+//! by zero. The digit in a name such as `add4` is the result's width in bytes.
 
 use crate::error::SqlError;
 use crate::types::body::{Args, Scalar, Value};
@@ -6,6 +7,7 @@ use crate::types::datum::Datum;
 use crate::types::fault::{division_by_zero, out_of_range};
 use crate::types::registry::EvalContext;
 
+/// Range-checks a result. Here and in `int4` and `int8`, `None` is a result that overflowed 64 bits.
 fn int2(v: Option<i64>) -> Value {
     v.and_then(|v| i16::try_from(v).ok())
         .map(Datum::Int2)

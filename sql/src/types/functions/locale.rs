@@ -10,7 +10,7 @@ const PLAIN: &[&str] = &["", "C", "POSIX"];
 /// Locales that differ from `C` in their currency only.
 const ENGLISH: &[&str] = &["en_US", "en_GB", "en_AU", "en_CA"];
 
-/// The value of a setting, unless it names one of these locales in any encoding.
+/// The value of a setting, unless it names one of the `known` locales in any encoding.
 fn other_than(cx: &dyn EvalContext, setting: &str, known: &[&[&str]]) -> Option<String> {
     cx.setting(setting).filter(|locale| {
         let name = locale.split('.').next().unwrap_or_default();

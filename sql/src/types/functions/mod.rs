@@ -1,5 +1,6 @@
 //! The implementations (*bodies*) of scalar and set-returning functions, keyed by PostgreSQL's
-//! `pg_proc.prosrc`. A function that PostgreSQL defines in SQL has the key `sql_<oid>`.
+//! `pg_proc.prosrc`. A function that PostgreSQL defines in SQL has the key `sql_<oid>`. Window functions
+//! map to DataFusion's by name.
 
 mod access;
 mod advisory;
@@ -78,7 +79,7 @@ pub(super) fn window(prosrc: &str) -> Option<&'static str> {
     })
 }
 
-/// The shared body of routines that are recognized by a name pattern.
+/// The body shared by `has_*_privilege` and `pg_has_role`, whose many variants are matched by name pattern.
 pub(super) fn by_name_pattern(prosrc: &str) -> Option<super::registry::ScalarFn> {
     system_catalog::is_privilege_check(prosrc).then_some(system_catalog::privilege)
 }

@@ -8,7 +8,7 @@ use crate::types::typmod;
 
 use super::number_template::{NumberPattern, Template};
 
-/// Characters that only a digit pattern may consume.
+/// Characters that may belong to the number, so `skip_other` stops at them.
 const NUMBER_CHARS: &str = "0123456789.,+-";
 
 /// `to_number(text, template)`.
@@ -56,17 +56,21 @@ pub(super) fn read(text: &str, template: &Template) -> Result<Numeric, SqlError>
     }
 }
 
-/// Scale of the power of ten that divides a number parsed with `V`.
+/// A template with n digits after `V` multiplies the number by 10^-n. That factor has at least this scale, as
+/// in PostgreSQL, which determines the scale of the result.
 const POWER_SCALE: u16 = 16;
 
 struct Reader<'a> {
     template: &'a Template,
     text: &'a str,
+    /// Byte offset of the next character in `text`.
     at: usize,
+    /// `+` or `-`; a blank until a sign is read.
     sign: char,
     digits: String,
     digits_before_point: usize,
     digits_after_point: usize,
+    /// The decimal point has been read.
     point: bool,
 }
 
@@ -128,10 +132,10 @@ impl Reader<'_> {
     }
 
     /// Consumes a digit or the decimal point, and a leading or trailing sign.
-    fn number(&mut self, digit: bool) {
+    fn number(&mut self, is_digit_pattern: bool) {
         self.skip_if(' ');
         let begun = self.digits_before_point + self.digits_after_point > 0;
-        if self.sign == ' ' && digit && !begun {
+        if self.sign == ' ' && is_digit_pattern && !begun {
             self.opening_sign();
         }
         let Some(c) = self.peek() else { return };
@@ -173,7 +177,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The sign of `S` follows the last digit; other signs may occupy a digit position.
+    /// Reads a trailing sign. `read` says that the current character was read as a digit or the point. The
+    /// sign of `S` follows such a character; that of `MI`, `PL` or `SG` may stand in place of one.
     fn closing_sign(&mut self, read: bool) {
         let rest = self.text.get(self.at..).unwrap_or("");
         let mut chars = rest.chars();

@@ -48,32 +48,34 @@ pub(super) struct Template {
     pub(super) fraction_digits: usize,
     /// The `9`s after `V`: `to_char` multiplies by ten to this power, `to_number` divides.
     pub(super) shift: usize,
-    /// Digits before the first `0`, if there is one before the point.
+    /// The number of digit patterns before the first `0`, if there is one before the point.
     pub(super) zeros_from: Option<usize>,
-    /// Digits up to the last `0`.
+    /// The number of digit patterns up to and including the last `0`; 0 if there is none.
     pub(super) zeros_to: usize,
     /// `S`: `Back` if it follows the decimal point, else `Front`, even in `99S`. `to_char` turns `Front` into
     /// `Back` if no integer digit follows the `S`.
     pub(super) sign: Option<Anchor>,
     /// The value of `integer_digits` at the `S`.
     pub(super) digits_before_sign: usize,
+    /// `.` or `D` occurs.
     pub(super) point: bool,
     /// `D` or `G`, which follow `lc_numeric`.
     pub(super) follows_locale: bool,
-    /// `FM`
+    /// `FM`: suppresses padding and trailing zeros.
     pub(super) fill_mode: bool,
-    /// `PR`
+    /// `PR`: a negative number is enclosed in `<>`.
     pub(super) has_angle_brackets: bool,
-    /// `MI` or `SG`, `PL` or `SG`
+    /// `MI` or `SG` occurs.
     pub(super) minus: bool,
+    /// `PL` or `SG` occurs.
     pub(super) plus: bool,
-    /// `V`
+    /// `V` occurs, so further `9`s count towards `shift`.
     pub(super) multiplied: bool,
     /// `RN`
     pub(super) roman: bool,
     /// `EEEE`
     pub(super) scientific: bool,
-    /// `B`
+    /// `B` precedes the digits. Its only effect is to conflict with `EEEE`.
     blank: bool,
 }
 

@@ -51,19 +51,20 @@ pub(super) fn write(value: &Datum, mut template: Template) -> Result<String, Sql
     lay_out(&template, digits)
 }
 
-/// The digits of a value, rounded to the template's scale.
+/// The digits of a value, multiplied as `V` specifies and rounded to the template's scale. Adjusts the
+/// template's digit counts to match.
 fn digits(value: &Datum, template: &mut Template) -> Result<Digits, SqlError> {
     let shift = u32::try_from(template.shift).unwrap_or(u32::MAX);
     template.integer_digits += template.shift;
-    let after = template.fraction_digits;
+    let decimals = template.fraction_digits;
     Ok(match value {
         Datum::Int4(v) => {
             let shifted = 10i32.checked_pow(shift).and_then(|p| v.checked_mul(p));
-            integer(shifted.ok_or_else(|| out_of_range("integer"))?, after)
+            integer(shifted.ok_or_else(|| out_of_range("integer"))?, decimals)
         }
         Datum::Int8(v) => {
             let shifted = 10i64.checked_pow(shift).and_then(|p| v.checked_mul(p));
-            integer(shifted.ok_or_else(|| out_of_range("bigint"))?, after)
+            integer(shifted.ok_or_else(|| out_of_range("bigint"))?, decimals)
         }
         Datum::Float4(v) => {
             let shifted = f64::from(*v * 10f64.powi(shift.cast_signed()) as f32);
@@ -73,26 +74,26 @@ fn digits(value: &Datum, template: &mut Template) -> Result<Digits, SqlError> {
         other => {
             let number = std::slice::from_ref(other).numeric(0)?;
             let shifted = number.scaled_by_ten(shift.cast_signed());
-            let after = u16::try_from(after).unwrap_or(u16::MAX);
-            shifted.rescale(after).to_string().into()
+            let decimals = u16::try_from(decimals).unwrap_or(u16::MAX);
+            shifted.rescale(decimals).to_string().into()
         }
     })
 }
 
-fn integer(value: impl std::fmt::Display, after: usize) -> Digits {
+fn integer(value: impl std::fmt::Display, decimals: usize) -> Digits {
     let mut text = value.to_string();
-    if after > 0 {
+    if decimals > 0 {
         text.push('.');
-        text.extend(std::iter::repeat_n('0', after));
+        text.extend(std::iter::repeat_n('0', decimals));
     }
     text.into()
 }
 
 /// Formats a float, dropping fractional digits beyond `significant` digits in total.
 fn float(value: f64, significant: usize, template: &mut Template) -> Digits {
-    let shown = |value: f64, after: usize| {
+    let shown = |value: f64, decimals: usize| {
         if value.is_finite() {
-            return format!("{value:.after$}");
+            return format!("{value:.decimals$}");
         }
         let mut name = String::new();
         write_float8(value, &mut name);
@@ -129,24 +130,28 @@ fn lay_out(template: &Template, digits: Digits) -> Result<String, SqlError> {
 /// Iterates over the template's patterns and the digits together.
 struct Writer<'a> {
     template: &'a Template,
+    /// The unsigned text of the number, including the decimal point.
     digits: &'a [u8],
     negative: bool,
     /// Unused leading digit positions.
     pad: usize,
-    /// With FM: the last significant fractional digit, or the decimal point.
+    /// With FM: the index in `digits` of the last fractional digit to print, or else of the decimal point.
     last: Option<usize>,
+    /// The side of the number on which `S` prints the sign.
     anchor: Option<Anchor>,
     has_angle_brackets: bool,
-    /// The sign is already written or is suppressed.
+    /// The leading sign is already written or is suppressed.
     sign_done: bool,
-    /// Number of patterns that make up the number.
+    /// PostgreSQL's `num_count`, from which `closing_sign` finds the last position: the digit patterns less
+    /// one, plus one if a sign is to be written and `pad` is 0.
     count: usize,
-    /// Indexes of the next pattern and the next digit.
+    /// The number of digit and point patterns written so far.
     place: usize,
+    /// The next index in `digits`.
     next: usize,
     /// The last digit pattern wrote a digit.
     wrote_digit: bool,
-    /// The number had fewer digits than the template: nothing follows.
+    /// `digits` ran out before the digit patterns did; all further output is dropped.
     ended: bool,
     out: String,
 }
@@ -231,7 +236,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// A lone 0 before the point is left out where the template has no `0` for it.
+    /// Whether the next digit is the 0 of `0.x` and the template has no `0` for it, so that it is left out.
     fn bare_zero(&self) -> bool {
         self.template.zeros_from.is_none()
             && self.next == 0
@@ -263,7 +268,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn digit(&mut self, zero: bool) {
+    fn digit(&mut self, is_zero_pattern: bool) {
         self.wrote_digit = false;
         if self.place < self.pad {
             if self.template.zeros_from.is_some_and(|z| z <= self.place) {
@@ -276,7 +281,7 @@ impl<'a> Writer<'a> {
         }
         match self.digits.get(self.next) {
             Some(b'.') => self.push('.'),
-            _ if self.last.is_some_and(|l| self.next > l) && !zero => {}
+            _ if self.last.is_some_and(|l| self.next > l) && !is_zero_pattern => {}
             _ if self.bare_zero() => {
                 if !self.template.fill_mode {
                     self.push(' ');
@@ -397,15 +402,15 @@ fn write_roman(template: &Template, value: i64) -> String {
 
 /// `EEEE`: one digit before the point, and the exponent.
 fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
-    let after = template.fraction_digits;
+    let decimals = template.fraction_digits;
     let text = match value {
-        Datum::Int4(v) => format!("{:.after$e}", f64::from(*v)),
-        Datum::Float4(v) if v.is_finite() => format!("{:.after$e}", f64::from(*v)),
-        Datum::Float8(v) if v.is_finite() => format!("{v:.after$e}"),
+        Datum::Int4(v) => format!("{:.decimals$e}", f64::from(*v)),
+        Datum::Float4(v) if v.is_finite() => format!("{:.decimals$e}", f64::from(*v)),
+        Datum::Float8(v) if v.is_finite() => format!("{v:.decimals$e}"),
         Datum::Float4(_) | Datum::Float8(_) => return Ok(non_finite_placeholder(template)),
         other => {
             let number = std::slice::from_ref(other).numeric(0)?;
-            match significand(&number, after) {
+            match significand(&number, decimals) {
                 Some(text) => text,
                 None => return Ok(non_finite_placeholder(template)),
             }
@@ -423,13 +428,13 @@ fn non_finite_placeholder(template: &Template) -> String {
     format!(" {}.{after_point}", "#".repeat(template.integer_digits))
 }
 
-/// A numeric as significand and exponent.
-fn significand(number: &Numeric, after: usize) -> Option<String> {
+/// A numeric in the form `1.23e4`; `None` if it is not finite or the template has too many digits.
+fn significand(number: &Numeric, decimals: usize) -> Option<String> {
     if !number.is_finite() {
         return None;
     }
     let exponent = number.decimal_exponent().unwrap_or(0);
     let shifted = number.scaled_by_ten(i32::try_from(-exponent).ok()?);
-    let rounded = shifted.rescale(u16::try_from(after).ok()?);
+    let rounded = shifted.rescale(u16::try_from(decimals).ok()?);
     Some(format!("{rounded}e{exponent}"))
 }

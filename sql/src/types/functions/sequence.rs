@@ -16,7 +16,8 @@ fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-/// The row of a sequence that is read as a table. No values are logged ahead.
+/// The row of a sequence that is read as a table. `log_cnt`, the number of values that PostgreSQL has
+/// reserved in its WAL, is always 0.
 fn row(cx: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let (last, called) = cx.sequence_position(a.oid(0)?)?;
     Ok(vec![vec![

@@ -73,14 +73,14 @@ fn numeric(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     if step.is_zero() {
         return Err(invalid("step size cannot equal zero"));
     }
-    let beyond = if step.signum() > 0 {
+    let past_stop = if step.signum() > 0 {
         Ordering::Greater
     } else {
         Ordering::Less
     };
     let mut out = Vec::new();
     let mut at = start;
-    while at.cmp(&stop) != beyond {
+    while at.cmp(&stop) != past_stop {
         if out.len() % 4096 == 0 {
             cx.check_cancelled()?;
         }

@@ -1,4 +1,5 @@
-//! Session and system functions: version, settings, sequences, sizes, uuid, sleep.
+//! Session and system functions: version, user, schema, settings, sequences, UUIDs, sleep, snapshot
+//! export, sizes, type names, NULL counts and encodings; constant results for features that Pontoon lacks.
 
 use num_traits::ToPrimitive;
 
@@ -92,7 +93,7 @@ fn setval(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         .map(Datum::Int8)
 }
 
-/// Not from the session's generator: that one is predictable, and repeats itself after `setseed`.
+/// A version 4 UUID. It avoids the generator of `random()`, which is predictable and repeats after `setseed`.
 fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> Value {
     let mut bytes: [u8; 16] = rand::random();
     if let Some(version) = bytes.get_mut(6) {
@@ -131,10 +132,10 @@ fn size_pretty(_: &dyn EvalContext, a: &[Datum]) -> Value {
         return Ok(Datum::text(format!("{size} PB")));
     };
     let mut unit = 0;
-    // half units are rounded from the unit below, as PostgreSQL does
     if value.abs() < 10 * 1024 {
         return Ok(Datum::text(format!("{size} bytes")));
     }
+    // From here `value` counts half units, so that the result rounds half away from zero, as in PostgreSQL.
     value /= 512;
     unit += 1;
     while value.abs() >= 20 * 1024 - 1 && unit < UNITS.len() - 1 {
@@ -233,6 +234,7 @@ fn encoding_number(_: &dyn EvalContext, a: &[Datum]) -> Value {
         },
     ))
 }
+/// The maximum bytes per character; encoding 6 is UTF8.
 fn encoding_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Int4(if a.int(0)? == 6 { 4 } else { 1 }))
 }
@@ -251,6 +253,7 @@ fn null(_: &dyn EvalContext, _: &[Datum]) -> Value {
 fn zero4(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Int4(0))
 }
+/// The length of the binary wire format, not the stored size.
 fn column_size(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let mut out = Vec::new();
     io::send(a.datum(0), io::type_of(a.datum(0)), cx.types(), &mut out);
@@ -281,6 +284,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("gen_random_uuid", random_uuid),
     ("pg_export_snapshot", export_snapshot),
     ("pg_sleep", sleep),
+    // `pg_sleep_for` and `pg_sleep_until`, which PostgreSQL defines in SQL, by OID.
     ("sql_3935", sleep),
     ("sql_3936", sleep),
     ("pg_size_pretty", size_pretty),

@@ -70,7 +70,8 @@ delegate_to_catalog! {
     partition_root "pg_partition_root";
 }
 
-/// The pretty form leaves out a schema that need not be named.
+/// `pg_get_indexdef(index, column, pretty)`. The catalog omits the table's schema if `pretty` is set, so the
+/// flag is passed on only if the index is visible in the search path.
 fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let pretty = matches!(a.datum(2), Datum::Bool(true));
     let visible = cx
@@ -110,7 +111,8 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     .map(Datum::Bool)
 }
 
-/// The arguments are a role, a database and a query id; 0 or a missing one matches any.
+/// The arguments are a role, a database and a query id; 0 or a missing one matches any. All statistics
+/// belong to the only role, so another role resets nothing.
 fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     const POSTGRES_ROLE: Oid = Oid(10);
     let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
@@ -140,7 +142,7 @@ fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 fn yes(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Bool(true))
 }
-/// Objects of other kinds live in pg_catalog, which is always visible.
+/// Objects other than relations and types live in pg_catalog, which is always visible.
 fn is_visible(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Bool(true))
 }
@@ -266,7 +268,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("oidvectortypes", oidvectortypes),
 ];
 
-/// Whether a routine is a privilege check; the single role has all privileges.
+/// Whether a routine is a privilege check; these return true, since the only role has all privileges.
 pub(super) fn is_privilege_check(prosrc: &str) -> bool {
     (prosrc.starts_with("has_") && prosrc.contains("_privilege_"))
         || prosrc.starts_with("pg_has_role_")

@@ -84,7 +84,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
     })
 }
 
-/// A name: at most 63 bytes.
+/// Truncates a text to the 63 bytes of the type `name`.
 pub(crate) fn name(text: &str) -> &str {
     let mut end = text.len().min(63);
     while !text.is_char_boundary(end) {

@@ -1,5 +1,5 @@
-//! Values as text: PostgreSQL's input and output functions, and the encoders that write straight
-//! into a message. (Binary: [`super::binary`].)
+//! PostgreSQL's text input and output functions. Also re-exports the binary ones (`receive`, `send`) and the
+//! `wire_` encoders, which write a value straight into a pgwire message.
 
 mod input;
 mod output;

@@ -1,4 +1,4 @@
-//! Output: the text of a value.
+//! Text output of values, quoting of identifiers, and inference of a type from a value.
 
 use std::borrow::Cow;
 

@@ -3,7 +3,7 @@
 use crate::error::{SqlError, SqlState};
 use crate::types::fault::{invalid_input, text_out_of_range};
 
-/// Input of the integer types: digits with a sign, space around allowed.
+/// Input of the integer types: digits with a sign, space around allowed. `ty` names the type in errors.
 pub fn parse_integer(text: &str, ty: &str, min: i64, max: i64) -> Result<i64, SqlError> {
     let trimmed = text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
     let digits = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
@@ -185,6 +185,7 @@ pub fn write_float4(v: f32, out: &mut String) {
     }
 }
 
+/// Writes NaN, an infinity or a zero; returns false and writes nothing for any other value.
 fn write_special_float(v: f64, out: &mut String) -> bool {
     if v.is_nan() {
         out.push_str("NaN");
@@ -198,7 +199,8 @@ fn write_special_float(v: f64, out: &mut String) -> bool {
     true
 }
 
-/// Brings ryu's text into PostgreSQL's layout: plain between 1e-4 and 10^limit.
+/// Rewrites the output of the `ryu` crate as PostgreSQL prints it: without an exponent from 1e-4 to below
+/// 10^`limit`, otherwise as in `1.5e+20`.
 fn lay_out(text: &str, limit: i32, out: &mut String) {
     let (negative, text) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),

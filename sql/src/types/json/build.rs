@@ -1,4 +1,5 @@
-//! Values to JSON: to_json, the builders, row_to_json.
+//! Converts SQL values to json and jsonb: `to_json`, `row_to_json`, `array_to_json`, `json_build_object`,
+//! `json_build_array` and `json_object`.
 
 use std::fmt::Write;
 
@@ -45,7 +46,7 @@ pub(crate) fn quote(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// The text of a time with a `T` between date and time.
+/// The text of a timestamp with a `T` between date and time.
 fn iso(text: String) -> String {
     text.replacen(' ', "T", 1)
 }
@@ -130,7 +131,7 @@ fn append_spaced(value: &Datum, cx: &dyn EvalContext, separator: &str, out: &mut
     }
 }
 
-/// Appends one dimension of an array.
+/// Appends the first of `dims`, which are (length, lower bound), and nested in it the others.
 fn append_level(
     dims: &[(i32, i32)],
     items: &mut std::slice::Iter<'_, Datum>,
@@ -275,7 +276,7 @@ fn jsonb_build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Json(Json::Array(items).to_text().into()))
 }
 
-/// A row as an object: the names as an array, then the values.
+/// Builds an object from a row. The first argument is the array of column names, the others are the values.
 fn named_row(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let mut out = String::from("{");
     for (i, (name, value)) in a.array(0)?.items.iter().zip(a.iter().skip(1)).enumerate() {
@@ -290,7 +291,7 @@ fn named_row(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Json(out.into()))
 }
 
-/// `json_object(text[])` and `json_object(text[], text[])`.
+/// The keys and values in the arguments of `json_object(text[])` or `json_object(text[], text[])`.
 fn pairs(a: &[Datum]) -> Result<Vec<(String, Option<String>)>, SqlError> {
     let owned = |v: &Datum| v.as_str().map(str::to_owned);
     let first = a.array(0)?;
