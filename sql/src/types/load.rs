@@ -24,7 +24,7 @@ pub struct Registry {
     casts_by_types: HashMap<(Oid, Oid), &'static Cast>,
 }
 
-/// A function of this table is in the registry if it has a body, that is, an implementation.
+/// Rows of pg_proc. Only those with a *body*, an implementation in this crate, enter the registry.
 const FUNCTIONS: &str = include_str!("rows/proc.tsv");
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
@@ -40,7 +40,7 @@ impl Registry {
         let built_in = self.types.get(&oid).map(|info| **info);
         built_in.or_else(|| super::user::type_info(oid))
     }
-    /// The type of a name: pg_type's or SQL's.
+    /// Looks up a built-in type by its pg_type name (`int4`) or an SQL name (`integer`).
     pub fn type_named(&self, name: &str) -> Option<Oid> {
         self.type_names.get(name).copied()
     }
@@ -78,11 +78,11 @@ impl Registry {
     pub fn cast(&self, source: Oid, target: Oid) -> Option<&'static Cast> {
         self.casts_by_types.get(&(source, target)).copied()
     }
-    /// All types, by OID.
+    /// All built-in types, in the order of `rows/type.tsv`.
     pub fn types(&self) -> impl Iterator<Item = &'static TypeInfo> + '_ {
         self.ordered_types.iter().copied()
     }
-    /// All functions, by name.
+    /// All functions, in the order of `rows/proc.tsv`.
     pub fn functions(&self) -> impl Iterator<Item = &'static Function> + '_ {
         self.functions.iter().copied()
     }

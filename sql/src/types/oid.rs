@@ -1,4 +1,7 @@
-//! Type OIDs, identical to PostgreSQL's so that drivers recognize them.
+//! Type OIDs, identical to PostgreSQL's so that drivers recognize them, and [`PgType`]: an OID with a typmod.
+//!
+//! Unlike in PostgreSQL, a `char(n)` datum has no trailing blanks and is padded on output by its typmod. An
+//! expression that has no typmod in PostgreSQL must still carry the width; it does so in a negative typmod.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +23,9 @@ pub struct PgType {
     pub typmod: i32,
 }
 
-/// The typmod of `bpchar` values that include their trailing blanks, because their widths differ. The blanks
-/// are for output only: comparison and storage trim them.
+/// The typmod of a `bpchar` expression whose values have different widths, such as a UNION of `char(2)` and
+/// `char(5)`. No one width can pad them, so these datums include their trailing blanks. The blanks are for
+/// output only: comparison and storage trim them.
 pub const KEEPS_BLANKS_TYPMOD: i32 = -2;
 
 impl PgType {
@@ -41,7 +45,9 @@ impl PgType {
         (matches!(self.oid, Oid::BPCHAR | Oid::BPCHAR_ARRAY) && width > 0).then_some(width)
     }
 
-    /// The type of a typmod-less result that is computed from values of these types.
+    /// The type `oid` for a result that is computed from `values` and declares no typmod. A `bpchar` result,
+    /// or an array of it, inherits the padding of the `bpchar` types among `values` if they all have one
+    /// width.
     pub fn made_of(oid: Oid, values: impl IntoIterator<Item = Self>) -> Self {
         let mut widths = values.into_iter().filter_map(|ty| match ty.oid {
             Oid::BPCHAR | Oid::BPCHAR_ARRAY => {
@@ -69,7 +75,9 @@ impl PgType {
         }
     }
 
-    /// The type to coerce operands to for a result of this type: they keep their typmods, or are padded.
+    /// The type to which the branches of a UNION, COALESCE or the like with this result type are coerced. It
+    /// has no typmod, so no length is enforced, except [`KEEPS_BLANKS_TYPMOD`], which pads each branch to its
+    /// own width.
     pub fn operand_type(self) -> Self {
         match self.typmod {
             KEEPS_BLANKS_TYPMOD => self,

@@ -1,7 +1,7 @@
-//! Types without a [`Datum`] variant of their own.
+//! Types without a [`Datum`] variant of their own (inet, cidr, enums). A value is a type OID and bytes.
 //!
-//! Such a type is one file with its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
-//! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` follow from the invariant.
+//! A built-in type of this kind needs only its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
+//! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` work on the bytes alone.
 //!
 //! Invariant: the bytes of two values compare as the values do in PostgreSQL. These bytes are stored in rows and
 //! keys, so their layout is part of the data format.
@@ -30,7 +30,7 @@ pub(crate) struct TypeOps {
     pub(super) output: fn(&[u8]) -> Option<String>,
     /// The binary format of a value's bytes; `None` if they are malformed.
     pub(super) send: fn(&[u8]) -> Option<Vec<u8>>,
-    /// The bodies of its functions and operators, other than comparisons.
+    /// The implementations of its functions and operators, other than comparisons.
     pub(super) functions: &'static [Scalar],
 }
 
@@ -41,7 +41,7 @@ impl TypeOps {
     }
 }
 
-/// The function bodies of all these types.
+/// The function implementations of all [`TYPES`].
 pub(super) fn scalars() -> impl Iterator<Item = Scalar> {
     TYPES.iter().flat_map(|ops| ops.functions).copied()
 }

@@ -1,4 +1,5 @@
-//! Spells user-defined types and their values in stored SQL so that no rename or search path changes them.
+//! How SQL text in the catalog (views, defaults, constraints) refers to user-defined types, which are enums,
+//! and to their values, so that no rename or search path changes its meaning. As typed, and as stored:
 //!
 //! ```text
 //! mood          pg_type."1073774592"
@@ -6,8 +7,8 @@
 //! ```
 //!
 //! Such a *reference* names a type by its OID, and an enum value by its *key*: the bytes that rows store in
-//! place of the label. No user schema can be called `pg_type` or `pg_value`. In a view a third part repeats
-//! the type's name, after which a result column may be named.
+//! place of the label. No user schema can be called `pg_type` or `pg_value`. In a view the type's name may
+//! follow (`pg_type."1073774592".mood`), because a cast can give its result column the name of the type.
 
 use std::sync::Arc;
 
@@ -93,7 +94,8 @@ pub(crate) fn parse_value(text: &str, ty: PgType, cx: &dyn EvalContext) -> Resul
     }
 }
 
-/// Rejects a key without a label, which only a reference that a client has typed can hold.
+/// Rejects a key that belongs to no label of its enum. The server writes no such reference, but a client can
+/// type one by hand.
 pub(crate) fn check_value(value: &Datum, cx: &dyn EvalContext) -> Result<(), SqlError> {
     match value {
         Datum::Array(array) => array

@@ -1,4 +1,4 @@
-//! Names of catalog objects as values: regclass and family.
+//! Input and output of the OID alias types (regclass, regtype, regproc ...): from names to OIDs and back.
 
 use std::sync::LazyLock;
 
@@ -9,7 +9,8 @@ use super::registry::{EvalContext, registry};
 use super::search::Configuration;
 use crate::error::{SqlError, SqlState};
 
-/// Functions that catalog rows name and nothing calls: input and output of types and the like.
+/// OIDs and names of functions that catalog columns such as `typinput` refer to. SQL cannot call them, so
+/// they are not in the registry, but regproc must still parse and print them.
 static SUPPORT: LazyLock<Vec<(Oid, &str)>> = LazyLock::new(|| {
     let row = |line: &'static str| {
         let (oid, name) = line.split_once('\t')?;
@@ -147,7 +148,7 @@ pub(super) fn input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, 
     })
 }
 
-/// The object of a name, if there is one.
+/// The OID of the object that `text` names, if any. The reg type `ty` selects the kind of object.
 pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlError> {
     let last = |text: &str| -> Result<String, SqlError> {
         Ok(split_name(text)?.pop().unwrap_or_default())

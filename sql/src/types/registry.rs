@@ -1,5 +1,7 @@
-//! The registry of types, operators, functions and casts. The binder resolves names in it, both executors
-//! call its functions, and pg_type, pg_proc, pg_operator and pg_cast expose it.
+//! The entries of the registry of types, operators, functions and casts, and the traits through which a
+//! function's implementation (its *body*) reaches the session and the catalog. The binder resolves names in
+//! the registry, both executors (row by row, and DataFusion) call its functions, and pg_type, pg_proc,
+//! pg_operator and pg_cast expose it.
 
 use std::time::Duration;
 
@@ -38,7 +40,7 @@ pub struct TypeInfo {
     pub by_value: bool,
     /// typtype: b, c, d, e, p.
     pub kind: char,
-    /// Element type, for arrays and vectors.
+    /// typelem, for arrays, int2vector and oidvector.
     pub element: Oid,
     /// The array type of this type.
     pub array: Oid,
@@ -87,7 +89,7 @@ pub trait EvalContext: Send + Sync {
     fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError>;
     /// The last value that this session obtained from a sequence (`None`: from any).
     fn sequence_current(&self, sequence: Option<Oid>) -> Result<i64, SqlError>;
-    /// Sets a sequence.
+    /// `setval`: with `called`, the next `nextval` returns the value after `value`, else `value` itself.
     fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError>;
     /// The `last_value` and `is_called` of a sequence.
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError>;
@@ -159,7 +161,8 @@ pub trait CatalogLookup: Send + Sync {
     fn schema_oid(&self, name: &str) -> Option<Oid>;
     /// Name of a schema.
     fn schema_name(&self, oid: Oid) -> Option<String>;
-    /// The existing schemas of the search path, in order (`current_schemas`).
+    /// The existing schemas of the search path, in order (`current_schemas`). `implicit` includes those that
+    /// are searched without being listed, such as pg_catalog.
     fn search_path(&self, implicit: bool) -> Vec<String>;
     /// Evaluates any other catalog information function by its SQL name, e.g. `pg_get_indexdef`,
     /// `pg_get_constraintdef`, `pg_get_expr`, `obj_description`, `pg_get_viewdef`.
@@ -171,8 +174,8 @@ pub use super::load::{Registry, registry};
 /// The body of a scalar function on single values.
 pub type ScalarFn = fn(&dyn EvalContext, &[Datum]) -> Result<Datum, SqlError>;
 
-/// A hand-written kernel on whole columns (all of the same length, in the Arrow form of
-/// [`super::datum`]); where there is none it is derived from the [`ScalarFn`].
+/// A kernel on whole columns, in the Arrow form of [`super::datum`]; the `usize` is their number of rows. A
+/// function without one has its [`ScalarFn`] called for each row.
 pub type VectorFn = fn(&dyn EvalContext, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
 
 /// A running aggregate.
@@ -210,18 +213,18 @@ pub type SetFn = fn(&dyn EvalContext, &[Datum]) -> Result<Vec<Vec<Datum>>, SqlEr
 pub enum SetBody {
     /// Computes the rows.
     Computed(SetFn),
-    /// A cluster request. The executor sends it, because the response is asynchronous.
+    /// The executor fetches the rows from the cluster, because a [`SetFn`] cannot await a response.
     Cluster(ClusterCall),
 }
 
 /// A function's request to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterCall {
-    /// Watches for changes to the cluster metadata.
+    /// `pontoon_internal.watch`: the changes to the cluster metadata after a *revision*, an MVCC timestamp.
     Watch,
-    /// The metadata revision up to which all commits are visible.
+    /// `pontoon_internal.revision`: the current revision, from which a watch can start.
     Revision,
-    /// The differences in a table's rows between two timestamps.
+    /// `pontoon_diff`: the differences in a table's rows between two timestamps.
     Diff,
 }
 
@@ -328,7 +331,8 @@ impl Function {
         depends_on_type && TEXT_SENSITIVE.contains(&self.name)
     }
 
-    /// Whether the binder appends the type of the first argument to a call, since that argument may be NULL.
+    /// Whether the binder passes the type of the first argument as an extra, last argument. A call like
+    /// `enum_first(NULL::mood)` needs the type, and a NULL datum does not carry one.
     pub fn has_type_argument(&self) -> bool {
         !self.strict
             && self.args.first() == Some(&Oid::ANYENUM)

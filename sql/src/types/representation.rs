@@ -32,11 +32,11 @@ pub enum Representation {
     Timestamp,
     /// timestamptz
     Timestamptz,
-    /// interval, 16 bytes big endian as in Arrow
+    /// interval: months, days and microseconds in 16 bytes, big endian
     Interval,
     /// uuid
     Uuid,
-    /// timetz, 12 bytes big endian as in Arrow
+    /// timetz: microseconds and zone offset in 12 bytes, big endian
     TimeTz,
     /// UTF-8
     Text,
@@ -44,11 +44,11 @@ pub enum Representation {
     Json,
     /// bytea
     Bytea,
-    /// numeric, as in Arrow
+    /// numeric: bytes that sort by value, then the display scale
     Numeric,
-    /// arrays, as in Arrow
+    /// arrays, each serialized into one byte string
     Array,
-    /// record, which no column can have
+    /// record, which no table column can have
     Record,
     /// An enum, or a type that [`TypeOps`] describes.
     Other(Oid),

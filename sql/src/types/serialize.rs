@@ -1,4 +1,5 @@
-//! Serialization between nodes: values in their Arrow representation, functions as OIDs.
+//! Serde support for messages between nodes: arrays, intervals and numerics as the bytes that their Arrow
+//! columns hold, functions as OIDs.
 
 use bytes::Bytes;
 use serde::de::Error as _;

@@ -12,6 +12,7 @@ use super::oid::Oid;
 pub fn needs_key(ty: Oid) -> bool {
     match ty {
         Oid::NUMERIC | Oid::INTERVAL | Oid::JSONB | Oid::TIMETZ | Oid::RECORD => true,
+        // Arrow differs only on -0 and negative NaN, so canonicalizing those suffices.
         Oid::FLOAT4 | Oid::FLOAT8 => false,
         Oid::INT2VECTOR | Oid::OIDVECTOR => true,
         _ => super::registry::registry()
@@ -50,6 +51,7 @@ fn append_value(value: &Datum, out: &mut Vec<u8>) {
         Datum::Json(v) => json::append_key(v, out),
         Datum::Bytea(v) => append_bytes(v, out),
         Datum::TimeTz(time, zone) => {
+            // By UTC time, then by zone from east to west; `zone` is in seconds east of UTC.
             append_i64(time - i64::from(*zone) * 1_000_000, out);
             out.extend_from_slice(&((-*zone as u32) ^ 0x8000_0000).to_be_bytes());
         }
@@ -78,6 +80,8 @@ fn append_value(value: &Datum, out: &mut Vec<u8>) {
     }
 }
 
+/// Appends an element or field after a marker. The markers order the end of the list (0) before a value (1),
+/// and a value before NULL (2).
 fn append_item(item: &Datum, out: &mut Vec<u8>) {
     if item.is_null() {
         out.push(2);

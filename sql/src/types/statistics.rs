@@ -9,7 +9,7 @@ use super::oid::Oid;
 pub struct StatementStatistics {
     /// Its database.
     pub database: Oid,
-    /// Its fingerprint.
+    /// Its fingerprint: the column `queryid`.
     pub id: i64,
     /// The text of its first run, without constants.
     pub query: String,

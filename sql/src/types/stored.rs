@@ -9,7 +9,7 @@ pub enum StoredObject {
     Index {
         /// The table's id in keys, like PostgreSQL's relfilenode.
         storage: u32,
-        /// The index within it.
+        /// The index's id within the table; the primary index holds the rows.
         id: u32,
     },
     /// The tables and indexes of a database.

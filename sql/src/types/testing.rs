@@ -12,7 +12,7 @@ pub(crate) struct FixedContext {
     pub(crate) zone: Zone,
     /// The relation that every name resolves to, with its name in the schema public.
     pub(crate) relation: Option<(Oid, &'static str)>,
-    /// The one variable and its value.
+    /// The name and value of the only session variable that is defined.
     pub(crate) setting: Option<(&'static str, &'static str)>,
 }
 

@@ -1,4 +1,5 @@
-//! json and jsonb: one parser, the canonical text of jsonb, and the operators on both.
+//! json and jsonb: one parser, the canonical text and the order of jsonb, and the functions and operators of
+//! both.
 //!
 //! A json value keeps its text as written; a jsonb value is text too, in the canonical form that
 //! PostgreSQL prints (keys sorted by length and bytes, last duplicate kept, numbers as numerics).

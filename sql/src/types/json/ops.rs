@@ -1,4 +1,4 @@
-//! Operators and functions that extract from or modify JSON.
+//! Operators and functions that extract from, test or modify JSON, or expand it into rows.
 //!
 //! Functions on json use [`Raw`], which keeps the source text; most on jsonb use the normalized [`Json`].
 
@@ -18,7 +18,7 @@ use super::value::{Json, position};
 fn jsonb(value: Json) -> Datum {
     Datum::Json(value.to_text().into())
 }
-fn parsed(a: &[Datum], i: usize) -> Result<Json, SqlError> {
+fn jsonb_arg(a: &[Datum], i: usize) -> Result<Json, SqlError> {
     parse_value(a.text(i)?)
 }
 
@@ -68,16 +68,16 @@ fn json_element_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(element(&parse_raw(a.text(0)?)?, a.int(1)?).map_or(Datum::Null, raw_text))
 }
 fn jsonb_field(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(parsed(a, 0)?
+    Ok(jsonb_arg(a, 0)?
         .get(a.text(1)?)
         .map_or(Datum::Null, |v| jsonb(v.clone())))
 }
 fn jsonb_field_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(parsed(a, 0)?.get(a.text(1)?).map_or(Datum::Null, as_text))
+    Ok(jsonb_arg(a, 0)?.get(a.text(1)?).map_or(Datum::Null, as_text))
 }
 /// The element of an array; a scalar counts as an array of itself.
 fn find_jsonb_element(a: &[Datum]) -> Result<Option<Json>, SqlError> {
-    let value = parsed(a, 0)?;
+    let value = jsonb_arg(a, 0)?;
     let index = a.int(1)?;
     if value.is_scalar() {
         return Ok((index == 0 || index == -1).then_some(value));
@@ -145,20 +145,20 @@ fn jsonb_extract_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
-    Ok(walk(&parsed(a, 0)?, &path).map_or(Datum::Null, |v| jsonb(v.clone())))
+    Ok(walk(&jsonb_arg(a, 0)?, &path).map_or(Datum::Null, |v| jsonb(v.clone())))
 }
 fn jsonb_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
-    Ok(walk(&parsed(a, 0)?, &path).map_or(Datum::Null, as_text))
+    Ok(walk(&jsonb_arg(a, 0)?, &path).map_or(Datum::Null, as_text))
 }
 
 fn contains(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(parsed(a, 0)?.contains(&parsed(a, 1)?)?))
+    Ok(Datum::Bool(jsonb_arg(a, 0)?.contains(&jsonb_arg(a, 1)?)?))
 }
 fn contained(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(Datum::Bool(parsed(a, 1)?.contains(&parsed(a, 0)?)?))
+    Ok(Datum::Bool(jsonb_arg(a, 1)?.contains(&jsonb_arg(a, 0)?)?))
 }
 /// The keys of an object, the strings among the elements of an array, or a string.
 fn key_set(value: &Json) -> HashSet<&str> {
@@ -175,26 +175,26 @@ fn string_of(value: &Json) -> Option<&str> {
     }
 }
 fn exists(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let (value, key) = (parsed(a, 0)?, a.text(1)?);
+    let (value, key) = (jsonb_arg(a, 0)?, a.text(1)?);
     Ok(Datum::Bool(match &value {
         Json::Object(_) => value.get(key).is_some(),
         other => key_set(other).contains(key),
     }))
 }
 fn exists_any(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let value = parsed(a, 0)?;
+    let value = jsonb_arg(a, 0)?;
     let keys = key_set(&value);
     let mut wanted = a.array(1)?.items.iter().filter_map(Datum::as_str);
     Ok(Datum::Bool(wanted.any(|key| keys.contains(key))))
 }
 fn exists_all(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let value = parsed(a, 0)?;
+    let value = jsonb_arg(a, 0)?;
     let keys = key_set(&value);
     let mut wanted = a.array(1)?.items.iter().filter_map(Datum::as_str);
     Ok(Datum::Bool(wanted.all(|key| keys.contains(key))))
 }
 fn concat(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(jsonb(parsed(a, 0)?.concat(parsed(a, 1)?)))
+    Ok(jsonb(jsonb_arg(a, 0)?.concat(jsonb_arg(a, 1)?)))
 }
 
 fn scalar_error(what: &str) -> SqlError {
@@ -219,7 +219,7 @@ fn delete_key(value: Json, keys: &HashSet<&str>) -> Result<Json, SqlError> {
 }
 fn delete(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(jsonb(delete_key(
-        parsed(a, 0)?,
+        jsonb_arg(a, 0)?,
         &HashSet::from([a.text(1)?]),
     )?))
 }
@@ -228,10 +228,10 @@ fn delete_array(_: &dyn EvalContext, a: &[Datum]) -> Value {
         Datum::Array(array) => array.items.iter().filter_map(Datum::as_str).collect(),
         _ => a.iter().skip(1).filter_map(Datum::as_str).collect(),
     };
-    Ok(jsonb(delete_key(parsed(a, 0)?, &keys)?))
+    Ok(jsonb(delete_key(jsonb_arg(a, 0)?, &keys)?))
 }
 fn delete_index(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    match parsed(a, 0)? {
+    match jsonb_arg(a, 0)? {
         Json::Array(mut items) => {
             if let Some(i) = position(a.int(1)?, items.len()) {
                 items.remove(i);
@@ -245,7 +245,8 @@ fn delete_index(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
 }
 
-/// The operation to apply at the end of a path.
+/// The operation to apply at the end of a path. `create` is `create_if_missing` of jsonb_set, and `after` is
+/// `insert_after` of jsonb_insert.
 enum Change {
     Delete,
     Set { value: Json, create: bool },
@@ -253,6 +254,7 @@ enum Change {
 }
 
 impl Change {
+    /// Whether it adds a value where the last step of the path finds none.
     fn creates(&self) -> bool {
         !matches!(self, Self::Delete | Self::Set { create: false, .. })
     }
@@ -363,6 +365,7 @@ fn change(
     }
 }
 
+/// Applies `what` to the jsonb `a[0]` at the path `a[1]`. `verb` completes the error "cannot ... scalar".
 fn change_at(a: &[Datum], verb: &str, what: &Change) -> Value {
     let array = a.array(1)?;
     if array.dims.len() > 1 {
@@ -376,7 +379,7 @@ fn change_at(a: &[Datum], verb: &str, what: &Change) -> Value {
         .iter()
         .map(|i| i.as_str().map(str::to_owned))
         .collect();
-    let value = parsed(a, 0)?;
+    let value = jsonb_arg(a, 0)?;
     if value.is_scalar() {
         return Err(scalar_error(verb));
     }
@@ -396,7 +399,7 @@ fn set(_: &dyn EvalContext, a: &[Datum]) -> Value {
         a,
         "set path in",
         &Change::Set {
-            value: parsed(a, 2)?,
+            value: jsonb_arg(a, 2)?,
             create,
         },
     )
@@ -447,7 +450,7 @@ fn insert(_: &dyn EvalContext, a: &[Datum]) -> Value {
         a,
         "set path in",
         &Change::Insert {
-            value: parsed(a, 2)?,
+            value: jsonb_arg(a, 2)?,
             after,
         },
     )
@@ -465,11 +468,11 @@ fn array_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn pretty(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let mut out = String::new();
-    parsed(a, 0)?.write_pretty(0, &mut out);
+    jsonb_arg(a, 0)?.write_pretty(0, &mut out);
     Ok(Datum::text(out))
 }
 fn strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(jsonb(parsed(a, 0)?.strip_nulls()))
+    Ok(jsonb(jsonb_arg(a, 0)?.strip_nulls()))
 }
 fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
     fn write(value: &Raw<'_>, out: &mut String) {
@@ -586,6 +589,7 @@ fn jsonb_keys(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     keys_of(a, "jsonb_object_keys")
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("json_object_field", json_field),
     ("json_object_field_text", json_field_text),
@@ -621,6 +625,7 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("json_strip_nulls", json_strip_nulls),
 ];
 
+/// Set-returning functions: `pg_proc.prosrc`, implementation, and the named result columns, if any.
 pub(in crate::types) const SET_FUNCTIONS: &[Set] = &[
     ("json_array_elements", elements, &[("value", Oid::JSON)]),
     ("jsonb_array_elements", elements, &[("value", Oid::JSONB)]),

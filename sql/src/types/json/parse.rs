@@ -76,8 +76,8 @@ pub fn parse_raw(text: &str) -> Result<Raw<'_>, SqlError> {
     parse(text, true)
 }
 
-/// Parses only the structure of a json text. Strings omit their `\u` escapes, which in the type json need not
-/// stand for a character.
+/// Like [`parse_raw`], for callers that do not read the strings: `\u` escapes are dropped instead of decoded.
+/// The type json accepts escapes whose decoding fails, such as `\u0000` and lone surrogates.
 pub fn parse_structure(text: &str) -> Result<Raw<'_>, SqlError> {
     parse(text, false)
 }
@@ -145,6 +145,8 @@ impl<'a> Parser<'a> {
         rest.get(..length).unwrap_or("")
     }
 
+    /// A syntax error. Its context shows the last 50 characters of the current line before the byte offset
+    /// `upto`.
     fn error(&self, detail: String, upto: usize) -> SqlError {
         let line = self.slice(0, self.at).matches('\n').count() + 1;
         let start = self.slice(0, self.at).rfind('\n').map_or(0, |i| i + 1);
@@ -178,6 +180,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses a value. `expected` begins the detail of the error if none starts at the cursor.
     fn value(&mut self, expected: &str) -> Result<Raw<'a>, SqlError> {
         self.steps.step()?;
         self.values += 1;
@@ -193,13 +196,13 @@ impl<'a> Parser<'a> {
                 RawKind::Number
             }
             _ => {
-                let (word, kind) = match self.token() {
+                let (length, kind) = match self.token() {
                     "true" => (4, RawKind::Bool(true)),
                     "false" => (5, RawKind::Bool(false)),
                     "null" => (4, RawKind::Null),
                     _ => return Err(self.unexpected(expected)),
                 };
-                self.at += word;
+                self.at += length;
                 kind
             }
         };

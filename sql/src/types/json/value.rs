@@ -241,7 +241,8 @@ impl Json {
         }
     }
 
-    /// Appends the sort key of the whole value.
+    /// Appends the sort key of a top-level value. The first byte gives PostgreSQL's order at that level:
+    /// empty array < scalar < any other array or object.
     pub(super) fn append_key(&self, out: &mut Vec<u8>) {
         match self {
             Self::Array(items) if items.is_empty() => out.push(1),
@@ -256,6 +257,8 @@ impl Json {
         }
     }
 
+    /// Appends a tag that orders the kinds (null < string < number < boolean < array < object), then the
+    /// content. Arrays and objects compare by their length first.
     fn append_nested(&self, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.push(5),

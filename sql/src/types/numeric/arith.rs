@@ -15,7 +15,7 @@ pub(super) const LONG_BITS: u64 = 4_096;
 /// The most digits after the point that a division yields.
 const MAX_DISPLAY_SCALE: i64 = 1000;
 
-/// Clamps a result scale as PostgreSQL does.
+/// Raises the scale `wanted` to the largest of `at_least`, then limits it to `0..=MAX_DISPLAY_SCALE`.
 pub(super) fn clamp_scale(wanted: i64, at_least: &[u16]) -> u16 {
     let floor = at_least.iter().map(|s| i64::from(*s)).max().unwrap_or(0);
     wanted.max(floor).clamp(0, MAX_DISPLAY_SCALE) as u16
@@ -113,6 +113,7 @@ impl Numeric {
     /// The scale of a quotient: at least 16 significant digits and no fewer digits after the
     /// point than either operand.
     fn quotient_scale(&self, other: &Self) -> u16 {
+        // As in PostgreSQL's select_div_scale: the exponent and value of each leading base-10000 digit.
         let (weight1, first1, _) = self.weight();
         let (weight2, first2, _) = other.weight();
         let mut weight = weight1 - weight2;
@@ -224,6 +225,7 @@ impl Numeric {
         if !self.is_finite() {
             return self.clone();
         }
+        // A numeric has at most 131,072 digits before the point.
         let digits = digits.clamp(-131_072, super::MAX_SCALE as i32);
         if digits >= 0 {
             return if round {
@@ -291,6 +293,7 @@ impl Numeric {
 
     /// `n!`; the caller rejects a negative `n`.
     pub fn factorial(n: i64) -> Result<Self, SqlError> {
+        // A larger factorial has more digits than a numeric holds.
         if n > 32_177 {
             return Err(overflow());
         }

@@ -4,6 +4,8 @@
 //! ```text
 //! class | exponent, 3 bytes biased | two digits a byte, each + 1 | 0 || scale, 2 bytes
 //! ```
+//! The class byte gives the sign or a special value; for zero, NaN and the infinities only the scale follows.
+//! The magnitude is `0.digits * 10^exponent`. Adding 1 to each pair of digits keeps 0 free as the terminator.
 //! The digits carry no trailing zeros, so equal numbers have equal bytes before the scale. Negative numbers
 //! have the complement of all bytes between class and scale.
 
@@ -96,7 +98,7 @@ impl Numeric {
                     .checked_pow(u32::try_from(shift).ok()?)
                     .and_then(|p| value.checked_mul(p))
             } else {
-                // only the padding digit can be cut
+                // this drops only the zero that pads an odd number of digits to whole pairs
                 for _ in 0..-shift {
                     value /= 10;
                 }

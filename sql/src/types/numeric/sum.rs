@@ -6,7 +6,8 @@ use num_traits::Zero;
 use super::value::{Numeric, pow10, pow10_i128};
 use crate::error::SqlError;
 
-/// A running sum: 128 bits at one scale, spilling to a big integer.
+/// A running sum. The finite inputs add up to `(small + spilled) / 10^scale`, where `spilled` takes what does
+/// not fit 128 bits. NaNs and infinities are only counted.
 #[derive(Clone, Debug, Default)]
 pub struct NumericSum {
     small: i128,

@@ -10,8 +10,9 @@ use crate::types::fault::invalid_input;
 
 /// Digits that always fit an `i128`.
 const SMALL_DIGITS: usize = 38;
-/// The display scale that PostgreSQL sends with an infinity.
-const INFINITE_SCALE: u16 = 32;
+/// The scale field in the binary form of an infinity. It has no meaning: PostgreSQL reads a bit of its
+/// infinity marker as the scale and so sends 32. Sending the same keeps the bytes identical.
+const SCALE_OF_INFINITY: u16 = 32;
 
 impl Numeric {
     /// PostgreSQL's input.
@@ -37,7 +38,7 @@ impl Numeric {
         }
         let bytes = body.as_bytes();
         let (mut at, mut has_digit, mut has_point) = (0, false, false);
-        // The digits from the first non-zero one on, and the number of fractional digits.
+        // `digits` counts from the first non-zero one. They accumulate in `small`, or in `long` if too many.
         let (mut small, mut digits, mut scale) = (0i128, 0usize, 0i64);
         let mut long = String::new();
         while let Some(&b) = bytes.get(at) {
@@ -130,7 +131,9 @@ impl Numeric {
         }
     }
 
-    /// PostgreSQL's binary form.
+    /// Appends PostgreSQL's binary form: 16-bit words for the digit count, weight, sign and display scale,
+    /// then the digits. The sign word is 0 for positive, 0x4000 for negative, or the marker of a special
+    /// value.
     pub fn send(&self, out: &mut Vec<u8>) {
         let header = |n: u16, weight: i16, sign: u16, scale: u16, out: &mut Vec<u8>| {
             out.extend_from_slice(&n.to_be_bytes());
@@ -140,8 +143,8 @@ impl Numeric {
         };
         match self {
             Self::NaN => return header(0, 0, 0xC000, 0, out),
-            Self::PosInfinity => return header(0, 0, 0xD000, INFINITE_SCALE, out),
-            Self::NegInfinity => return header(0, 0, 0xF000, INFINITE_SCALE, out),
+            Self::PosInfinity => return header(0, 0, 0xD000, SCALE_OF_INFINITY, out),
+            Self::NegInfinity => return header(0, 0, 0xF000, SCALE_OF_INFINITY, out),
             _ => {}
         }
         let scale = usize::from(self.scale());

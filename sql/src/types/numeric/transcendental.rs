@@ -1,4 +1,7 @@
 //! sqrt, exp, ln, log and power on fixed-point big integers, with PostgreSQL's result scales.
+//!
+//! The *decimal weight* of a number is the power of ten of its leading digit. `Numeric::weight` counts in
+//! base 10000, hence the factors of 4.
 
 use num_bigint::BigInt;
 use num_traits::{Signed, ToPrimitive, Zero};
@@ -14,7 +17,8 @@ const SIGNIFICANT: i64 = 16;
 const GUARD: u32 = 12;
 /// Bounds the estimated decimal weight of a result. `exp` overflows at an argument of three times this.
 const RESULT_WEIGHT_MAX: f64 = 2000.0;
-/// A large integer power of up to this many digits is computed exactly, however many are rounded away.
+/// An integer power whose decimal weight exceeds `RESULT_WEIGHT_MAX` is computed by exact multiplication if
+/// the unrounded product has at most this many digits.
 const EXACT_DIGITS_MAX: u64 = 200_000;
 
 fn log_error(negative: bool) -> SqlError {
@@ -110,8 +114,8 @@ fn ln_fixed(x: &BigInt, scale: u32) -> Result<BigInt, SqlError> {
 impl Numeric {
     /// Approximate decimal weight of `ln self`.
     fn ln_weight(&self) -> i64 {
-        let near = |tenths: i128| Self::new(tenths, 1);
-        if *self >= near(9) && *self <= near(11) {
+        let tenths = |count: i128| Self::new(count, 1);
+        if *self >= tenths(9) && *self <= tenths(11) {
             let rest = match self.sub(&Self::new(1, 0)) {
                 Ok(rest) if !rest.is_zero() => rest,
                 _ => return 0,
@@ -180,6 +184,7 @@ impl Numeric {
         self.exp_to(scale)
     }
 
+    /// e^self of a finite number, rounded to `scale`.
     fn exp_to(&self, scale: u16) -> Result<Self, SqlError> {
         let value = self.to_f64();
         if value.abs() >= RESULT_WEIGHT_MAX * 3.0 {
@@ -195,6 +200,7 @@ impl Numeric {
         } else {
             self.clone()
         };
+        // A negative argument gives 1 / e^|x|: add twice the digits of e^|x| (0.87 is about 2 * log10 e).
         let work_scale = work_scale
             + if value < 0.0 {
                 (-value * 0.87) as u32
@@ -338,6 +344,7 @@ impl Numeric {
         } else {
             exponent as f64
         } * f64::from(n);
+        // The most digits that a numeric has before the point.
         if weight > 131_072.0 {
             return Err(overflow());
         }
@@ -347,7 +354,7 @@ impl Numeric {
         // digits beyond this cannot matter for the result
         let needed = (f64::from(scale) + weight.abs() + 40.0) as u64;
         let exact_digits = (self.digits().len() as u64) * u64::from(magnitude);
-        // `exp_to` overflows long before the type does
+        // The fallback below, exp(n * ln x), reports overflow for large results that a numeric still holds.
         let is_large = weight > RESULT_WEIGHT_MAX && exact_digits <= EXACT_DIGITS_MAX;
         if is_large || exact_digits <= 4 * needed + 2000 {
             let power = self.unscaled().pow(magnitude);

@@ -1,4 +1,4 @@
-//! [`Numeric`]: construction, comparison, conversion to and from machine numbers.
+//! [`Numeric`]: construction, changes of scale, comparison, conversion to and from machine numbers.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -191,8 +191,8 @@ impl Numeric {
         Some(digits - 1 - i64::from(self.scale()))
     }
 
-    /// PostgreSQL's weight (position of the first base-10000 digit) and the first two of those
-    /// digits.
+    /// In base 10000: the exponent of the leading digit (PostgreSQL's weight), that digit, and the next one
+    /// unless only zeros follow. `(0, 0, None)` for zero and the special values.
     pub(super) fn weight(&self) -> (i64, u32, Option<u32>) {
         let Some(exponent) = self.decimal_exponent() else {
             return (0, 0, None);
@@ -210,7 +210,8 @@ impl Numeric {
         (weight, take(0, lead), second)
     }
 
-    /// Both as numbers of the same scale, which is the larger one; `None` where they do not fit.
+    /// The unscaled digits of both at the larger of their scales, and that scale; `None` if either is special
+    /// or does not fit 128 bits.
     pub(super) fn aligned(&self, other: &Self) -> Option<(i128, i128, u16)> {
         let (
             Self::Small {

@@ -16,6 +16,7 @@ const STEMMED_BYTES_MAX: usize = 1_000;
 
 type StopWords = LazyLock<HashSet<&'static str>>;
 
+/// One word per line, after a line that names the source and licence.
 static ENGLISH_STOP_WORDS: StopWords =
     LazyLock::new(|| include_str!("english.stop").lines().skip(1).collect());
 
@@ -63,7 +64,8 @@ impl Configuration {
             .ok_or_else(|| unknown(oid.0))
     }
 
-    /// Calls `emit` with each lexeme of a text and its position. Stop words have a position only.
+    /// Calls `emit` with each lexeme of a text and its position. A stop word takes up a position but is not
+    /// emitted.
     pub(super) fn lexemes(
         &self,
         text: &str,

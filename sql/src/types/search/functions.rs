@@ -1,4 +1,4 @@
-//! The functions and operators of text search, by the names of PostgreSQL's routines.
+//! The functions and operators of text search, registered by `pg_proc.prosrc`.
 
 use super::configuration::Configuration;
 use super::query::{Connective, Term, TextQuery};
@@ -10,7 +10,8 @@ use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::{EvalContext, registry};
 
-/// Rejects sorting or indexing these types and their arrays: their text order is not their value order.
+/// Rejects sorting or indexing `tsvector`, `tsquery` and their arrays: the values are held as text, which
+/// does not sort as they do in PostgreSQL.
 pub(crate) fn check_ordered(ty: Oid) -> Result<(), SqlError> {
     match registry().element_of(ty).unwrap_or(ty) {
         Oid::TSVECTOR | Oid::TSQUERY => {
@@ -25,7 +26,8 @@ pub(in crate::types) fn parse_query(text: &str, configuration: Option<&Configura
     Ok(TextQuery::parse(text, configuration)?.value())
 }
 
-/// The binary form of a value, whose canonical text always parses.
+/// Appends the binary form of a `tsvector` or `tsquery`. `text` is the datum's canonical text, so parse
+/// errors are not expected and give the empty value.
 pub(in crate::types) fn send(text: &str, ty: Oid, out: &mut Vec<u8>) {
     match ty {
         Oid::TSVECTOR => Vector::parse(text).unwrap_or_default().send(out),

@@ -8,6 +8,7 @@ use crate::error::SqlError;
 use crate::interrupt;
 
 impl Term {
+    /// `weights` has a bit for each accepted weight; 0 accepts all.
     fn accepts(&self, weight: u8) -> bool {
         self.weights == 0 || self.weights >> weight & 1 == 1
     }
@@ -36,7 +37,8 @@ impl Vector {
         })
     }
 
-    /// The start positions of a subphrase in the document, and its width, which is 0 without a match.
+    /// The start positions of a subphrase in the document, and its width: the distance from its first lexeme
+    /// to its last, 0 for a single term or without a match.
     fn starts(&self, part: &QueryTree) -> Result<(BTreeSet<usize>, usize), SqlError> {
         interrupt::check()?;
         let (connective, left, right) = match part {

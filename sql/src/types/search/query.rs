@@ -1,4 +1,4 @@
-//! `tsquery`: its tree, its text form, and stop word removal.
+//! `tsquery`: its tree, its parser, its text and binary forms, and stop word removal.
 
 use super::configuration::Configuration;
 use super::syntax::{ValueText, WEIGHTS, quoted};
@@ -52,8 +52,9 @@ pub(super) enum QueryTree {
 pub(super) struct TextQuery {
     /// `None` where there are only stop words.
     pub(super) tree: Option<QueryTree>,
-    /// The phrase distances of removed stop words on the left and right. Without a tree, both are the total
-    /// width.
+    /// The distances that removed stop words leave at the left and right edge, to be added to an adjoining
+    /// phrase operator: `cat <-> the` has (0, 1), so `cat <-> the <-> dog` becomes `cat <2> dog`. Without a
+    /// tree, both are the distance from the first stop word to the last.
     gaps: (u16, u16),
     /// The number of operators.
     nodes: usize,
@@ -85,7 +86,8 @@ impl TextQuery {
         }
     }
 
-    /// A query of a document's lexemes with the flags of `model`, as a phrase or joined by AND.
+    /// A query of a document's lexemes, as a phrase or joined by AND. Each term copies `weights` and
+    /// `is_prefix` from `model`.
     pub(super) fn of(
         document: &str,
         configuration: &Configuration,
@@ -160,7 +162,8 @@ impl TextQuery {
         Datum::text(text)
     }
 
-    /// Its binary form: the nodes in prefix order, right operands first.
+    /// Its binary form: the nodes in prefix order, right operands first. A term begins with the byte 1; an
+    /// operator with 2 and its code (1 NOT, 2 AND, 3 OR, 4 phrase).
     pub(super) fn send(&self, out: &mut Vec<u8>) {
         let (mut stack, mut nodes, mut count) = (Vec::from_iter(&self.tree), Vec::new(), 0_u32);
         while let Some(tree) = stack.pop() {

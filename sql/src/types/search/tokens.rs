@@ -16,7 +16,7 @@ enum Shape {
     Ignored,
     /// It is indexed as it is, in lower case.
     Literal,
-    /// Like `Literal`, followed by the second and third capture group as tokens.
+    /// Like `Literal`, followed by its host and its path (capture groups 2 and 3) as tokens.
     Url,
     /// One word, or several with hyphens.
     Words,
@@ -29,8 +29,8 @@ static PATTERNS: LazyLock<Vec<(Regex, Shape)>> = LazyLock::new(|| {
     let exponent = "[eE][+-]?[0-9]+";
     let word = r"[0-9]*\p{Alphabetic}[\p{Alphabetic}\p{Mn}0-9]*";
     let name = "[[:word:]][[:word:]-]*";
-    let step = format!(r"/(?:\.{{1,2}}/|~/)*[.~]?{name}");
-    let more = format!(r"(?:\.{name}|{step})");
+    let segment = format!(r"/(?:\.{{1,2}}/|~/)*[.~]?{name}");
+    let suffix = format!(r"(?:\.{name}|{segment})");
     let tag = r#"</?[[:alpha:]_:][\w:.-]*(?:/|\s(?:[[:alnum:]\s=#/:.&?%~_-]|"[^"]*"|'[^']*')*)?>"#;
     let patterns = [
         (
@@ -64,11 +64,11 @@ static PATTERNS: LazyLock<Vec<(Regex, Shape)>> = LazyLock::new(|| {
             Shape::Literal,
         ),
         (
-            format!("([0-9]*[[:alpha:]][[:alnum:]]*{more}+)"),
+            format!("([0-9]*[[:alpha:]][[:alnum:]]*{suffix}+)"),
             Shape::Literal,
         ),
         (
-            format!(r"((?:(?:[0-9]*|\.\.?|~){step}|~{name}){more}*)"),
+            format!(r"((?:(?:[0-9]*|\.\.?|~){segment}|~{name}){suffix}*)"),
             Shape::Literal,
         ),
         (r"(\.\.)(?:[\s/]|$)".into(), Shape::Literal),
@@ -87,7 +87,7 @@ fn is_alphanumeric(c: char) -> bool {
     c.is_alphabetic() || c.is_ascii_digit()
 }
 
-/// Calls `emit` with each token and whether it is a word that dictionaries apply to.
+/// Calls `emit` with each token and whether it is a word, to which stemming and stop words apply.
 pub(super) fn for_each(
     mut text: &str,
     mut emit: impl FnMut(&str, bool) -> Result<(), SqlError>,
@@ -101,7 +101,7 @@ pub(super) fn for_each(
 }
 
 /// Byte length of the leading separator: the first character and all following that cannot start a token.
-fn separator(text: &str) -> usize {
+fn separator_len(text: &str) -> usize {
     let starts = |(_, c): &(usize, char)| is_alphanumeric(*c) || "<-+&/".contains(*c);
     text.char_indices()
         .skip(1)
@@ -120,13 +120,13 @@ fn consume_token(
         if !plain.is_empty() {
             emit(plain, true)?;
         }
-        return Ok(plain.len() + separator(rest));
+        return Ok(plain.len() + separator_len(rest));
     }
     let found = PATTERNS.iter().find(|(regex, _)| regex.is_match(text));
     let Some((groups, shape)) =
         found.and_then(|(regex, shape)| Some((regex.captures(text)?, shape)))
     else {
-        return Ok(separator(text));
+        return Ok(separator_len(text));
     };
     let group = |n| groups.get(n).map_or("", |group| group.as_str());
     let token = group(1);

@@ -18,8 +18,9 @@ const BYTES_MAX: usize = (1 << 20) - 1;
 /// A `tsvector`.
 #[derive(Default)]
 pub(crate) struct Vector {
-    /// For each lexeme, the weight at each position.
+    /// For each lexeme, the weight at each position, from 0 (D, the default) to 3 (A).
     pub(super) lexemes: BTreeMap<String, BTreeMap<u16, u8>>,
+    /// The size that `BYTES_MAX` limits: the lexemes, and two bytes for each position.
     bytes: usize,
 }
 

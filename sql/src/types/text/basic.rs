@@ -58,7 +58,8 @@ fn shown(value: &Datum, cx: &dyn EvalContext) -> String {
         other => io::to_text(other, Oid::INVALID, cx),
     }
 }
-/// `||` of a text and any other type, which is cast to text. A boolean's cast differs from its output form.
+/// `||` of a text and any other type, which is cast to text. A boolean casts to `true`, while its output is
+/// `t`.
 fn any_concat(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let cast = |value: &Datum| match value {
         Datum::Bool(v) => v.to_string(),
@@ -185,7 +186,7 @@ fn reverse(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn repeat(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let (text, n) = (a.text(0)?, a.int(1)?.max(0) as usize);
     let length = text.len().saturating_mul(n);
-    // PostgreSQL counts the four bytes of the length too.
+    // PostgreSQL's limit includes the four-byte varlena header.
     if length > TEXT_BYTES_MAX - 4 {
         return Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,

@@ -51,6 +51,7 @@ fn digest512(_: &dyn EvalContext, a: &[Datum]) -> Value {
 
 const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
+/// Breaks lines after 76 characters (57 input bytes), as PostgreSQL does.
 fn base64_encode(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() / 3 * 4 + bytes.len() / 57 + 4);
     let (mut line, mut steps) = (0, InterruptCounter::default());
@@ -59,11 +60,11 @@ fn base64_encode(bytes: &[u8]) -> String {
         let at = |i: usize| u32::from(chunk.get(i).copied().unwrap_or(0));
         let word = (at(0) << 16) | (at(1) << 8) | at(2);
         for i in 0..4 {
-            let six = (word >> (18 - 6 * i)) & 63;
+            let sextet = (word >> (18 - 6 * i)) & 63;
             out.push(if i > chunk.len() {
                 '='
             } else {
-                BASE64.get(six as usize).map_or('=', |b| char::from(*b))
+                BASE64.get(sextet as usize).map_or('=', |b| char::from(*b))
             });
         }
         line += 4;
@@ -82,7 +83,7 @@ fn base64_decode(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut steps = InterruptCounter::default();
     for c in text.chars().filter(|c| !c.is_ascii_whitespace()) {
         steps.step()?;
-        let six = if c == '=' {
+        let sextet = if c == '=' {
             padding += 1;
             if count < 2 || padding > 2 {
                 return Err(bad(
@@ -101,7 +102,7 @@ fn base64_decode(text: &str) -> Result<Vec<u8>, SqlError> {
                     ))
                 })? as u32
         };
-        word = (word << 6) | six;
+        word = (word << 6) | sextet;
         count += 1;
         if count == 4 {
             out.extend(word.to_be_bytes().iter().skip(1).take(3 - padding));
@@ -298,7 +299,7 @@ pub(super) fn literal(text: &str) -> String {
 }
 fn quote_literal(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let text = match a.datum(0) {
-        // The value is cast to text, which differs from the output of a boolean.
+        // The value is cast to text: a boolean gives `true`, not its output form `t`.
         Datum::Bool(value) => value.to_string(),
         value => io::to_text(value, Oid::INVALID, cx),
     };

@@ -86,6 +86,7 @@ fn initcap_of(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(initcap(a.text(0)?)))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("lower", lower_of),
     ("upper", upper_of),

@@ -80,23 +80,23 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             continue;
         }
         let mut position = None;
-        let mut left = false;
+        let mut aligns_left = false;
         let mut width = 0i64;
         let lead = number(&mut chars)?;
-        let mut need_width = true;
+        let mut may_have_flags = true;
         if let Some(n) = lead {
             if chars.peek() == Some(&'$') {
                 chars.next();
                 position = Some(argument_position(n)?);
             } else {
                 width = n;
-                need_width = false;
+                may_have_flags = false;
             }
         }
-        if need_width {
+        if may_have_flags {
             while chars.peek() == Some(&'-') {
                 chars.next();
-                left = true;
+                aligns_left = true;
             }
             if chars.peek() == Some(&'*') {
                 chars.next();
@@ -120,7 +120,7 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
                 }
                 width = width_argument(a.datum(at), cx)?;
                 if width < 0 {
-                    left = true;
+                    aligns_left = true;
                     width = -width;
                 }
             } else {
@@ -142,11 +142,11 @@ fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         let value = a.datum(at);
         let shown = formatted(kind, value, cx)?;
         let fill = (width as usize).saturating_sub(char_count(&shown));
-        if !left {
+        if !aligns_left {
             out.repeat(" ", fill)?;
         }
         out.push(&shown)?;
-        if left {
+        if aligns_left {
             out.repeat(" ", fill)?;
         }
     }
@@ -176,7 +176,8 @@ fn formatted(kind: char, value: &Datum, cx: &dyn EvalContext) -> Result<String, 
     Ok(shown)
 }
 
-/// The identifier at the start of a text, folded or unquoted, and the rest.
+/// The identifier at the start of a text, and the rest. A quoted one loses its quotes; any other is folded to
+/// lower case.
 fn identifier(text: &str) -> Option<(String, &str)> {
     let Some(mut rest) = text.strip_prefix('"') else {
         let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
@@ -253,6 +254,7 @@ fn unistr(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair"))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("text_format", format),
     ("text_format_nv", format),

@@ -37,6 +37,7 @@ fn padded(a: &[Datum], left: bool) -> Value {
     let text = a.text(0)?;
     let width = a.int(1)?.max(0) as usize;
     let fill = if a.len() > 2 { a.text(2)? } else { " " };
+    // At up to four bytes a character, the result could exceed PostgreSQL's limit of 1 GiB.
     if width > 1 << 28 {
         return Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,

@@ -39,7 +39,7 @@ fn like(
     let mut steps = InterruptCounter::default();
     loop {
         if t >= text.len() {
-            // No later start helps: it would leave less text for the same pattern.
+            // Backtracking cannot help: a longer match of `%` leaves even less text for the rest.
             let rest = pattern.get(p..).unwrap_or_default();
             return Ok(rest.iter().all(|b| *b == b'%'));
         }
@@ -238,7 +238,7 @@ pub(super) fn similar_to_escape(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     similar_to_regex(a.text(0)?, escape).map(Datum::text)
 }
-/// The old form: a NULL escape means the default.
+/// `similar_to_escape` as it is called before PostgreSQL 13: a NULL escape means the default, a backslash.
 fn similar_escape(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     if a.datum(1).is_null() {
         similar_to_escape(cx, a.get(..1).unwrap_or(a))
@@ -265,6 +265,7 @@ fn iregex_ne(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Bool(!matches(a, true)?))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("textlike", is_like),
     ("textnlike", is_not_like),

@@ -1,6 +1,7 @@
 //! Character equivalence classes ("colors") of a regular expression.
 //!
-//! Two characters have the same color if every set of the pattern contains both or neither.
+//! Two characters have the same color if every character set of the pattern (a literal, a class, a bracket
+//! expression) contains both or neither.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,8 @@ use super::char_set::CharSet;
 pub(super) struct Alphabet {
     /// The color of each ASCII character.
     ascii: Vec<usize>,
-    /// First character of each run of one color.
+    /// The first code point of each *run*: an interval of code points within which no set begins or ends.
+    /// Ascending.
     starts: Vec<u32>,
     /// The color of each run in `starts`.
     colors: Vec<usize>,

@@ -1,4 +1,5 @@
-//! A lazily built DFA for a fragment of a regular expression's NFA.
+//! A lazily built DFA for a *fragment* of a regular expression's NFA: the part between an entry and an exit
+//! state.
 //!
 //! A DFA state is the set of NFA states reached at a position, closed under the conditions that hold there. A
 //! transition is therefore keyed by the state, the color of the character read, and the conditions at the
@@ -19,7 +20,7 @@ const ROW_MAX: usize = 1024;
 /// Conditions that hold at a position, a bit each.
 pub(super) type Mask = u64;
 
-/// A state of an automaton.
+/// A DFA state; a [`State`] is one of the NFA.
 pub(super) type Id = u32;
 
 /// The dead state, which leads to no match.
@@ -66,13 +67,15 @@ pub(super) struct Automaton {
     sets: Vec<Rc<[State]>>,
     accepting: Vec<bool>,
     ids: HashMap<Rc<[State]>, Id>,
-    /// Transitions by state and column, if a row is short enough.
+    /// Transitions, if rows are short enough: a row per state, with `columns` entries for each possible mask.
     table: Vec<Id>,
     /// One column per color, plus one for starting a match at the position.
     columns: usize,
     /// Length of a row; 0 if transitions are in `sparse_table`.
     row_len: usize,
+    /// Transitions by state, column and mask.
     sparse_table: HashMap<(Id, usize, Mask), Id>,
+    /// Estimated memory, with an overhead of 96 bytes per state and 48 per entry of `sparse_table`.
     bytes: usize,
 }
 
@@ -161,7 +164,7 @@ impl Automaton {
         .unwrap_or(UNKNOWN)
     }
 
-    /// Computes and caches a transition.
+    /// Computes and caches a transition. Without a `color` it reads no character and begins a match.
     fn explore(
         &mut self,
         program: &Program,

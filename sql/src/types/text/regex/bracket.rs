@@ -10,7 +10,7 @@ use super::options::Syntax;
 /// Maximum size of a range that is expanded for case-insensitive matching.
 const CASED_RANGE_MAX: u32 = 100_000;
 
-/// An end of a range, or a set that cannot be one.
+/// An item in the brackets: a character, which may be an end of a range, or a class, which may not.
 enum Part {
     Char(u32),
     Set(CharSet),
@@ -26,9 +26,9 @@ pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<CharSet, PatternError> {
             lexer.take();
             break;
         }
-        // a dash is literal at either end and after a range's dash
-        let dash = lexer.peek(0) == Some('-') && !first && lexer.peek(1) != Some(']');
-        if dash {
+        // a dash is literal only first, last, or as the upper end of a range
+        let is_stray_dash = lexer.peek(0) == Some('-') && !first && lexer.peek(1) != Some(']');
+        if is_stray_dash {
             return Err(PatternError::Range);
         }
         match part(lexer)? {
@@ -57,7 +57,7 @@ pub(super) fn parse(lexer: &mut Lexer<'_>) -> Result<CharSet, PatternError> {
     })
 }
 
-/// Adds a range, in both cases where the options say so.
+/// Adds a range, in upper and lower case if matching is case-insensitive.
 fn add(
     lexer: &mut Lexer<'_>,
     from: u32,
