@@ -47,12 +47,12 @@ pub(crate) struct Load {
     requests: AtomicU64,
     /// Requests from other nodes since the last `update`.
     remote_requests: Mutex<BTreeMap<NodeId, u64>>,
-    last_sample: Mutex<LastSample>,
+    rates: Mutex<RequestRates>,
     samples: Mutex<Samples>,
 }
 
 #[derive(Debug, Default)]
-struct LastSample {
+struct RequestRates {
     /// The request count at the last `update`.
     requests: u64,
     /// Requests per second, smoothed.
@@ -61,12 +61,14 @@ struct LastSample {
     recent_requests: BTreeMap<NodeId, f64>,
 }
 
+/// The sampled keys. They are collected until their median becomes the candidate; later ones test it.
 #[derive(Debug, Default)]
 struct Samples {
     keys: Vec<Bytes>,
     candidate: Option<SplitCandidate>,
 }
 
+/// A possible split key, with the number of later samples below it and at or above it.
 #[derive(Debug)]
 struct SplitCandidate {
     key: Bytes,
@@ -98,39 +100,39 @@ impl Load {
         let others = std::mem::take(&mut *self.remote_requests.lock());
         let requests = self.requests.load(Ordering::Relaxed);
         let elapsed = elapsed.as_secs_f64();
-        let mut last_sample = self.last_sample.lock();
-        let new = requests.saturating_sub(last_sample.requests);
-        last_sample.requests = requests;
-        last_sample.rate = (last_sample.rate + new as f64 / elapsed.max(0.001)) / 2.0;
+        let mut rates = self.rates.lock();
+        let new = requests.saturating_sub(rates.requests);
+        rates.requests = requests;
+        rates.rate = (rates.rate + new as f64 / elapsed.max(0.001)) / 2.0;
         let decay = 0.5_f64.powf(elapsed / HALF_LIFE.as_secs_f64());
-        last_sample.recent_requests.retain(|_, requests| {
+        rates.recent_requests.retain(|_, requests| {
             *requests *= decay;
             *requests >= 1.0
         });
         let local_requests = new.saturating_sub(others.values().sum());
         for (node, new) in others.into_iter().chain([(local_node, local_requests)]) {
-            *last_sample.recent_requests.entry(node).or_default() += new as f64;
+            *rates.recent_requests.entry(node).or_default() += new as f64;
         }
-        last_sample.rate as u64
+        rates.rate as u64
     }
 
     /// Requests per second, as of the last `update`.
     pub(crate) fn per_second(&self) -> u64 {
         // The rate is non-negative and far below `u64::MAX`.
-        self.last_sample.lock().rate as u64
+        self.rates.lock().rate as u64
     }
 
     /// The node with the most requests as of the last `update`; `None` if the range is idle.
     pub(crate) fn top_source(&self) -> Option<RequestSource> {
-        let last_sample = self.last_sample.lock();
-        let most = last_sample
+        let rates = self.rates.lock();
+        let most = rates
             .recent_requests
             .iter()
             .max_by(|(_, a), (_, b)| a.total_cmp(b));
         let source = most.map(|(node, requests)| RequestSource {
             node: *node,
             requests: *requests as u64,
-            total_requests: last_sample.recent_requests.values().sum::<f64>() as u64,
+            total_requests: rates.recent_requests.values().sum::<f64>() as u64,
         });
         source.filter(|source| source.requests > 0)
     }
@@ -143,6 +145,7 @@ impl Load {
 }
 
 impl Samples {
+    /// Adds `key` as a sample.
     fn take(&mut self, key: &[u8]) {
         match &mut self.candidate {
             Some(candidate) if *key < *candidate.key => candidate.below += 1,
@@ -201,10 +204,10 @@ mod tests {
 
     #[test]
     fn ascending_keys_and_a_single_hot_key_cause_no_split() {
-        for grows in [0, 1] {
+        for key_step in [0, 1] {
             let load = Load::default();
             for n in 0..5 * ENOUGH {
-                load.note(&key(n * grows));
+                load.note(&key(n * key_step));
                 assert_eq!(load.split_key(), None, "at {n}");
             }
         }
@@ -227,22 +230,22 @@ mod tests {
     #[test]
     fn the_main_request_source_survives_a_pause() {
         let load = Load::default();
-        let seconds = |n: u64, own: u64, other: u64| {
+        let top_after_seconds = |n: u64, local_rate: u64, remote_rate: u64| {
             for _ in 0..n {
-                (0..own + other).for_each(|n| load.note(&key(n)));
-                load.note_remote_use(NodeId(2), other);
+                (0..local_rate + remote_rate).for_each(|n| load.note(&key(n)));
+                load.note_remote_use(NodeId(2), remote_rate);
                 load.update(Duration::from_secs(1), NodeId(1));
             }
             load.top_source()
         };
-        assert_eq!(seconds(1, 0, 0), None);
-        let source = seconds(20, 10, 990).unwrap();
+        assert_eq!(top_after_seconds(1, 0, 0), None);
+        let source = top_after_seconds(20, 10, 990).unwrap();
         assert_eq!(source.node, NodeId(2));
         assert!(source.requests > 10_000 && source.requests * 100 >= source.total_requests * 98);
-        let later = seconds(10, 0, 0).unwrap();
+        let later = top_after_seconds(10, 0, 0).unwrap();
         assert_eq!(later.node, NodeId(2));
         assert!(later.requests.abs_diff(source.requests / 2) < 10);
-        assert_eq!(seconds(12, 1_000, 0).unwrap().node, NodeId(1));
-        assert_eq!(seconds(300, 0, 0), None);
+        assert_eq!(top_after_seconds(12, 1_000, 0).unwrap().node, NodeId(1));
+        assert_eq!(top_after_seconds(300, 0, 0), None);
     }
 }

@@ -13,8 +13,9 @@ use crate::keys::Span;
 use crate::range::descriptor::Descriptor;
 use crate::range::replica::Replica;
 
-/// Replicas that a lookup examines, to skip merged ranges that are not closed yet. If there are more, the
-/// lookup misses and the caller retries.
+/// Maximum number of replicas that a lookup examines, going left from the key. The nearest ones may have been
+/// merged into their left neighbour and not removed yet. Beyond this the lookup misses and the caller
+/// retries.
 const LOOKUP_STEPS_MAX: usize = 4;
 
 /// The replicas on a node.
@@ -29,7 +30,7 @@ pub struct LocalReplicas {
 #[derive(Default)]
 struct ReplicaIndex {
     by_range: BTreeMap<u64, Arc<Replica>>,
-    /// Initialized replicas, by start key.
+    /// The replicas whose bounds are known (generation above 0), by start key.
     by_start: BTreeMap<Bytes, Arc<Replica>>,
 }
 
@@ -94,7 +95,8 @@ impl LocalReplicas {
         self.index.read().by_range.get(&range).cloned()
     }
 
-    /// Another range than `range` whose replica holds, or waits for, keys of the span.
+    /// The id of a range other than `range` whose replica holds keys of `span`, or expects them in its first
+    /// snapshot.
     pub fn overlapping(&self, range: u64, span: &Span) -> Option<u64> {
         let index = self.index.read();
         let mut others = index.by_range.values();

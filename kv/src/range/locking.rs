@@ -1,4 +1,6 @@
-//! Row lock requests at the leader of a range, from local and remote transactions.
+//! Row lock requests at the leader of a range, from local and remote transactions. A transaction is remote if
+//! its gateway, the node that runs it, is not this node. It can also prefetch: read and lock in one request
+//! the rows that it is about to use.
 //!
 //! A remote request waits only briefly. If the lock is not granted by then, it keeps its queue position for
 //! the next request. So a lost message causes no hang, and a waiting transaction can check for deadlocks.
@@ -33,7 +35,8 @@ pub struct LockRequest {
 /// The result of a lock request for one row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Locked {
-    /// Locked. Holds the row's last commit timestamp, if any; the outer `None` means unknown.
+    /// Locked. Holds the row's last commit timestamp: `Some(None)` if it has no version, `None` if the lookup
+    /// failed.
     Yes(Option<Option<Timestamp>>),
     /// Skipped because another transaction holds it.
     Skipped,
@@ -96,7 +99,7 @@ pub struct PrefetchedRow {
     pub key: Bytes,
     /// Its value.
     pub value: Option<Bytes>,
-    /// If it is locked, when it was last written, if ever.
+    /// `None` if the prefetch did not lock it; otherwise its last commit timestamp, if it has a version.
     pub locked: Option<Option<Timestamp>>,
 }
 
@@ -136,7 +139,8 @@ impl Replica {
         self.row_locks().filter(|_| self.state().contains(key))
     }
 
-    /// Takes compressed locks on an uncontended prefix of the sorted `keys`, and returns its length.
+    /// Locks an uncontended prefix of the sorted `keys` for a local transaction, storing only a hash per key
+    /// (compressed locks). Returns the length of the prefix, or 0 if it is too short to be locked this way.
     pub fn request_many_locks(
         &self,
         owner: Owner,

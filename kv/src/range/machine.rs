@@ -1,4 +1,6 @@
-//! [`RangeMachine`]: applies log entries to the engine.
+//! [`RangeMachine`]: the Raft state machine of a range. It stages the effects of log entries in one batch,
+//! writes that to the engine, and then publishes them in the in-memory [`RangeState`]. It also opens and
+//! installs snapshots.
 //!
 //! Deterministic: an entry's effect, including its rejection, depends only on the entry and the applied
 //! state. An undecodable entry or an engine failure stops the replica.
@@ -25,7 +27,7 @@ use crate::range::{install, snapshot};
 use crate::storage::{Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
-/// Values of a merge record: merged or aborted.
+/// The two values stored under [`meta::merge_outcome`]. The letters are part of the disk format.
 pub(super) const MERGED: Bytes = Bytes::from_static(b"a");
 const MERGE_ABORTED: Bytes = Bytes::from_static(b"r");
 
@@ -37,9 +39,11 @@ pub struct RangeMachine {
 /// The staged effects of a batch of entries.
 struct Effects {
     batch: WriteBatch,
-    /// Keys written so far; kept only when there are several commands.
+    /// The newest version of each key in `batch`, which a later entry cannot yet read from the engine. `None`
+    /// if there is only one entry.
     staged: Option<BTreeMap<Bytes, Bytes>>,
-    /// The upper bound of the oracle's timestamp window (range 1 only).
+    /// The bound below which the timestamp oracle may issue timestamps. Only in range 1, whose leader runs
+    /// the oracle.
     window: u64,
     catalog_changed_at: u64,
     safe_point: u64,
@@ -135,7 +139,7 @@ impl RangeMachine {
                 return Ok(Outcome::OtherBounds);
             }
         }
-        // Invariant: no part of such a command is staged. Logs written by older releases may contain one.
+        // Invariant: no part of a command with an overlong key is staged. Old logs may contain one.
         if command.body.too_long().is_some() {
             return Ok(Outcome::KeyTooLong);
         }
@@ -325,8 +329,9 @@ impl RangeMachine {
         }
     }
 
-    /// Makes the effects visible in the order that reads and validation rely on: data, recent writes, watches
-    /// and intents. Latches are released last.
+    /// Updates the in-memory state once the rows are in the engine. Latches are released last, so a request
+    /// that waited for them sees all effects. `term` is that of the last entry: a request proposed in an
+    /// earlier term can no longer take effect, so its latches are released too.
     fn publish(
         &self,
         effects: Effects,
@@ -368,7 +373,8 @@ impl RangeMachine {
         Ok(())
     }
 
-    /// Updates the recent writes, the watches, the intent index and the count of records.
+    /// Updates the cache of recent writes, the watches (which record written keys for cache invalidation),
+    /// the intent index, and the counts of metadata writes and of transaction records.
     fn publish_writes(&self, effects: &Effects) {
         let state = &self.state;
         let mut notifies_watches = true;
@@ -389,7 +395,7 @@ impl RangeMachine {
                 if notifies_watches {
                     state.watches.note(*commit, keys.clone());
                 }
-                // All keys of a command lie in one range.
+                // Metadata and user keys never share a range, so the first user key ends the search.
                 let mut metadata = keys.take_while(|key| &key[..] < keys::USER_MIN);
                 if metadata.any(|key| keys::is_watched(key)) {
                     state.count_metadata_write();

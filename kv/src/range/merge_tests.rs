@@ -21,9 +21,11 @@ pub(super) struct TestReplica {
     pub(super) state: Arc<RangeState>,
     pub(super) machine: RangeMachine,
     events: UnboundedReceiver<ReplicaEvent>,
+    /// The index of the last applied entry.
     applied: u64,
 }
 
+/// The log position of the membership entry in both ranges of [`mergeable_pair`].
 pub(super) const MEMBERS_AT: LogPosition = LogPosition { term: 1, index: 1 };
 
 impl TestReplica {
@@ -33,7 +35,7 @@ impl TestReplica {
         start: &'static str,
         end: &'static str,
     ) -> Self {
-        let (reported, events) = unbounded_channel();
+        let (sender, events) = unbounded_channel();
         let descriptor = Descriptor {
             range,
             generation: 1,
@@ -44,7 +46,7 @@ impl TestReplica {
             frozen: None,
         };
         let engine = Arc::clone(engine) as Arc<dyn Engine>;
-        let state = RangeState::open(engine, InitialState::Empty(descriptor), reported).unwrap();
+        let state = RangeState::open(engine, InitialState::Empty(descriptor), sender).unwrap();
         let machine = RangeMachine::new(Arc::clone(&state)).unwrap();
         let applied = state.applied().position.map_or(0, |at| at.index);
         Self {
@@ -84,7 +86,7 @@ impl TestReplica {
         outcomes.collect()
     }
 
-    fn members(&mut self) {
+    fn apply_membership(&mut self) {
         let membership = Membership {
             position: Some(MEMBERS_AT),
             configs: vec![BTreeSet::from([ReplicaId(1)])],
@@ -97,7 +99,7 @@ impl TestReplica {
         mvcc::get(&*self.state.engine, key.as_bytes(), Timestamp(1_000)).unwrap()
     }
 
-    fn reported(&mut self) -> Vec<String> {
+    fn take_events(&mut self) -> Vec<String> {
         let reported = std::iter::from_fn(|| self.events.try_recv().ok());
         reported.map(|events| format!("{events:?}")).collect()
     }
@@ -114,6 +116,7 @@ fn put(key: &str, value: &str, at: u64) -> Body {
     }])
 }
 
+/// Freezes a range for a merge into the left range of [`mergeable_pair`].
 fn freeze() -> Body {
     Body::Freeze(Frozen {
         into: 2,
@@ -130,12 +133,12 @@ pub(super) fn merge_right(right: &TestReplica, membership: LogPosition) -> Body 
     })
 }
 
-/// A left range with members, and a frozen right range with rows and an intent.
+/// Range 2 (`a..m`) with a row, and range 3 (`m..z`) with a row and an intent, frozen at generation 2.
 pub(super) fn mergeable_pair(engine: &Arc<MemoryEngine>) -> (TestReplica, TestReplica) {
     let mut left = TestReplica::open(engine, 2, "a", "m");
     let mut right = TestReplica::open(engine, 3, "m", "z");
-    left.members();
-    right.members();
+    left.apply_membership();
+    right.apply_membership();
     left.apply(vec![(1, put("b", "left", 10))]);
     let prewrite = Body::Prewrite(Prewrite {
         start: Timestamp(20),
@@ -178,6 +181,8 @@ fn a_frozen_range_rejects_commands_until_it_is_unfrozen() {
     assert_eq!(replica.get("n").unwrap(), "thawed");
 }
 
+/// In the store, the highest replica id (all `0xff`) marks every replica of a range as removed, and the
+/// outcome `"a"` means merged.
 #[test]
 fn a_merge_takes_over_rows_intents_and_safe_point() {
     let engine = Arc::new(MemoryEngine::new());
@@ -192,7 +197,7 @@ fn a_merge_takes_over_rows_intents_and_safe_point() {
         (3, put("p", "one", 40)),
     ]);
     assert_eq!(outcomes, [OtherBounds, Applied, OtherBounds, Applied]);
-    assert_eq!(left.reported(), ["Merged(3)"]);
+    assert_eq!(left.take_events(), ["Merged(3)"]);
     for replica in [&left, &TestReplica::open(&engine, 2, "a", "m")] {
         let Descriptor {
             generation, span, ..
@@ -256,7 +261,7 @@ fn a_snapshot_from_after_a_merge_removes_the_right_replica() {
     ahead.write(batch).unwrap();
     send(&left, &mut left_behind).unwrap();
     assert_eq!(
-        left_behind.reported(),
+        left_behind.take_events(),
         ["Merged(3)", "SnapshotInstalled(2)"]
     );
     assert_eq!(left_behind.get("n"), None);
@@ -300,7 +305,8 @@ fn a_frozen_range_stays_until_its_left_neighbour_here_has_the_outcome() {
     };
     assert!(awaits_local_merge(&*engine.snapshot(), 3).unwrap());
     assert!(!awaits_local_merge(&*engine.snapshot(), 2).unwrap());
-    // The steps of a snapshot from after the merge and a new split at the same key.
+    // Range 2 installs a snapshot taken after the merge and a new split at the same key: the installation
+    // begins, writes the outcome, and ends.
     assert!(awaits_after(meta::installing(2), Some("")));
     assert!(awaits_after(meta::merge_outcome(b"a", 3, 2), Some("a")));
     assert!(!awaits_after(meta::installing(2), None));

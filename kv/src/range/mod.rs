@@ -14,7 +14,7 @@
 //!
 //! Invariant: rows and applied position reach the engine in one batch.
 //! Invariant: latches on written keys are held until the entry is applied or can never be.
-//! Absent on purpose: a range never reads another range, and never waits for one under latches.
+//! By design a range never reads another range, and never waits for one while it holds latches.
 //!
 //! A multi-range transaction writes intents in each range and records its outcome at one key ([`two_phase`]).
 

@@ -1,5 +1,9 @@
 //! Transaction pushes: a request that finds an intent, or needs a transaction's outcome, queries the range of
 //! the transaction's primary key (the written key that holds its record) and may roll the transaction back.
+//!
+//! Also here: probing the keys of an async commit (which is committed once all its intents are written),
+//! ending the [`Status::Open`] phase, heartbeats, and listing and removing transaction records. A transaction
+//! is identified by its `start` timestamp.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +35,7 @@ pub enum Status {
     /// An async commit that needs recovery, because its heartbeat expired or a rollback was requested. It is
     /// committed if all other keys have its intents too.
     AsyncUndecided {
-        /// The timestamp of its intent at the primary key.
+        /// The minimum commit timestamp stored in its primary intent.
         from: Timestamp,
         /// The other keys.
         others: Arc<[Bytes]>,
@@ -44,7 +48,8 @@ pub enum Status {
 }
 
 impl Status {
-    /// The status for a caller that found one of its intents: a forgotten commit has no intents left.
+    /// The status for a caller that found an intent of the transaction. A commit is forgotten only after all
+    /// its intents are resolved, so a forgotten transaction that still has one was rolled back.
     pub fn for_found_intent(self) -> Self {
         match self {
             Self::Forgotten => Self::Ended(Outcome::RolledBack),
@@ -63,16 +68,17 @@ pub enum Push {
     EndUnlessOpen,
     /// Rolls it back unless it has committed.
     End,
-    /// The same, for an async commit with a missing intent that can no longer be written.
+    /// Like `End`, and also rolls back an async commit. The caller has fenced it: a probe of one of its keys
+    /// returned [`Probe::Never`].
     EndFenced,
 }
 
 /// The result of probing one key of an async commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Probe {
-    /// Its intent, with its timestamp.
+    /// The key has the intent, with this minimum commit timestamp.
     Intent(Timestamp),
-    /// It has committed.
+    /// The intent is already resolved: the transaction committed at this timestamp.
     Committed(Timestamp),
     /// No intent exists, and none can be written any more.
     Never,
@@ -143,11 +149,12 @@ impl Replica {
         may_roll_back: bool,
     ) -> Result<Evaluated<Status>, Refusal> {
         self.holds_all(Some(primary), None)?;
-        if let Some(ending) = self.txn_outcome(primary, start)? {
-            return Ok(Evaluated::Done(Status::Ended(ending)));
+        if let Some(outcome) = self.txn_outcome(primary, start)? {
+            return Ok(Evaluated::Done(Status::Ended(outcome)));
         }
         let intent = self.state().intents.get(primary, start)?;
-        // The safe point rejects its intents, so no record is needed; an earlier one may have been removed.
+        // A transaction that started below the safe point cannot write its primary intent any more, so it
+        // needs no rollback record. Its outcome is unknown, since an earlier record may have been removed.
         if intent.is_none() && start < self.state().safe_point() {
             return Ok(Evaluated::Done(Status::Forgotten));
         }
@@ -257,7 +264,7 @@ impl Replica {
         self.under_latches(&keys, evaluate).await
     }
 
-    /// The records in this range with their primary keys, up to `limit`.
+    /// Up to `limit` transaction records of this range, each with its key and start timestamp.
     pub fn records(&self, limit: usize) -> Result<Vec<(Bytes, Timestamp, Record)>, Error> {
         let span = self.state().descriptor().span;
         let (from, to) = (

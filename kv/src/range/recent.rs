@@ -5,6 +5,9 @@
 //!
 //! Most transactions are short, so a scan of the last few writes answers. Each write adds to a budget for
 //! such scans. Once that is spent, the writes are sorted into a map.
+//!
+//! It also records the newest small commit, from which a large transaction learns that its own commit would
+//! delay other clients.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,10 +27,10 @@ const BYTES_MAX: usize = 4 << 20;
 const COMMIT_KEYS_MAX: usize = 4_096;
 /// Maximum keys of a small commit, whose client expects a response in milliseconds.
 const SMALL_KEYS_MAX: usize = 256;
-/// Scan steps that each write adds to the budget; they cost less than sorting it. Low in tests, to cover both
-/// paths.
+/// Scan steps (writes examined) that each write adds to the budget. That many cost less than inserting the
+/// write into the map. Low in tests, to cover both the scan and the map.
 const STEPS_PER_KEY: usize = if cfg!(test) { 4 } else { 512 };
-/// The largest budget: some milliseconds.
+/// The largest budget, which limits a scan to a few milliseconds.
 const STEPS_MAX: usize = 1 << 19;
 
 /// A write of one key.
@@ -37,7 +40,8 @@ struct RecentWrite {
     /// Hash of the key, so that a scan need not load it.
     hash: u32,
     commit: Timestamp,
-    /// Invariant: no write up to this one has a later commit. The log is not in the order of commits.
+    /// An upper bound of `commit` in this and all earlier writes. The log is not in commit timestamp order,
+    /// so a backward scan stops by this value instead of `commit`.
     ceiling: Timestamp,
 }
 
@@ -55,11 +59,12 @@ pub(crate) struct RecentWrites {
     indexed_len: usize,
     /// The cache covers every commit after this; `None` until the first validation enables it.
     since: Option<Timestamp>,
-    /// The newest recorded commit.
+    /// The newest commit passed to `note`, whether or not its keys are cached.
     last: Timestamp,
     /// The newest small commit of rows of tables.
     last_small: Timestamp,
-    /// Upper bound of the commits that were applied but not recorded.
+    /// Upper bound of the commits that `last` misses: those from before a restart, snapshot or merge. `None`
+    /// while unknown.
     unrecorded_ceiling: Option<Timestamp>,
 }
 
@@ -133,6 +138,7 @@ impl RecentWrites {
         Some(false)
     }
 
+    /// Adds the writes that are not indexed yet to `newest`.
     fn sort(&mut self) {
         for RecentWrite { key, commit, .. } in self.writes.range(self.indexed_len..) {
             let newest = self.newest.entry(key.clone()).or_default();
@@ -146,7 +152,7 @@ impl RecentWrites {
         self.unrecorded_ceiling.get_or_insert(now);
     }
 
-    /// Nothing at all was written after this; `None` when that is not known.
+    /// An upper bound of all commit timestamps in the range; `None` if none is known.
     pub(crate) fn quiet_from(&self) -> Option<Timestamp> {
         self.unrecorded_ceiling.map(|before| before.max(self.last))
     }
@@ -328,11 +334,11 @@ mod tests {
             let mut recent = RecentWrites::default();
             recent.begin(Timestamp(100));
             let mut commits = Vec::new();
-            for (n, a, b, asks) in steps {
+            for (n, a, b, runs_query) in steps {
                 let commit = 100 + n;
                 note(&mut recent, commit, &[a, b]);
                 commits.extend([(a, commit), (b, commit)]);
-                if !asks {
+                if !runs_query {
                     continue;
                 }
                 let at = Timestamp(100 + n.wrapping_mul(7) % 200);
@@ -351,20 +357,20 @@ mod tests {
         /// Only queries that reach back to evicted writes return `None`.
         #[test]
         fn only_queries_that_reach_evicted_writes_are_unknown(
-            first in 1..40_usize, asks in any::<bool>(), scans in any::<bool>()
+            evicted in 1..40_usize, runs_query in any::<bool>(), has_scan_budget in any::<bool>()
         ) {
             let mut recent = RecentWrites::default();
             recent.begin(Timestamp(1));
             let many: Vec<Bytes> = (0..COMMIT_KEYS_MAX as u64)
                 .map(|n| Bytes::copy_from_slice(&n.to_be_bytes()))
                 .collect();
-            let commits = KEYS_MAX / COMMIT_KEYS_MAX + first;
+            let commits = KEYS_MAX / COMMIT_KEYS_MAX + evicted;
             for n in 0..commits as u64 {
                 recent.note(Timestamp(10 + n), many.iter());
-                if !scans {
+                if !has_scan_budget {
                     recent.budget = 0;
                 }
-                if asks {
+                if runs_query {
                     let read = ReadSpan::Point(many[0].clone());
                     prop_assert_eq!(recent.written_after(&read, Timestamp(9 + n)), Some(true));
                 }

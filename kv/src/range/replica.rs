@@ -1,4 +1,5 @@
-//! [`Replica`]: reads, validation and single-range commits on the leader of a range.
+//! [`Replica`]: reads, validation and single-range commits on the leader of a range, and what all requests
+//! share: waiting for leadership and latches, proposing commands to Raft, and [`Refusal`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +25,7 @@ use crate::shell::Runtime;
 use crate::storage::{DiskBudget, Lookup, Space};
 use crate::timestamp::Timestamp;
 
-/// Delay between retries while waiting for a leader.
+/// Delay before retrying a wait for leadership, or a proposal that had no effect.
 pub(super) const RETRY: Duration = Duration::from_millis(20);
 /// If the simulator enables delays, every nth proposal is delayed.
 #[cfg(test)]
@@ -46,7 +47,8 @@ pub struct Replica {
     pub(super) disk_budget: Arc<DiskBudget>,
 }
 
-/// Placeholder transaction id for readers, which have no intents yet.
+/// The `own_txn` of a reader without intents. Transactions are identified by their start timestamp, and none
+/// has this one.
 pub(super) const NO_TXN: Timestamp = Timestamp::ZERO;
 
 /// The result of a commit attempt.
@@ -227,7 +229,8 @@ impl Replica {
         (epoch == self.rows_epoch()).then_some(value)
     }
 
-    /// A counter that reads load before checking leadership and compare after reading.
+    /// Counts changes of the rows that bypass the log: snapshot installation, erasure, closing the replica. A
+    /// read loads it before checking leadership, and discards its result if the value differs afterwards.
     ///
     /// Invariant: while it is unchanged, the rows are those the leader had, or newer: only a non-leader
     /// installs snapshots.
@@ -297,8 +300,8 @@ impl Replica {
         }
     }
 
-    /// The keys of `within` that were written between the beginning of `watch` and `at`, in
-    /// order; `None` when that is not known.
+    /// The keys of `within` that were written between the beginning of `watch` and `at`, in order; `None` if
+    /// the watch does not cover them or may have missed writes.
     pub async fn written_since(
         &self,
         watch: &Watch,
@@ -521,6 +524,8 @@ impl Replica {
         Err(Error::Unavailable { message }.into())
     }
 
+    /// One attempt of [`Self::commit`]. `keys` are the written keys; with `retry`, an earlier attempt may
+    /// have committed.
     async fn attempt(
         &self,
         request: &CommitRequest,
@@ -557,7 +562,7 @@ impl Replica {
         if retry && let Some(at) = self.committed(request)? {
             return Ok(Attempt::Committed(at));
         }
-        // Below the safe point, its own versions or conflicting ones may have been collected.
+        // Below the safe point, the transaction's versions or conflicting ones may have been collected.
         if request.start < self.state.safe_point() {
             return Err(Refusal::Error(if retry {
                 Error::Ambiguous
@@ -674,8 +679,8 @@ impl Replica {
         mvcc::committed_by(&*self.state.engine, key, request.start)
     }
 
-    /// Replicates a command that writes no rows. It may use the disk reserve: without new timestamp windows,
-    /// reads would stop too.
+    /// Replicates a command that writes no rows, without latches. It skips the check for free disk space: the
+    /// timestamp oracle reserves its timestamps this way, and without them reads would stop too.
     pub(crate) async fn propose(&self, body: Body) -> Result<Leadership, Refusal> {
         check_keys(&body)?;
         let leadership = self.await_leadership().await?;

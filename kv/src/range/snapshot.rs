@@ -2,8 +2,11 @@
 //!
 //! ```text
 //! oracle window (8) ‖ last catalog change (8) ‖ safe point (8) ‖ descriptor   the first chunk
-//! { space (1) ‖ key length (4) ‖ value length (4) ‖ key ‖ value }             the others
+//! { tag (1) ‖ key length (4) ‖ value length (4) ‖ key ‖ value }               the others
 //! ```
+//!
+//! Sizes are in bytes. The first three fields are timestamps; the oracle window is the bound below which the
+//! timestamp oracle may issue them.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use pontoon_raft::{AppliedState, SnapshotSource, StorageError};
@@ -16,8 +19,9 @@ use crate::range::machine::storage_error;
 use crate::range::state::{RangeState, decode_applied};
 use crate::storage::{EngineSnapshot, Space, WriteBatch};
 
-/// Size of a chunk.
+/// A chunk ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
+// Tags of the rows in a chunk: newest version, older version, intent, transaction record, merge outcome.
 const KV: u8 = 1;
 const HISTORY: u8 = 2;
 const INTENT: u8 = 3;
@@ -151,6 +155,7 @@ pub(super) fn malformed() -> StorageError {
 /// Adds the rows of a chunk to a batch.
 pub(super) fn read_rows(mut chunk: Bytes, batch: &mut WriteBatch) -> Result<(), StorageError> {
     while !chunk.is_empty() {
+        // The tag and the two lengths.
         if chunk.len() < 9 {
             return Err(malformed());
         }
@@ -160,12 +165,12 @@ pub(super) fn read_rows(mut chunk: Bytes, batch: &mut WriteBatch) -> Result<(), 
             INTENT | RECORD | MERGE_OUTCOME => Space::Meta,
             _ => return Err(malformed()),
         };
-        let (key, value) = (chunk.get_u32() as usize, chunk.get_u32() as usize);
-        if chunk.len() < key.saturating_add(value) {
+        let (key_len, value_len) = (chunk.get_u32() as usize, chunk.get_u32() as usize);
+        if chunk.len() < key_len.saturating_add(value_len) {
             return Err(malformed());
         }
-        let key = chunk.split_to(key);
-        batch.put(space, key, chunk.split_to(value));
+        let key = chunk.split_to(key_len);
+        batch.put(space, key, chunk.split_to(value_len));
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ use crate::storage::Space;
 use crate::timestamp::Timestamp;
 
 /// Polling interval while waiting for new bounds to be applied.
-const APPLY_WAIT: Duration = Duration::from_millis(1);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The key that every change of the bounds latches for writing. No row has it.
 const BOUNDS_LATCH: Bytes = Bytes::new();
@@ -39,7 +39,7 @@ const BOUNDS_LATCH: Bytes = Bytes::new();
 /// A range that is frozen, as its leader describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FrozenRange {
-    /// Its bounds.
+    /// Its descriptor. Serialization drops the descriptor's `frozen`, hence the next field.
     pub bounds: Descriptor,
     /// The pending merge.
     pub frozen: Frozen,
@@ -160,8 +160,9 @@ impl Replica {
             .await
     }
 
-    /// Merges the right neighbour into this range. It must be durably frozen on the nodes of all members of
-    /// this range as of log position `membership`. Returns when the merge is applied here.
+    /// Merges the right neighbour `other` into this range, and returns when that is applied here. `other`
+    /// must be durably frozen on the nodes of all members of this range. `membership` is the log position of
+    /// the entry that set those members; the merge is rejected if they have changed since.
     pub async fn merge_right(
         &self,
         other: &FrozenRange,
@@ -254,7 +255,8 @@ impl Replica {
         unavailable(format!("range {range} has changed leader"))
     }
 
-    /// Replicates a change of the bounds, and waits until it is applied here.
+    /// Replicates a change of the descriptor (split, merge, freeze or unfreeze), and waits until it is
+    /// applied here.
     async fn change_bounds(
         &self,
         guard: LatchGuard,
@@ -269,10 +271,10 @@ impl Replica {
         }
         let applied = async {
             while self.state().descriptor.read().generation == old_generation {
-                self.runtime.sleep(APPLY_WAIT).await;
+                self.runtime.sleep(APPLY_POLL_INTERVAL).await;
             }
         };
-        // The replica may be stopped; then it is applied when it is opened again.
+        // A stopped replica applies the change only when it is opened again, so the wait needs a limit.
         let applied = self.runtime.timeout(self.time_limit, applied).await;
         applied.ok_or(Refusal::Error(Error::Ambiguous))
     }

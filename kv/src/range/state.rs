@@ -1,4 +1,5 @@
-//! [`RangeState`]: the shared in-memory state of a replica.
+//! [`RangeState`]: the shared in-memory state of a replica. Also the events that a replica reports to its
+//! node, and the stored form of its applied position.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -32,6 +33,7 @@ pub struct RangeState {
     pub(crate) locks_term: AtomicU64,
     /// Locks handed over by the previous leader or by a split, for this replica's next term as leader.
     inherited: Mutex<MovedLocks>,
+    /// Recently written keys, so that read validation can avoid the engine.
     pub(crate) recent: Mutex<RecentWrites>,
     /// Track the keys written to spans, for cache invalidation.
     pub(crate) watches: Arc<Watches>,
@@ -47,6 +49,7 @@ pub struct RangeState {
     /// away and back in between.
     #[cfg(test)]
     pub(crate) proposal_delay_ms: AtomicU64,
+    /// For tests: counts all proposals while delays are enabled, to select the delayed ones.
     #[cfg(test)]
     pub(crate) delayed_proposals: AtomicU64,
     /// Notifies the node, which opens split-off ranges and updates its index of replicas.
@@ -56,7 +59,8 @@ pub struct RangeState {
     /// Held during a membership change, a freeze or a merge.
     pub(crate) change_lock: tokio::sync::Mutex<()>,
     pub(crate) descriptor: RwLock<Descriptor>,
-    /// The highest replicated bound of timestamps (range 1 only).
+    /// The timestamp oracle issues timestamps only below this replicated bound, and a new leader starts at or
+    /// above it, so none is issued twice. Only in range 1, whose leader runs the oracle.
     pub(crate) window: AtomicU64,
     /// Timestamp of the last catalog change (range 1); 0 in stores of releases that did not record
     /// it.
@@ -69,11 +73,13 @@ pub struct RangeState {
     pub(crate) durable: Mutex<Option<LogPosition>>,
     /// Bytes of rows written since the range was measured.
     pub(crate) written: AtomicU64,
-    /// Bytes of rows at the last measurement; a lower bound after the first measurement of a large range.
+    /// Bytes of rows at the last measurement, plus those merged in since. The scan that first measures a
+    /// range stops once the range is known not to be small, so the value may be too low.
     pub(crate) bytes: AtomicU64,
     /// Whether `bytes` is valid: the replica started empty or was measured.
     pub(crate) measured: std::sync::atomic::AtomicBool,
-    /// At the last check, other nodes had newer information about the range than this replica.
+    /// The node's range cache has newer information about these keys than this replica, so routing prefers
+    /// the cache.
     pub(crate) outdated: std::sync::atomic::AtomicBool,
     /// Id of another voter's node whose full disk causes writes to be rejected; 0 for none.
     pub(crate) full_voter: AtomicU64,
@@ -98,9 +104,9 @@ pub struct RangeState {
 pub enum ReplicaEvent {
     /// A split created this range, which must be opened with these row locks.
     Child(Descriptor, MovedLocks),
-    /// The range installed a snapshot.
+    /// The replica of the range with this id installed a snapshot.
     SnapshotInstalled(u64),
-    /// The range was merged into another.
+    /// The range with this id was merged into its left neighbour.
     Merged(u64),
 }
 
@@ -220,7 +226,8 @@ impl RangeState {
         Ok(())
     }
 
-    /// Extends the range after merges, which reach up to `end`; a split may have followed them.
+    /// Installs the descriptor after a batch of entries whose merges extended the range to `end`. The
+    /// descriptor ends before that if a split followed in the same batch.
     ///
     /// Invariant: intents are indexed before readers see their keys within the bounds, and dropped only after
     /// readers see them outside.
@@ -249,7 +256,7 @@ impl RangeState {
         Ok(())
     }
 
-    /// Whether all of `read` is served by the range.
+    /// Like [`Self::contains`], for all keys of `read`.
     pub(crate) fn holds(&self, read: &ReadSpan) -> bool {
         let descriptor = self.descriptor.read();
         descriptor.frozen.is_none() && read.lies_in(&descriptor.span)
@@ -265,7 +272,7 @@ impl RangeState {
         self.descriptor.read().generation > 0
     }
 
-    /// The keys that it has or waits for.
+    /// The replica's span or, while it is uninitialized, the span that it expects in its first snapshot.
     pub(crate) fn claimed_span(&self) -> Span {
         let descriptor = self.descriptor.read();
         match &*self.awaited.lock() {
@@ -289,8 +296,8 @@ impl RangeState {
 
     /// Whether an uninitialized replica accepts a snapshot with these bounds.
     ///
-    /// Invariant: accepted bounds lie within the replica's reserved span and overlap no other local replica.
-    /// If a merge has widened the range, the replica gets a new reservation.
+    /// Invariant: accepted bounds lie within [`Self::claimed_span`] and so overlap no other local replica. If
+    /// a merge has widened the range, [`Self::set_expected_bounds`] must widen that span first.
     pub(crate) fn admits(&self, descriptor: &Descriptor) -> bool {
         self.awaited.lock().as_ref().is_none_or(|awaited| {
             let Span { start, end } = &descriptor.span;
@@ -346,8 +353,8 @@ impl RangeState {
         Some(same)
     }
 
-    /// Invalidates running reads and the closed timestamp before the rows are replaced or permanently
-    /// removed.
+    /// Invalidates running reads and the closed timestamp before the rows are replaced or, with `is_removed`,
+    /// permanently removed.
     pub(crate) fn invalidate_reads(&self, is_removed: bool) {
         self.removed.fetch_or(is_removed, Ordering::AcqRel);
         self.closed.store(0, Ordering::SeqCst);
@@ -381,7 +388,7 @@ impl RangeState {
         *durable = (*durable).max(position);
     }
 
-    /// Whether the range serves a key.
+    /// Whether the range serves `key`: the key is within its bounds, and the range is not frozen for a merge.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.descriptor.read().serves(key)
     }

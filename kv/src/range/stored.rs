@@ -12,7 +12,7 @@ use crate::range::erase::version_spans;
 use crate::range::replica::{Refusal, Replica};
 use crate::storage::Space;
 
-/// The storage size of some keys in one replica; see [`crate::storage::Engine::span_bytes`].
+/// The estimated bytes that the keys of a span occupy in the storage engine of one replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredBytes {
     /// Their newest versions.

@@ -1,4 +1,5 @@
-//! The state machine: what an entry does and what it refuses, replays, snapshots.
+//! Tests of the range state machine: applied and rejected entries, log replay, snapshots, and the encoding of
+//! commands and descriptors.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -92,6 +93,7 @@ fn apply_may_block_while_the_engine_may_stall() {
     );
 }
 
+/// An engine key has at most 65,535 bytes. An intent adds 1 byte to the key, a transaction record 11.
 #[test]
 fn an_entry_with_an_overlong_key_is_refused_as_a_whole() {
     let engine = Arc::new(MemoryEngine::new());
@@ -137,7 +139,7 @@ fn an_entry_with_an_overlong_key_is_refused_as_a_whole() {
         (rollback(long(65_525)), Outcome::KeyTooLong),
         (rollback(long(65_524)), Outcome::Applied),
         (written(&long(65_536)), Outcome::KeyTooLong),
-        // Too long for `history`, but not for `kv`.
+        // Fits as the key of the newest version, though not with the suffix of an older one.
         (written(&long(65_535)), Outcome::Applied),
     ];
     for ((command, expected), index) in commands.iter().zip(1..) {
@@ -329,6 +331,8 @@ fn command(body: Body) -> Command {
     }
 }
 
+/// In [`Space::Meta`], keys of intents start with `i`, of transaction records with `t`, and of per-range
+/// metadata with `r`.
 #[test]
 fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
     let engine = Arc::new(MemoryEngine::new());
@@ -497,13 +501,13 @@ proptest! {
         rows in prop::collection::vec((any::<Vec<u8>>(), any::<Vec<u8>>(), any::<bool>()), 0..5),
         numbers: (u64, u64, u64),
         kind in 0..13,
-        change in 0..3,
+        variant in 0..3,
     ) {
         let keys: Vec<Bytes> = rows.iter().map(|(key, _, _)| key.clone().into()).collect();
         let primary = keys.first().cloned().unwrap_or_default();
         let writes: Vec<Write> = rows.iter().cloned().map(|(key, stored, is_new_key)| {
             let old = stored.clone().into();
-            let replaces = match change {
+            let replaces = match variant {
                 0 => Replaced::Version(old),
                 _ if is_new_key => Replaced::Nothing,
                 _ => Replaced::Unknown,
@@ -519,7 +523,7 @@ proptest! {
                 intents: rows.into_iter().map(|(key, value, deleted)| {
                     (key.into(), (!deleted).then(|| value.into()))
                 }).collect(),
-                mark: match change {
+                mark: match variant {
                     0 => Mark::None,
                     1 => Mark::Open,
                     _ => Mark::Async { from: Timestamp(numbers.1), others: keys.into() },
@@ -532,7 +536,7 @@ proptest! {
             3 => Body::Resolve(Resolve {
                 start: Timestamp(numbers.0),
                 primary: primary.clone(),
-                record: match change {
+                record: match variant {
                     0 => RecordChange::Stays,
                     1 => RecordChange::Removed,
                     _ => RecordChange::Put(primary),

@@ -57,14 +57,15 @@ pub struct PrewriteRequest {
 pub enum DecidedBy {
     /// Its record, which may be written at any time.
     Record,
-    /// Its record, written only after [`Mark::Open`] is cleared from the primary intent. Until then readers
-    /// need not wait.
+    /// Its record, for a large transaction. While it writes intents, its primary intent has [`Mark::Open`].
+    /// It takes its commit timestamp only after clearing that mark, so readers that see the mark need not
+    /// wait.
     RecordLater,
     /// The presence of all its intents (async commit).
     AllIntents {
         /// All keys that it writes but the primary one.
         others: Arc<[Bytes]>,
-        /// When the catalog was read. The prewrite fails if it may have changed since.
+        /// The timestamp at which it read the SQL catalog. The prewrite fails if that may have changed since.
         catalog_at: Option<Timestamp>,
     },
 }
@@ -72,7 +73,7 @@ pub enum DecidedBy {
 /// The result of a prewrite.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Prewritten {
-    /// The intents are written. Holds the minimum commit timestamp of an async commit.
+    /// The intents are written. Holds the minimum commit timestamp of an async commit, otherwise zero.
     Written(Timestamp),
     /// This intent of another transaction conflicts; nothing was written.
     Blocked(ForeignIntent),
@@ -88,7 +89,7 @@ impl PrewriteRequest {
         self.writes.iter().map(bytes).sum()
     }
 
-    /// The mark of the primary intent, for a prewrite at `now`.
+    /// The commit protocol as the primary intent stores it, for a prewrite at `now`.
     fn mark(&self, now: Timestamp) -> Mark {
         match &self.by {
             DecidedBy::Record => Mark::None,
@@ -105,7 +106,8 @@ impl PrewriteRequest {
 pub(super) enum Evaluated<T> {
     /// There is nothing to replicate.
     Done(T),
-    /// The result `T` holds once the command is applied. Readers below the timestamp need not wait for it.
+    /// The result `T` is valid once the command is applied. Readers below the timestamp need not wait for the
+    /// command; [`Timestamp::MAX`] is for one that changes no visible data.
     Replicate(Body, Timestamp, T),
 }
 
@@ -135,10 +137,10 @@ impl Replica {
         timestamps: Option<&dyn TimestampSource>,
         evaluate: impl Fn(OracleReading) -> Result<Evaluated<T>, Refusal>,
     ) -> Result<T, Refusal> {
-        let mut unknown = false;
+        let mut may_have_applied = false;
         for _ in 0..ATTEMPTS_MAX {
             let attempt = self.attempt_under_latches(keys, timestamps, &evaluate);
-            let attempt = if unknown {
+            let attempt = if may_have_applied {
                 let attempt = self.runtime.timeout(self.time_limit, attempt).await;
                 attempt.unwrap_or(Err(Error::Ambiguous.into()))
             } else {
@@ -146,18 +148,18 @@ impl Replica {
             };
             match attempt {
                 Ok((ProposalOutcome::Done, Some(result))) => return Ok(result),
-                Ok((ProposalOutcome::Unknown, _)) => unknown = true,
+                Ok((ProposalOutcome::Unknown, _)) => may_have_applied = true,
                 Ok(_) => self.runtime.sleep(RETRY).await,
                 // Only another leader or range knows the outcome of the earlier attempt.
                 Err(
                     Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
                     | Refusal::Moved
                     | Refusal::NotLeader(_),
-                ) if unknown => return Err(Error::Ambiguous.into()),
+                ) if may_have_applied => return Err(Error::Ambiguous.into()),
                 Err(refusal) => return Err(refusal),
             }
         }
-        Err(Refusal::Error(if unknown {
+        Err(Refusal::Error(if may_have_applied {
             Error::Ambiguous
         } else {
             let message = format!("range {} changes leaders too often", self.state().range);
@@ -195,8 +197,8 @@ impl Replica {
         }
         match evaluated? {
             Evaluated::Done(result) => Ok((ProposalOutcome::Done, Some(result))),
-            Evaluated::Replicate(body, from, result) => {
-                guard.set_commit(from);
+            Evaluated::Replicate(body, visible_at, result) => {
+                guard.set_commit(visible_at);
                 let sent = self.propose_latched(guard, leadership, body).await?;
                 Ok((sent, Some(result)))
             }
@@ -206,8 +208,9 @@ impl Replica {
     /// Writes intents, unless an intent of another transaction conflicts.
     ///
     /// # Errors
-    /// [`Error::Conflict`] when a key has a version newer than the write's base, or the transaction has been
-    /// rolled back. [`Refusal::CatalogChange`] when an async commit depends on a catalog that may have changed.
+    /// [`Error::Conflict`] when a key has a version newer than the write's `base` (the transaction's read
+    /// timestamp when it wrote), or the transaction has been rolled back. [`Refusal::CatalogChange`] when an
+    /// async commit depends on a catalog that may have changed.
     pub async fn prewrite(
         &self,
         request: &PrewriteRequest,
@@ -218,8 +221,8 @@ impl Replica {
         if let Some(first) = keys.first() {
             self.state().load.note(first);
         }
-        let async_writes = matches!(request.by, DecidedBy::AllIntents { .. });
-        let timestamps = async_writes.then_some(timestamps);
+        let is_async = matches!(request.by, DecidedBy::AllIntents { .. });
+        let timestamps = is_async.then_some(timestamps);
         let evaluate = |reading| self.evaluate_prewrite(request, reading);
         self.under_latches_at(&keys, timestamps, evaluate).await
     }
@@ -233,14 +236,14 @@ impl Replica {
         let writes = &request.writes;
         self.holds_all(writes.keys().next(), writes.keys().next_back())?;
         self.check_not_fenced(request)?;
-        let mut from = Timestamp::ZERO;
+        let mut min_commit = Timestamp::ZERO;
         let mut intents = Vec::with_capacity(request.writes.len());
         let last = writes.last_key_value().map_or(&[][..], |(key, _)| key);
         let mut versions = Lookup::new(&*state.engine, Space::Kv, writes.len(), last);
         for (key, write) in request.writes.iter() {
             if let Some(intent) = state.intents.get(key, start)? {
-                if let Mark::Async { from: then, .. } = intent.mark {
-                    from = from.max(then);
+                if let Mark::Async { from, .. } = intent.mark {
+                    min_commit = min_commit.max(from);
                 }
                 continue;
             }
@@ -259,7 +262,7 @@ impl Replica {
             intents.push((key.clone(), write.value.clone()));
         }
         if intents.is_empty() {
-            return Ok(Evaluated::Done(Prewritten::Written(from)));
+            return Ok(Evaluated::Done(Prewritten::Written(min_commit)));
         }
         if let DecidedBy::AllIntents { catalog_at, .. } = &request.by
             && catalog_at.is_some_and(|at| !reading.catalog_unchanged_since(at))
@@ -272,7 +275,7 @@ impl Replica {
             intents,
             mark: request.mark(reading.at),
         };
-        let reply = Prewritten::Written(from.max(reading.at));
+        let reply = Prewritten::Written(min_commit.max(reading.at));
         // Readers above the start timestamp must see the intents.
         Ok(Evaluated::Replicate(Body::Prewrite(prewrite), start, reply))
     }
@@ -314,7 +317,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Fails unless the range holds the keys from `first` to `last`.
+    /// Fails with [`Refusal::Moved`] unless the range serves `first` and `last`, and so all keys between
+    /// them. `None` is not checked.
     pub(super) fn holds_all(
         &self,
         first: Option<&Bytes>,
@@ -447,26 +451,26 @@ impl Replica {
         span: &Span,
         entries: usize,
     ) -> Result<Option<Bytes>, Refusal> {
-        let mut left = entries;
+        let mut entries_left = entries;
         // Resume after the last resolved key: restarting would rescan the engine's tombstones each time.
         let mut from = span.start.clone();
         loop {
             if self.leadership().is_none() {
                 self.await_leadership().await?;
             }
-            let Some(mut here) = self.state().descriptor().span.intersection(span) else {
+            let Some(mut unresolved) = self.state().descriptor().span.intersection(span) else {
                 return Err(Refusal::Moved);
             };
-            here.start = here.start.max(from.clone());
+            unresolved.start = unresolved.start.max(from.clone());
             if !self.state().latches.is_empty() {
-                let in_progress = ReadSpan::Range(here.clone());
+                let in_progress = ReadSpan::Range(unresolved.clone());
                 self.wait_for_commits(&in_progress, Timestamp::MAX).await?;
             }
             let leads = self.leadership().is_some();
             let keys = self
                 .state()
                 .intents
-                .keys_of_txn(start, &here, RESOLVED_MAX)?;
+                .keys_of_txn(start, &unresolved, RESOLVED_MAX)?;
             let Some(first) = keys.first() else {
                 let holds = self.state().holds(&ReadSpan::Range(span.clone()));
                 match (leads, holds) {
@@ -475,10 +479,10 @@ impl Replica {
                     (false, _) => continue,
                 }
             };
-            if left == 0 {
+            if entries_left == 0 {
                 return Ok(Some(first.clone()));
             }
-            left -= 1;
+            entries_left -= 1;
             let keys: Arc<[Bytes]> = keys.into();
             let evaluate = || self.evaluate_resolve(primary, start, outcome, &keys);
             if let Some(last) = self.under_latches(&keys, evaluate).await? {
@@ -497,7 +501,7 @@ impl Replica {
     ) -> Result<Evaluated<Option<Bytes>>, Refusal> {
         // After a merge, only the surviving range may write these rows.
         self.holds_all(keys.first(), keys.last())?;
-        let (mut writes, mut removed, mut from) = (Vec::new(), Vec::new(), Timestamp::MAX);
+        let (mut writes, mut removed, mut visible_at) = (Vec::new(), Vec::new(), Timestamp::MAX);
         let mut last = keys.last().cloned();
         match outcome {
             Outcome::Committed(commit) => {
@@ -505,7 +509,7 @@ impl Replica {
                 if let Some(written) = writes.last() {
                     last = Some(written.key.clone());
                 }
-                from = commit;
+                visible_at = commit;
             }
             Outcome::RolledBack => {
                 for key in keys {
@@ -525,6 +529,6 @@ impl Replica {
             writes,
             removed,
         };
-        Ok(Evaluated::Replicate(Body::Resolve(resolve), from, last))
+        Ok(Evaluated::Replicate(Body::Resolve(resolve), visible_at, last))
     }
 }

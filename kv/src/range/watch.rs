@@ -33,6 +33,7 @@ pub(crate) struct Watches {
     by_start: RwLock<BTreeMap<Bytes, Entry>>,
 }
 
+/// A watch in the index: the end of its span, and the writes that it has recorded.
 #[derive(Debug)]
 struct Entry {
     end: Bytes,
@@ -129,7 +130,8 @@ impl Watches {
 
     /// Notes that `keys` were written at `commit`.
     pub(crate) fn note<'a>(&self, commit: Timestamp, keys: impl Iterator<Item = &'a Bytes>) {
-        // Under the lock: a watch that begins later scans a store that has these rows.
+        // A watch that begins after this lock is released misses the commit, but its scan finds the rows,
+        // which are already in the store.
         let by_start = self.by_start.read();
         if by_start.is_empty() {
             return;
@@ -198,8 +200,8 @@ impl Watch {
         Arc::ptr_eq(&self.watches, watches)
     }
 
-    /// The keys of `within` written by commits at or below `at`, in order; `None` when that is not
-    /// known. The caller has waited for those commits.
+    /// The recorded keys of `within` written by commits at or below `at`, in order. The caller has waited for
+    /// those commits. `None` if the watch is invalid, does not cover `within`, or was scanned above `at`.
     pub(crate) fn written_until(&self, within: &Span, at: Timestamp) -> Option<Vec<Bytes>> {
         let written = self.written.lock();
         let inside = self.span.start <= within.start && within.end <= self.span.end;

@@ -28,7 +28,7 @@ impl Evaluate for SplitRange {
     }
 }
 
-/// Freezes the range for a merge.
+/// Stops the range from serving reads and writes, so that it can be merged into its left neighbour.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Freeze(pub(crate) Frozen);
 
@@ -55,7 +55,7 @@ impl Evaluate for DecideMerge {
 /// Unfreezes the range after an aborted merge.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Unfreeze {
-    /// The generation at which it was frozen.
+    /// The generation of its descriptor while frozen. At any other generation the request does nothing.
     pub(crate) generation: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Requests that commit a transaction or determine its outcome.
+//! Requests that commit a transaction, keep it alive, determine its outcome, and clean up its intents and
+//! record.
 //!
 //! A transaction is identified by its `start` timestamp. The range of its `primary` key holds its record.
 
@@ -76,6 +77,7 @@ impl Evaluate for Decide {
 pub struct PushTxn {
     pub(crate) primary: Bytes,
     pub(crate) start: Timestamp,
+    /// The condition under which it is rolled back.
     pub(crate) push: Push,
 }
 
@@ -90,7 +92,8 @@ impl Evaluate for PushTxn {
     }
 }
 
-/// Looks for the intent of an async commit on one key, and blocks it if it is missing.
+/// Looks for the intent of an async commit on one key. If it is missing, prevents it from being written
+/// later, so that the transaction cannot commit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ProbeKey {
     pub(crate) key: Bytes,

@@ -1,4 +1,5 @@
-//! Requests to a range's table of row locks.
+//! Requests to a range's table of row locks, including prefetches, which read and lock rows in one round
+//! trip. Each `txn` is the start timestamp that identifies a transaction.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ impl Evaluate for ReleaseLocks {
     }
 }
 
-/// Lists the transactions that block a lock request.
+/// Lists the transactions for which `txn` waits in the lock queue of `key`, for deadlock detection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListBlockers {
     pub(crate) txn: Timestamp,

@@ -1,4 +1,5 @@
-//! The wire form of range requests and their replies. New variants go last: they are encoded by position.
+//! The wire form of range requests and their replies, and the trait [`Evaluate`] that executes a request. New
+//! variants go last: they are encoded by position.
 
 use bytes::Bytes;
 use pontoon_raft::LogPosition;
@@ -79,10 +80,13 @@ pub enum Response {
     Timestamps(Vec<Option<Timestamp>>),
     Committed(Timestamp),
     Prewritten(Prewritten),
+    /// Whether the transaction committed or was rolled back.
     Ending(Outcome),
     Status(Status),
     Probe(Probe),
+    /// A closed timestamp, and the log entry that a follower must apply before it serves reads up to it.
     Closed((Timestamp, Option<LogPosition>)),
+    /// The key at which intent resolution resumes; `None` if no intents remain.
     Resolved(Option<Bytes>),
     Done(()),
     Frozen(FrozenRange),
@@ -158,7 +162,7 @@ impl Request {
         }
     }
 
-    /// How many of the range's counted requests are attributed to the node that sent this one.
+    /// The weight of this request in the range's statistics of which node sends it the most reads and writes.
     pub(crate) fn load(&self) -> u64 {
         match self {
             Self::Get(_) | Self::GetMany(_) | Self::ScanPage(_) => 1,

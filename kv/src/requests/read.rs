@@ -24,7 +24,7 @@ impl Evaluate for Get {
     }
 }
 
-/// Reads a prefix of `keys`.
+/// Reads `keys` in order. The reply may cover only the first ones: it ends before a key whose read fails.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GetMany {
     pub(crate) keys: Vec<Bytes>,
@@ -91,7 +91,7 @@ impl Evaluate for ScanPage {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Validate {
     pub(crate) reads: Vec<ReadEntry>,
-    /// The transaction, whose own intents are ignored.
+    /// The start timestamp of the validating transaction, whose own intents are ignored.
     pub(crate) own: Timestamp,
     /// Commits at or below it are waited for.
     pub(crate) upto: Timestamp,
@@ -109,7 +109,8 @@ impl Evaluate for Validate {
     }
 }
 
-/// Reads the last commit timestamps of a prefix of `keys`.
+/// Reads the last commit timestamp of each key, `None` if it has no version. The reply ends before a key
+/// whose read fails.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LastWritten {
     pub(crate) keys: Vec<Bytes>,

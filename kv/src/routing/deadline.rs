@@ -23,7 +23,7 @@ impl Deadline {
         }
     }
 
-    /// Records that an attempt that `began` then has failed, and returns the time at which retries end.
+    /// Records the failure of an attempt that started at `began`, and returns the time at which retries end.
     pub(super) fn after_failure(&self, began: Duration) -> Duration {
         *self.ends_at.lock().get_or_insert(began + self.timeout)
     }
@@ -37,8 +37,8 @@ impl Deadline {
         self.ends_at.lock().map_or(self.timeout, left)
     }
 
-    /// Stops the clock after progress. A wait for another transaction counts as progress: `lock_timeout` and
-    /// `statement_timeout` bound that.
+    /// Clears the deadline after progress, so that the next failure starts a full timeout. A wait for another
+    /// transaction counts as progress: `lock_timeout` and `statement_timeout` bound that.
     pub(crate) fn reset(&self) {
         *self.ends_at.lock() = None;
     }

@@ -1,5 +1,6 @@
 //! Routes reads, validation and single-range commits. They call the local replica directly if it leads or can
-//! serve a follower read; otherwise they are sent to the leader.
+//! serve a follower read; otherwise they are sent to the leader. Also sums the storage size of a span over
+//! its ranges.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -140,8 +141,8 @@ impl Router {
         ))
     }
 
-    /// Checks that `reads`, all in one range, are unchanged up to `upto`. Ignores the intents of transaction
-    /// `own`.
+    /// Waits for the commits up to `upto`, then checks that `reads`, all in one range, were not written since
+    /// they were read. Ignores the intents of the transaction that started at `own`.
     pub(crate) async fn validate_in(
         &self,
         route: &Route,
@@ -224,21 +225,21 @@ impl Router {
     }
 
     /// The storage size of a span on the leaders of its ranges.
-    pub async fn stored_bytes(&self, mut left: Span) -> Result<StoredBytes, Error> {
+    pub async fn stored_bytes(&self, mut remaining: Span) -> Result<StoredBytes, Error> {
         let mut sum = StoredBytes::default();
-        while left.start < left.end {
+        while remaining.start < remaining.end {
             let deadline = &self.deadline();
-            let first = || async {
-                let (route, part) = self.route_part(&left, false)?;
+            let measure_first_part = || async {
+                let (route, part) = self.route_part(&remaining, false)?;
                 let end = part.end.clone();
                 Ok((self.send(&route, MeasureSpan(part), deadline).await?, end))
             };
             let (bytes, end) = self
-                .while_ranges_move(deadline, first)
+                .while_ranges_move(deadline, measure_first_part)
                 .await
                 .map_err(into_error)?;
             sum += bytes;
-            left.start = end;
+            remaining.start = end;
         }
         Ok(sum)
     }

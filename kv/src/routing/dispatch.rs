@@ -13,9 +13,10 @@ use crate::requests::{Leader, RangeRequest, Request, Response};
 use crate::routing::range_cache::RemoteRange;
 use crate::routing::{Deadline, Route, Router};
 
-/// Time without a known leader after which a range's address is looked up again.
+/// Time without a known leader after which a range's bounds and members are looked up again; also the timeout
+/// of that lookup.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(300);
-/// Timeout of a range lookup.
+/// Timeout of the range lookup in [`Router::wait_for_ranges`].
 const LOOK_UP_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// How often a pending request checks that its target still leads.
@@ -58,7 +59,8 @@ impl Router {
         Deadline::new(Duration::from_millis(self.config.request_timeout_ms.max(1)))
     }
 
-    /// The local replica of a range if it leads, once it may serve.
+    /// The local replica of a range if it is presumed to lead, after waiting until its leadership is
+    /// confirmed. `None` if there is no such replica.
     pub(super) async fn local_leader<'a>(
         &self,
         route: &'a Route,
@@ -193,7 +195,8 @@ impl Router {
         }
     }
 
-    /// Checks, at most once per interval, whether the range of a leaderless local replica has moved.
+    /// Whether the keys of a leaderless local replica are now routed to other nodes. False without a check
+    /// before `look_up_at`, which each check advances.
     async fn has_moved_away(&self, route: &Route, look_up_at: &mut Duration) -> bool {
         let Route::Local(replica) = route else {
             return false;

@@ -36,7 +36,7 @@ async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() 
         members: Vec::new(),
         position: None,
     };
-    // An address that is not newer changes nothing.
+    // An address (a range's descriptor and members) is ignored unless it is newer than the local replica.
     node.router.learn_address(address(right.generation));
     assert!(routes_locally(&left_key) && routes_locally(&right_key));
     node.router.learn_address(address(right.generation + 1));

@@ -1,5 +1,6 @@
 //! Intent resolution: for intents that block a request, that belong to finished transactions, or
-//! that are abandoned.
+//! that are abandoned. Also recording a commit, recovering an async commit, and validating a read set across
+//! ranges.
 //!
 //! A transaction is identified by its `start` timestamp; the range of its `primary` key holds its record.
 //! [`Status::Open`] means that a large transaction is still writing intents and has no commit timestamp yet.
@@ -22,7 +23,7 @@ use crate::routing::{Deadline, Router};
 use crate::timestamp::Timestamp;
 
 /// The maximum backoff between status checks of a blocking intent's transaction.
-const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(50);
 /// The initial backoff; most intents are about to be resolved.
 const RETRY_BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// The maximum number of log entries that one resolve request proposes.
@@ -77,7 +78,7 @@ impl Router {
                 }
                 None => self.runtime.sleep(backoff).await,
             }
-            backoff = (backoff * 2).min(RETRY_BACKOFF);
+            backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
         }
     }
 
@@ -105,9 +106,9 @@ impl Router {
             .push(primary, *start, push)
             .await
             .map_err(unambiguous)?;
-        let ending = match status.for_found_intent() {
-            // Invariant: the transaction takes its commit timestamp after this response, and `upto`
-            // was issued before the request.
+        let resolve_as = match status.for_found_intent() {
+            // An open transaction commits above `upto`: it takes its commit timestamp after this response,
+            // and `upto` was issued before the push.
             Status::Open if only_reads => None,
             Status::Ended(Outcome::Committed(at)) if policy.upto < at => None,
             Status::Ended(ending) => Some(ending),
@@ -115,7 +116,7 @@ impl Router {
                 return Ok(false);
             }
         };
-        let Some(ending) = ending else {
+        let Some(ending) = resolve_as else {
             let (start, at) = (*start, policy.upto);
             let raised = self.send_to_key(key, RaiseMinCommit { start, at }).await;
             return raised.map(|()| true).map_err(unambiguous);
@@ -305,8 +306,9 @@ impl Router {
         }
     }
 
-    /// Validates the read set of transaction `own`, range by range: no key that it read may have
-    /// been written since, up to `upto`. With `force`, younger transactions that block it are aborted.
+    /// Validates the read set of the transaction that started at `own`, range by range, after waiting for the
+    /// commits up to `upto`: no key that it read may have been written since. With `force`, younger
+    /// transactions that block it are aborted.
     ///
     /// Invariant: every part of every read is checked in the range that holds it.
     pub(crate) async fn validate(
@@ -346,7 +348,7 @@ impl Router {
     }
 
     /// Cleans up after a transaction: aborts it if it is undecided, resolves its intents in `spans`
-    /// and, if it committed, deletes its record.
+    /// and, if it committed, deletes its record. `ending` is its outcome, if the caller knows it.
     pub(crate) async fn clean_up(
         &self,
         primary: &Bytes,
@@ -440,7 +442,7 @@ impl Router {
 }
 
 /// The monotonic time and cluster timestamp of recent sweeps. Timestamps alone cannot measure age:
-/// they stall while the coordinator's clock is behind its predecessor's.
+/// they stall while the wall clock of the node that issues them is behind that of the previous issuer.
 #[derive(Debug, Default)]
 pub(crate) struct SweepTimes(VecDeque<(Duration, Timestamp)>);
 
