@@ -1,13 +1,16 @@
-//! The thread pool for long statements, separate from the threads for Raft, leases and inter-node traffic.
+//! The thread pool for *long* statements: those expected or found to compute long enough to delay the other
+//! sessions of their thread. Plan fragments run here too. It is separate from the threads for Raft, leases
+//! and inter-node traffic.
 //!
 //! [`LongThreads`] gives each runnable task a dedicated thread, and the operating system schedules them as it
 //! does PostgreSQL's backends. A task that never yields, such as a join without matches, therefore blocks no
 //! other task. A waiting task holds no thread. On Linux these threads have a lower priority than the rest of
 //! the process; other systems have per-process priorities only.
 //!
-//! One extra thread, which runs no statements, drives the timers, sockets and tasks created on the pool, so
-//! they progress under any load. It is a current-thread runtime, on which DataFusion spawns no tasks and does
-//! all work in the polling thread. Query execution therefore stays on the pool.
+//! The pool is the blocking pool of a current-thread Tokio runtime. That runtime's own thread runs no
+//! statements: it drives the timers, sockets and `tokio::spawn` tasks that statements create, so they
+//! progress under any load. DataFusion spawns no tasks on such a runtime and does all work in the thread that
+//! polls it, so query execution stays on the pool.
 
 use std::future::Future;
 use std::io;
@@ -21,7 +24,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 /// Maximum number of concurrently running tasks; others queue until a thread is free.
-const COMPUTING_MAX: usize = 1_024;
+const RUNNING_TASKS_MAX: usize = 1_024;
 /// Stack size of a thread that runs statements. Statement trees are cloned, evaluated and dropped
 /// recursively, and may be as deep as [`crate::parse::depth`] allows. Only touched pages take memory.
 pub const STACK_BYTES: usize = 32 << 20;
@@ -47,7 +50,7 @@ impl LongThreads {
             .enable_all()
             .thread_name("pontoon-long")
             .thread_stack_size(STACK_BYTES)
-            .max_blocking_threads(COMPUTING_MAX)
+            .max_blocking_threads(RUNNING_TASKS_MAX)
             .on_thread_start(lower_priority)
             .build()?;
         let handle = runtime.handle().clone();
@@ -78,7 +81,7 @@ impl LongThreads {
 
 /// The task waits.
 const IDLE: u8 = 0;
-/// A thread polls it.
+/// A thread is polling the task.
 const POLLED: u8 = 1;
 /// The task needs a poll, by a new thread or by the one currently polling it.
 const WOKEN: u8 = 2;
@@ -86,7 +89,8 @@ const WOKEN: u8 = 2;
 struct Task {
     /// `None` while it is polled, and when it has ended.
     future: Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>,
-    /// Invariant: of all wakers only the one that finds [`IDLE`] starts a thread.
+    /// [`IDLE`], [`POLLED`] or [`WOKEN`]. Invariant: of all wakers only the one that finds [`IDLE`] starts a
+    /// thread.
     stage: AtomicU8,
     runtime: Handle,
 }
@@ -107,7 +111,7 @@ impl Task {
         let waker = Waker::from(Arc::clone(&self));
         let mut cx = Context::from_waker(&waker);
         loop {
-            // Acquires what the wakers have written before.
+            // A swap, not a store: its acquiring read makes the writes that preceded a wake visible.
             self.stage.swap(POLLED, Ordering::AcqRel);
             let Some(mut future) = self.future.lock().take() else {
                 return;
@@ -126,8 +130,9 @@ impl Task {
     }
 }
 
-/// Returns a callback that lowers its thread's priority below that of this function's caller. The value is
-/// absolute, because a new thread inherits the priority of its creator, which may be a pool thread.
+/// Returns a callback that lowers its thread's priority below that of this function's caller. It sets an
+/// absolute value: a new thread inherits the priority of its creator, which may be a pool thread, so
+/// increments would add up.
 #[cfg(target_os = "linux")]
 fn lowered_priority() -> impl Fn() + Send + Sync + 'static {
     use rustix::process::{getpriority_process, setpriority_process};

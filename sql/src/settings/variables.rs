@@ -32,7 +32,7 @@ pub enum Kind {
     },
     /// One of these words.
     Enum(&'static [&'static str]),
-    /// Any text that the check of the variable accepts.
+    /// Any text, unless `check_meaning` has a rule for the variable.
     Text,
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn option_flag(name: &str, value: Option<&str>) -> Result<bool, SqlEr
     })
 }
 
-/// A unit's family (time or bytes) and its size in milliseconds or bytes.
+/// A unit's family (`'t'` for time, `'b'` for bytes) and its size in milliseconds or bytes.
 fn unit_size(unit: &str) -> Option<(char, f64)> {
     Some(match unit {
         "us" => ('t', 0.001),
@@ -263,7 +263,8 @@ pub(crate) fn canonicalize(variable: &Variable, value: &str) -> Result<String, S
     check_meaning(variable, canonical)
 }
 
-/// Rejects unsupported values and canonicalizes the others.
+/// Applies the rules of individual variables to a value of the right type: rejects invalid and unsupported
+/// values, and canonicalizes the others.
 fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError> {
     let only = |accepted: &[&str]| {
         if accepted.contains(&value.as_str()) {
@@ -436,7 +437,7 @@ pub(crate) fn quote_name(name: &str) -> String {
     }
 }
 
-/// The values of SET as one text; `None` resets.
+/// The values of `SET name` as one text; `None` means that the variable is reset. `name` is in lower case.
 pub(crate) fn join_set_values(name: &str, values: &[SetValue]) -> Result<Option<String>, SqlError> {
     let list = matches!(name, "search_path" | "datestyle" | "temp_tablespaces");
     match values {

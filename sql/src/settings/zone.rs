@@ -2,7 +2,8 @@
 
 use crate::types::datetime::Zone;
 
-/// Parses a time zone: hours east of UTC, or a name that [`Zone::from_full_name`] accepts.
+/// Parses a time zone: hours east of UTC, up to a week (168), or a name that [`Zone::from_full_name`]
+/// accepts.
 #[expect(clippy::cast_possible_truncation, reason = "the hours are bounded")]
 pub(crate) fn parse(text: &str) -> Option<Zone> {
     let text = text.trim();
@@ -18,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Option<Zone> {
 /// The zone as SHOW prints it.
 pub(crate) fn spell(zone: &Zone) -> String {
     match zone {
-        // A numeric offset is shown as an offset, even when zero.
+        // A numeric offset is shown in POSIX form, even when zero: `<name>`, then the hours west of UTC.
         Zone::Fixed(0) => "<+00>-00".to_owned(),
         zone => zone.name(),
     }

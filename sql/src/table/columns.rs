@@ -15,7 +15,8 @@ use crate::types::{Datum, Representation};
 use super::layout::{Field, Layout, RowView};
 use super::stored::damaged;
 
-/// Decodes the columns at `positions` of the table's descriptor from encoded rows.
+/// Decodes the columns at `positions` of the table's descriptor from encoded rows. The hidden row id, the
+/// generated key of a table created without a primary key, is the only column without a slot in `layout`.
 pub fn decode(
     layout: &Layout,
     rows: &[RowView<'_>],
@@ -39,12 +40,12 @@ fn decode_column(
             .collect::<Result<Vec<_>, _>>()?;
         return Ok(Arc::new(arrow::array::Int64Array::from(ids)));
     };
-    let stored = layout.slot(position).ok_or_else(damaged)?.representation;
+    let representation = layout.slot(position).ok_or_else(damaged)?.representation;
     let mut missing_bytes = Vec::new();
     let missing = match layout.missing(slot) {
         None | Some(Datum::Null) => None,
         Some(value) => {
-            stored.append(value, &mut missing_bytes)?;
+            representation.append(value, &mut missing_bytes)?;
             Some(missing_bytes.as_slice())
         }
     };
@@ -54,7 +55,7 @@ fn decode_column(
         slot,
         missing,
     };
-    match stored {
+    match representation {
         Representation::Bool => {
             let mut b = BooleanBuilder::with_capacity(rows.len());
             source.each(|v| {
@@ -75,7 +76,7 @@ fn decode_column(
             source.primitive::<TimestampMicrosecondType, 8>(i64::from_le_bytes)
         }
         Representation::Interval | Representation::Uuid | Representation::TimeTz => {
-            let width = if stored == Representation::TimeTz {
+            let width = if representation == Representation::TimeTz {
                 12
             } else {
                 16
@@ -115,12 +116,14 @@ fn text(bytes: &[u8]) -> Result<&str, SqlError> {
 struct Source<'a> {
     layout: &'a Layout,
     rows: &'a [RowView<'a>],
+    /// The column's index within an encoded row: its attnum minus 1.
     slot: usize,
     /// The encoded value for rows that are older than the column; `None` is NULL.
     missing: Option<&'a [u8]>,
 }
 
 impl Source<'_> {
+    /// Calls `take` with the column's bytes in each row; `None` is NULL.
     fn each(
         &self,
         mut take: impl FnMut(Option<&[u8]>) -> Result<(), SqlError>,

@@ -1,4 +1,5 @@
-//! Pins the bytes of a value of each type in `sql/encodings.txt`: in a row, in keys, in an array and between nodes.
+//! Compares the encodings of a value of each type with the golden file `sql/encodings.txt`: in a row, in
+//! keys, in an array and in messages between nodes.
 
 #[path = "../../../sqllogictest/tests/source/golden.rs"]
 mod golden;
@@ -11,6 +12,8 @@ use crate::types::registry::registry;
 use crate::types::testing::FixedContext;
 use crate::types::{ArrayValue, Datum, Oid, PgType, reference};
 
+/// A type name and a value as text. "enum" stands for a user-defined enum; its value is given as stored
+/// bytes.
 const VALUES: &[(&str, &str)] = &[
     ("bool", "t"),
     ("int2", "-2"),

@@ -1,9 +1,10 @@
 //! Key encoding for rows and index entries.
 //!
-//! A row key is the prefix of index 1 followed by the sort keys of the storage key's columns, which are never
+//! The rows of a table are stored as its index 1, the *primary storage*. A row key is the prefix of that
+//! index followed by the sort keys (order-preserving encodings) of the storage key's columns, which are never
 //! NULL. An index key is the index prefix followed, per column, by a NULL-ordering marker and the sort key
 //! (inverted for DESC). In a non-deferrable unique index, a key that must be unique ends there; any other key
-//! has the row key appended. The value of an entry is the row key without its prefix.
+//! has the row key appended, without its prefix. The same bytes are the value of every entry.
 //!
 //! `storage` is the id of a table in keys; TRUNCATE assigns a new one. The *storage key* is the primary key
 //! that orders the rows, or else a hidden row id.
@@ -20,7 +21,8 @@ use crate::types::{Datum, Oid, sort_key};
 
 /// Index id of the primary storage.
 pub const PRIMARY: u32 = 1;
-/// Index id of the conflict markers of foreign keys ([`pontoon_kv::Relationship`]). It holds no values.
+/// Index id of foreign key markers: keys without a value, written so that a transaction that adds a
+/// referencing row conflicts with one that removes the referenced row ([`pontoon_kv::Relationship`]).
 pub const MARKERS: u32 = 0;
 /// Length of a [`prefix`].
 pub const PREFIX_LEN: usize = 9;
@@ -80,7 +82,7 @@ pub fn append_secondary(
 /// The byte that precedes every non-NULL column value in a secondary index key.
 pub(crate) const NOT_NULL_MARKER: u8 = NOT_NULL;
 
-/// The key of a row given by position in the descriptor.
+/// The key of `row`, whose values are in the order of `table.columns`.
 pub fn row_key(table: &TableDesc, row: &[Datum]) -> Result<Key, SqlError> {
     let mut key = prefix(table.storage, PRIMARY);
     for &position in &table.storage_key {
@@ -167,7 +169,8 @@ pub fn omits_row_key(index: &IndexDesc, row: &[Datum]) -> bool {
     !index.deferral.is_deferrable() && must_be_unique(index, row)
 }
 
-/// Whether another row with the same key columns violates the index when that is checked.
+/// Whether the index forbids another row with the same indexed values: it is unique, and none of them is NULL
+/// or it is NULLS NOT DISTINCT.
 pub fn must_be_unique(index: &IndexDesc, row: &[Datum]) -> bool {
     index.is_unique()
         && (index.nulls_not_distinct
@@ -177,7 +180,8 @@ pub fn must_be_unique(index: &IndexDesc, row: &[Datum]) -> bool {
                 .all(|c| row.get(c.column).is_some_and(|v| !v.is_null())))
 }
 
-/// Key columns of a secondary index, without the row's key.
+/// The start of the row's key in a secondary index: the [`prefix`] and the indexed values, without the row
+/// key.
 pub fn index_prefix(
     table: &TableDesc,
     index: &IndexDesc,

@@ -1,4 +1,4 @@
-//! The value of a row: fixed slots first, so that any column is found in constant time.
+//! The encoding of a row as a value in the store. Any column is found in constant time. Sizes are in bytes:
 //!
 //! ```text
 //! flags 1 | slots n 2 | row id 8 (if flagged) | null bitmap (n+7)/8 | fixed slots
@@ -8,6 +8,9 @@
 //! A row has a slot for each attnum from 1 to `n`, dropped columns included (they hold NULL). A row written
 //! under an older schema has fewer slots, and the rest are filled from [`ColumnDesc::missing`]. A column's
 //! type never changes in place. Key columns are also stored in the value, so keys never need decoding.
+//!
+//! A *position* is an index into the columns of the table's descriptor. The *hidden row id*, the generated
+//! key of a table created without a primary key, has a position but no slot.
 //!
 //! [`ColumnDesc::missing`]: crate::catalog::desc::ColumnDesc::missing
 
@@ -31,7 +34,8 @@ const ROW_ID: u8 = 0x20;
 pub struct Slot {
     /// How the value is stored.
     pub representation: Representation,
-    /// Its fixed offset, or its number among the variable columns.
+    /// For a fixed-width type, its byte offset among the fixed slots; else its index among the
+    /// variable-length columns.
     at: usize,
     /// The value in rows that have no such slot.
     missing: Datum,
@@ -42,7 +46,8 @@ pub struct Slot {
 pub struct Layout {
     /// By attnum - 1.
     slots: Vec<Slot>,
-    /// Bytes of the fixed section and number of variable columns of a row with `n` slots.
+    /// At index `n`, for a row with `n` slots: the bytes of its fixed slots, and its number of
+    /// variable-length columns.
     sections: Vec<(usize, usize)>,
     /// For each position in the descriptor its slot; `None` for the hidden row id.
     positions: Vec<Option<usize>>,
@@ -122,7 +127,7 @@ impl Layout {
         self.slots.get((*self.positions.get(position)?)?)
     }
 
-    /// Encodes a row given by position in the descriptor.
+    /// Encodes `row`, whose values are in the order of the descriptor's columns.
     pub fn encode(&self, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
         let (fixed, variable) = self.sections.last().copied().unwrap_or_default();
         let count = self.slots.len();
@@ -295,12 +300,14 @@ pub(super) enum Field<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct RowView<'a> {
     bytes: &'a [u8],
+    /// The number of slots that the row was written with.
     slots: usize,
     /// This and the next three fields are the starts of the sections in `bytes`.
     bitmap: usize,
     fixed: usize,
     offsets: usize,
     data: usize,
+    /// Whether the [`WIDE`] flag is set.
     wide: bool,
 }
 
@@ -311,6 +318,7 @@ impl RowView<'_> {
             .is_none_or(|b| b >> (slot % 8) & 1 == 1)
     }
 
+    /// The end offset, relative to `data`, of the variable-length column with index `variable`.
     fn end(&self, variable: usize) -> Option<usize> {
         if self.wide {
             let from = self.offsets + variable * 4;
@@ -323,7 +331,7 @@ impl RowView<'_> {
         }
     }
 
-    /// The hidden row id.
+    /// The hidden row id: the 8 bytes between the 3-byte header and the bitmap. Fails if the row has none.
     pub fn row_id(&self) -> Result<i64, SqlError> {
         let bytes = self
             .bytes

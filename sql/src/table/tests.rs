@@ -10,7 +10,7 @@ use crate::types::{Datum, Oid, PgType};
 
 use super::{Layout, columns, key};
 
-fn wide() -> TableDesc {
+fn table_of_many_types() -> TableDesc {
     let mut desc = TableDesc::clone(&table());
     let template = desc.columns[0].clone();
     let types = [
@@ -65,7 +65,7 @@ fn value(oid: Oid) -> BoxedStrategy<Datum> {
 }
 
 fn row() -> BoxedStrategy<Vec<Datum>> {
-    wide()
+    table_of_many_types()
         .columns
         .iter()
         .map(|c| value(c.ty.oid))
@@ -83,7 +83,7 @@ proptest! {
 
     #[test]
     fn rows_are_read_as_written(rows in prop::collection::vec(row(), 1..20)) {
-        let desc = wide();
+        let desc = table_of_many_types();
         let layout = Layout::new(&desc, &FixedContext::UTC).expect("layout");
         let bytes: Vec<_> = rows.iter().map(|r| layout.encode(r).expect("encode")).collect();
         let views: Vec<_> = bytes.iter().map(|b| layout.view(b).expect("view")).collect();
@@ -99,37 +99,40 @@ proptest! {
     }
 
     #[test]
-    fn columns_added_later_are_filled(row in row(), cut in 1_usize..10) {
-        let now = wide();
-        let mut before = wide();
-        before.columns.truncate(cut);
-        let mut now_filled = now;
-        now_filled.columns[10].missing = Some("[1]".to_owned());
+    fn columns_added_later_are_filled(row in row(), old_width in 1_usize..10) {
+        let now = table_of_many_types();
+        let mut before = table_of_many_types();
+        before.columns.truncate(old_width);
+        let mut altered = now;
+        altered.columns[10].missing = Some("[1]".to_owned());
         let old = Layout::new(&before, &FixedContext::UTC).expect("layout");
-        let new = Layout::new(&now_filled, &FixedContext::UTC).expect("layout");
-        let bytes = old.encode(&row[..cut]).expect("encode");
+        let new = Layout::new(&altered, &FixedContext::UTC).expect("layout");
+        let bytes = old.encode(&row[..old_width]).expect("encode");
         let read = new.datums(&bytes).expect("datums");
-        prop_assert_eq!(text(&read[..cut]), text(&row[..cut]));
-        prop_assert_eq!(row_text(&read[cut..10]), vec!["-"; 10 - cut].join("|"));
+        prop_assert_eq!(text(&read[..old_width]), text(&row[..old_width]));
+        // `row_text` prints NULL as "-".
+        prop_assert_eq!(row_text(&read[old_width..10]), vec!["-"; 10 - old_width].join("|"));
         prop_assert_eq!(text(&read[10..]), text(&[Datum::Json("[1]".into())]));
     }
 
     #[test]
     fn damaged_rows_never_panic(bytes in any::<Vec<u8>>()) {
-        let layout = Layout::new(&wide(), &FixedContext::UTC).expect("layout");
+        let layout = Layout::new(&table_of_many_types(), &FixedContext::UTC).expect("layout");
         let _ = layout.datums(&bytes);
     }
 
     #[test]
-    fn entries_sort_as_values(a in value(Oid::INT8), b in value(Oid::INT8), desc: bool, first: bool) {
+    fn entries_sort_as_values(
+        a in value(Oid::INT8), b in value(Oid::INT8), descending: bool, nulls_first: bool
+    ) {
         let bytes = |v: &Datum| {
             let mut out = Vec::new();
-            key::append_secondary(v, Oid::INT8, desc, first, &mut out);
+            key::append_secondary(v, Oid::INT8, descending, nulls_first, &mut out);
             out
         };
         let rank = |v: &Datum| match v.as_i64() {
-            None => (if first { 0 } else { 2 }, 0),
-            Some(n) => (1, if desc { -i128::from(n) } else { i128::from(n) }),
+            None => (if nulls_first { 0 } else { 2 }, 0),
+            Some(n) => (1, if descending { -i128::from(n) } else { i128::from(n) }),
         };
         prop_assert_eq!(bytes(&a).cmp(&bytes(&b)), rank(&a).cmp(&rank(&b)));
     }
@@ -137,7 +140,7 @@ proptest! {
 
 #[test]
 fn long_rows_take_wide_offsets() {
-    let desc = wide();
+    let desc = table_of_many_types();
     let layout = Layout::new(&desc, &FixedContext::UTC).expect("layout");
     let mut row = vec![Datum::Null; desc.columns.len()];
     row[2] = Datum::text("x".repeat(70_000));

@@ -1,6 +1,7 @@
 //! Requests from the advisory lock functions to their session.
 
-/// The key of an advisory lock, as pg_locks shows it.
+/// The key of an advisory lock, as pg_locks shows it. The SQL functions take it as one int8 or as two int4
+/// numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AdvisoryLock {
     /// `classid`: the first of two numbers, or the upper half of one.

@@ -1,4 +1,5 @@
-//! Array values: element type, dimensions with lower bounds, elements in row-major order.
+//! Array values (element type, dimensions with lower bounds, elements in row-major order) and their size
+//! limits. Also the self-describing byte encoding of arrays, records and the values in them.
 
 use super::datum::Datum;
 use super::oid::Oid;
@@ -8,9 +9,9 @@ use super::registry::registry;
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit;
 
-/// Bytes of the elements of an array, or of the fields of a row value.
+/// Maximum bytes of the elements of an array, or of the fields of a row value.
 const ITEMS_BYTES_MAX: usize = 1 << 30;
-/// Maximum number of elements in an array that a function fills.
+/// Maximum number of elements in the result of `array_fill`.
 pub(super) const FILLED_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64;
 
 /// Checks the total size of the items of a new array or record. Items may share one large value in memory,
@@ -43,7 +44,7 @@ pub(crate) fn check_dimensions(count: usize) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// Refuses a dimension, a length and a lower bound, whose end does not fit 32 bits.
+/// Refuses a dimension whose end does not fit 32 bits. Each of `dims` is a length and a lower bound.
 pub(super) fn check_bounds(dims: &[(i32, i32)]) -> Result<(), SqlError> {
     for (length, lower) in dims {
         if lower.checked_add(*length).is_none() {
@@ -135,8 +136,8 @@ impl ArrayValue {
         Self::stacked(element, &values)
     }
 
-    /// The element type, given the array type `ty`. A function that builds an all-NULL array cannot infer it
-    /// from the elements.
+    /// The element type of the array type `ty`, or else `self.element`. `ty` takes precedence because a
+    /// function that builds an all-NULL array cannot infer `element` from the values.
     pub(super) fn element_type(&self, ty: Oid) -> Oid {
         registry().element_of(ty).unwrap_or(self.element)
     }
@@ -162,7 +163,7 @@ fn dims_of(value: &Datum) -> &[(i32, i32)] {
     }
 }
 
-/// How deep records and arrays may nest in the byte form.
+/// Maximum recursion depth of decoding. Each nested record or array adds two.
 const DEPTH_MAX: usize = 64;
 
 fn write_array(array: &ArrayValue, out: &mut Vec<u8>) {
@@ -266,7 +267,7 @@ pub fn write_datum(value: &Datum, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends the fields of a record.
+/// Appends the fields of a record. Its column names, if it has any, come first as one extra field.
 pub fn write_record(record: &RecordValue, out: &mut Vec<u8>) {
     let names = record.names_field();
     let count = record.len() + usize::from(names.is_some());
@@ -295,7 +296,8 @@ fn read_fields(from: &mut &[u8], depth: usize) -> Option<Datum> {
     Some(Datum::record(fields))
 }
 
-/// Decodes the output of [`write_datum`]; `None` if it is malformed.
+/// Decodes the output of [`write_datum`]; `None` if it is malformed or nested too deeply. `depth` is the
+/// recursion depth so far.
 pub fn read_datum(from: &mut &[u8], depth: usize) -> Option<Datum> {
     if depth > DEPTH_MAX {
         return None;

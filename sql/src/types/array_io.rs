@@ -1,4 +1,4 @@
-//! Text forms of arrays, vectors and records.
+//! Text input and output of arrays, int2vector and oidvector, and text output of records.
 
 use std::sync::Arc;
 
@@ -24,16 +24,18 @@ fn malformed(text: &str, detail: &str) -> SqlError {
 
 struct Parser<'a> {
     text: &'a str,
+    /// Byte offset of the next character in `text`.
     at: usize,
     element: PgType,
     cx: &'a dyn EvalContext,
     items: Vec<Datum>,
     steps: InterruptCounter,
+    /// Checks the memory limit as `items` grows.
     growth: GrowthCheck,
     /// The length of each dimension, known once its first pair of braces closes.
     lengths: Vec<Option<i32>>,
-    /// Nesting depth of the elements.
-    leaf: Option<usize>,
+    /// Nesting depth of the elements; `None` before the first one.
+    element_depth: Option<usize>,
 }
 
 /// Input of an array type.
@@ -53,7 +55,7 @@ pub(super) fn parse(
         steps: InterruptCounter::default(),
         growth: GrowthCheck::default(),
         lengths: Vec::new(),
-        leaf: None,
+        element_depth: None,
     };
     let declared_bounds = parser.bounds()?;
     parser.space();
@@ -87,7 +89,8 @@ pub(super) fn parse(
     })))
 }
 
-/// Gives each dimension, a length and a lower bound, the bounds that `text` declares for it.
+/// Copies the lower bounds from `bounds` (lower, upper) into `dims` (length, lower). Fails, quoting `text`,
+/// if the lengths disagree.
 fn apply_bounds(
     bounds: &[(i32, i32)],
     dims: &mut [(i32, i32)],
@@ -119,7 +122,7 @@ impl Parser<'_> {
         }
     }
 
-    /// "[1:2][0:3]=" before the braces.
+    /// Parses an optional "[1:2][0:3]=" before the braces into pairs of lower and upper bound.
     fn bounds(&mut self) -> Result<Vec<(i32, i32)>, SqlError> {
         let mut out = Vec::new();
         loop {
@@ -192,7 +195,7 @@ impl Parser<'_> {
         loop {
             self.space();
             if self.peek() == Some(b'{') {
-                if self.leaf.is_some_and(|leaf| leaf <= depth) {
+                if self.element_depth.is_some_and(|element_depth| element_depth <= depth) {
                     return Err(self.ragged());
                 }
                 self.level(depth + 1)?;
@@ -200,7 +203,7 @@ impl Parser<'_> {
                 if self.lengths.len() > depth + 1 {
                     return Err(self.ragged());
                 }
-                self.leaf = Some(depth);
+                self.element_depth = Some(depth);
                 self.item()?;
             }
             count += 1;
@@ -224,6 +227,7 @@ impl Parser<'_> {
         )
     }
 
+    /// Records that a pair of braces at `depth` held `count` items; all pairs at one depth must agree.
     fn close(&mut self, depth: usize, count: i32) -> Result<(), SqlError> {
         match self.lengths.get_mut(depth) {
             Some(known @ None) => *known = Some(count),
@@ -414,7 +418,8 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
                 .bytes()
                 .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
         if needs_quotes {
-            // Each level of nesting doubles the quotes.
+            // Quotes double with each level of nested records, so the text can grow exponentially. Reserves
+            // two copies of twice its length.
             let _reservation = memory_limit::reserve(text.len() * 4).map_err(interrupt::unwind);
             let mut escaped = String::with_capacity(text.len());
             let escape = |c| Some(c).filter(|c| matches!(c, '\\' | '"'));

@@ -16,7 +16,7 @@ pub enum BackendState {
     Sleeping,
     /// It waits for its client within a transaction block.
     IdleInTransaction,
-    /// The same after an error.
+    /// It waits for its client within a transaction block that an error has aborted.
     IdleInFailedTransaction,
 }
 
@@ -48,7 +48,7 @@ pub struct Activity {
     pub state_changed: i64,
     /// A prefix of the current or most recent query.
     pub query: String,
-    /// When that began.
+    /// When `query` began.
     pub query_started: Option<i64>,
     /// When the open transaction began.
     pub transaction_started: Option<i64>,

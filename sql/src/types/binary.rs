@@ -48,7 +48,7 @@ fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     Ok(text)
 }
 
-/// `22021`: invalid UTF-8.
+/// `22021`: invalid UTF-8 at offset `at` of `bytes`.
 pub fn invalid_utf8(bytes: &[u8], at: usize) -> SqlError {
     let shown: Vec<String> = bytes
         .get(at..)
@@ -66,7 +66,7 @@ pub fn invalid_utf8(bytes: &[u8], at: usize) -> SqlError {
     )
 }
 
-/// Reads a value in binary form.
+/// Reads a value in binary form. The offset of a timetz counts west of UTC on the wire, and east in a datum.
 pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     let since_1970 = |v: i64| {
         if v == INFINITY || v == NEG_INFINITY {
@@ -102,7 +102,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         }
         Oid::BPCHAR => Datum::text(text(bytes)?.trim_end_matches(' ')),
         Oid::NAME => io::input(text(bytes)?, PgType::new(Oid::NAME), cx)?,
-        // Its zero byte is the empty value.
+        // A zero byte is the empty "char".
         Oid::CHAR if bytes == [0] => Datum::text(""),
         Oid::CHAR => Datum::text(text(bytes)?),
         Oid::JSON => io::input(text(bytes)?, PgType::new(ty), cx)?,
@@ -175,7 +175,7 @@ fn time_of_day(micros: i64) -> Result<i64, SqlError> {
 
 fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
     let mut rest = bytes;
-    let mut word = || -> Result<i32, SqlError> {
+    let mut read_i32 = || -> Result<i32, SqlError> {
         let (head, tail) = rest.split_at_checked(4).ok_or_else(|| {
             SqlError::new(
                 SqlState::PROTOCOL_VIOLATION,
@@ -185,19 +185,19 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
         rest = tail;
         Ok(i32::from_be_bytes(fixed(head)?))
     };
-    let dims = word()?;
+    let dims = read_i32()?;
     if !(0..=6).contains(&dims) {
         return Err(bad("invalid number of dimensions"));
     }
-    let _flags = word()?;
-    let sent = Oid(word()? as u32);
-    if sent != element {
+    let _flags = read_i32()?;
+    let sent_element = Oid(read_i32()? as u32);
+    if sent_element != element {
         return Err(SqlError::new(
             SqlState::DATATYPE_MISMATCH,
             format!(
                 "binary data has array element type {} ({}) instead of expected {} ({})",
-                sent.0,
-                super::format_type::without_typmod(sent, cx.types()),
+                sent_element.0,
+                super::format_type::without_typmod(sent_element, cx.types()),
                 element.0,
                 super::format_type::without_typmod(element, cx.types())
             ),
@@ -206,7 +206,7 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
     let mut shape = Vec::new();
     let mut count = 1i64;
     for _ in 0..dims {
-        let (length, lower) = (word()?, word()?);
+        let (length, lower) = (read_i32()?, read_i32()?);
         if length < 0 {
             return Err(bad("invalid array dimension"));
         }
@@ -251,7 +251,7 @@ pub fn send(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
         Datum::Float4(v) => out.extend_from_slice(&v.to_be_bytes()),
         Datum::Float8(v) => out.extend_from_slice(&v.to_be_bytes()),
         Datum::Numeric(v) => v.send(out),
-        // a "char" is one byte, also the empty one
+        // A "char" is always one byte: zero if it is empty.
         Datum::Text(v) if ty == Oid::CHAR && v.is_empty() => out.push(0),
         Datum::Text(v) if matches!(ty, Oid::TSVECTOR | Oid::TSQUERY) => {
             super::search::send(v, ty, out)
@@ -291,7 +291,7 @@ pub fn send(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
     }
 }
 
-/// A date counted from 2000-01-01.
+/// Converts days since 1970-01-01, as in a datum, to days since 2000-01-01, as on the wire.
 pub(super) fn date(days: i32) -> i32 {
     match days {
         DATE_INFINITY | DATE_NEG_INFINITY => days,
@@ -299,7 +299,7 @@ pub(super) fn date(days: i32) -> i32 {
     }
 }
 
-/// A timestamp counted from 2000-01-01.
+/// Converts microseconds since 1970-01-01, as in a datum, to microseconds since 2000-01-01, as on the wire.
 pub(super) fn timestamp(micros: i64) -> i64 {
     match micros {
         INFINITY | NEG_INFINITY => micros,

@@ -1,4 +1,5 @@
-//! Support for function implementations: typed argument access and registration tables.
+//! Support for function implementations: typed argument access and the entry types of the tables
+//! that register them.
 //!
 //! The registry checks types before a body is called, so a value of another type is an internal error.
 
@@ -44,7 +45,8 @@ pub(super) trait Args {
     fn array(&self, i: usize) -> Result<&Arc<ArrayValue>, SqlError>;
     /// An interval.
     fn interval(&self, i: usize) -> Result<Interval, SqlError>;
-    /// A date, time or timestamp of any kind as its integer.
+    /// A date as days since 1970, a timestamp as microseconds since 1970, or a time as microseconds since
+    /// midnight, without the offset of a timetz.
     fn temporal(&self, i: usize) -> Result<i64, SqlError>;
     /// An oid.
     fn oid(&self, i: usize) -> Result<Oid, SqlError>;

@@ -7,8 +7,9 @@ use crate::error::SqlError;
 use crate::interrupt::catch_interrupt;
 use crate::memory_limit::{self, Reservation};
 
-/// Calls a scalar function on values. A long call is cancelled with its statement, and memory is reserved for
-/// the result.
+/// Calls a scalar function on values. A call with a large argument, or of a function that may be slow on any
+/// (`is_long`), is interrupted when its statement is cancelled. With a large argument, memory for the result
+/// is reserved first.
 ///
 /// # Errors
 /// Those of the function, of [`catch_interrupt`] and of [`memory_limit::reserve`].
@@ -41,7 +42,8 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
     Ok(value)
 }
 
-/// Reserves memory for a result as large as the arguments, which is built and then copied into a datum.
+/// Reserves twice the size of the arguments: the result is assumed to be as large, and is built and then
+/// copied into a datum. `None` for a fixed-length result type.
 fn reserve_result(function: &Function, args: &[Datum]) -> Result<Option<Reservation>, SqlError> {
     let result = registry().type_info(function.result);
     if result.is_some_and(|ty| ty.len > 0) {

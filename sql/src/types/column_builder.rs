@@ -11,7 +11,7 @@ use arrow::datatypes::{BinaryType, ByteArrayType, Utf8Type};
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit::{self, Reservation};
 
-/// Bytes of a column: Arrow addresses them with 31 bits.
+/// Maximum bytes of a column: Arrow addresses them with 31 bits.
 const COLUMN_BYTES_MAX: usize = i32::MAX as usize;
 /// Smaller columns do not count towards a statement's allocated bytes.
 const COUNTED_BYTES_MIN: usize = 1 << 20;
@@ -59,7 +59,8 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
         if bytes > COLUMN_BYTES_MAX {
             return Err(column_too_large(bytes));
         }
-        // The process's memory usage already includes the previous reservation.
+        // The previous reservation is released first: its buffer is allocated by now and so part of the
+        // process's measured memory usage, and would count twice.
         self.reservation = None;
         self.reservation = Some(memory_limit::reserve(bytes)?);
         Ok(())

@@ -1,4 +1,4 @@
-//! PostgreSQL's order of two values of one type. NULLs come last.
+//! PostgreSQL's order of two values of one type, with NULLs last, and a test for identical values.
 
 use std::cmp::Ordering;
 
@@ -14,8 +14,8 @@ pub(crate) fn float(a: f64, b: f64) -> Ordering {
     }
 }
 
-/// PostgreSQL's order. Values of different numeric types compare by value; of other different
-/// types by an order that has no meaning but is total.
+/// PostgreSQL's order. Integers of different widths compare by value, as do floats of different widths. Any
+/// other pair of different types has an arbitrary but total order.
 pub fn compare(a: &Datum, b: &Datum) -> Ordering {
     use Datum as D;
     match (a, b) {
@@ -105,6 +105,7 @@ fn arrays(a: &ArrayValue, b: &ArrayValue) -> Ordering {
         .then_with(|| a.dims.cmp(&b.dims))
 }
 
+/// The position of a type in the arbitrary order between different types.
 fn rank(value: &Datum) -> u8 {
     match value {
         Datum::Null => 255,

@@ -17,6 +17,7 @@ use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 enum ResultKind {
     Text,
     Bytes,
+    /// With the type of the aggregate's argument.
     Array(Oid),
     Json,
     Jsonb,
@@ -26,8 +27,10 @@ enum ResultKind {
 
 /// Keeps the rows; the partial state is the rows as an array of records.
 struct Collect {
+    /// The aggregate's arguments for each input row.
     rows: Vec<Vec<Datum>>,
     into: ResultKind,
+    /// Memory of the values in `rows`.
     bytes: usize,
 }
 
@@ -198,7 +201,7 @@ fn jsonb_object_agg(_: &[PgType]) -> State {
     collect(ResultKind::JsonbObject)
 }
 
-/// The aggregates of this file.
+/// The implementation of the aggregate `name`; `None` if this file has none for the call.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let start: fn(&[PgType]) -> State = match (name, args) {
         ("string_agg", [Oid::BYTEA, _]) => bytes_agg,

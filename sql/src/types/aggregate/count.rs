@@ -1,4 +1,4 @@
-//! count, bool_and and family, bit_and and family.
+//! The aggregates count, bool_and (every), bool_or, bit_and, bit_or and bit_xor.
 
 use super::State;
 use crate::error::SqlError;
@@ -64,14 +64,14 @@ impl AggregateState for Fold {
     }
 }
 
-fn truth(a: &Datum, b: &Datum, f: fn(bool, bool) -> bool) -> Datum {
+fn combine_bools(a: &Datum, b: &Datum, f: fn(bool, bool) -> bool) -> Datum {
     match (a, b) {
         (Datum::Bool(a), Datum::Bool(b)) => Datum::Bool(f(*a, *b)),
         _ => Datum::Null,
     }
 }
 
-fn bits(a: &Datum, b: &Datum, f: fn(i64, i64) -> i64) -> Datum {
+fn combine_integers(a: &Datum, b: &Datum, f: fn(i64, i64) -> i64) -> Datum {
     match (a, b) {
         (Datum::Int2(a), Datum::Int2(b)) => Datum::Int2(f(i64::from(*a), i64::from(*b)) as i16),
         (Datum::Int4(a), Datum::Int4(b)) => Datum::Int4(f(i64::from(*a), i64::from(*b)) as i32),
@@ -83,35 +83,36 @@ fn bits(a: &Datum, b: &Datum, f: fn(i64, i64) -> i64) -> Datum {
 fn all(_: &[PgType]) -> State {
     Box::new(Fold {
         value: Datum::Null,
-        step: |a, b| truth(a, b, |a, b| a && b),
+        step: |a, b| combine_bools(a, b, |a, b| a && b),
     })
 }
 fn any(_: &[PgType]) -> State {
     Box::new(Fold {
         value: Datum::Null,
-        step: |a, b| truth(a, b, |a, b| a || b),
+        step: |a, b| combine_bools(a, b, |a, b| a || b),
     })
 }
 fn bit_and(_: &[PgType]) -> State {
     Box::new(Fold {
         value: Datum::Null,
-        step: |a, b| bits(a, b, |a, b| a & b),
+        step: |a, b| combine_integers(a, b, |a, b| a & b),
     })
 }
 fn bit_or(_: &[PgType]) -> State {
     Box::new(Fold {
         value: Datum::Null,
-        step: |a, b| bits(a, b, |a, b| a | b),
+        step: |a, b| combine_integers(a, b, |a, b| a | b),
     })
 }
 fn bit_xor(_: &[PgType]) -> State {
     Box::new(Fold {
         value: Datum::Null,
-        step: |a, b| bits(a, b, |a, b| a ^ b),
+        step: |a, b| combine_integers(a, b, |a, b| a ^ b),
     })
 }
 
-/// The aggregates of this file.
+/// The implementation of the aggregate `name`; `None` if this file has none for the call. `native` names an
+/// equivalent aggregate on Arrow columns, which DataFusion plans use where they can.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let partial: &'static [Oid] = match args {
         [Oid::INT2] => &[Oid::INT2],

@@ -10,7 +10,8 @@ use crate::types::datum::Datum;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 
-/// Of equal values the last one stays (1.5 after 1.50), as in PostgreSQL.
+/// The least or greatest value so far. Of equal values, such as 1.50 and 1.5, the later one is kept, as in
+/// PostgreSQL.
 struct Extreme {
     value: Datum,
     /// `Less` for min, `Greater` for max.
@@ -53,13 +54,15 @@ fn max(_: &[PgType]) -> State {
     })
 }
 
-/// The aggregates of this file.
+/// The implementation of the aggregate `name`; `None` if this file has none for the call. `native` names an
+/// equivalent aggregate on Arrow columns, which DataFusion plans use where they can.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let (start, native): (fn(&[PgType]) -> State, _) = match name {
         "min" => (min, "min"),
         "max" => (max, "max"),
         _ => return None,
     };
+    // The partial state has the argument's type. The macro yields that type as a `'static` slice.
     macro_rules! argument_type {
         ($($oid:ident)*) => {
             match args {
@@ -73,7 +76,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         INT2 INT4 INT8 OID FLOAT4 FLOAT8 NUMERIC TEXT BPCHAR DATE TIME TIMETZ TIMESTAMP
         TIMESTAMPTZ INTERVAL ANYARRAY ANYENUM
     );
-    // Arrow's order is PostgreSQL's on these forms
+    // Arrow orders these types as PostgreSQL does.
     let native = matches!(
         args,
         [Oid::INT2

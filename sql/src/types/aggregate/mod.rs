@@ -1,5 +1,5 @@
-//! Aggregate functions. Each state accumulates rows, and exports and merges partial states of plain values,
-//! so that plan fragments can aggregate separately.
+//! Aggregate functions. A state accumulates the rows of one group. It can export itself as a list of datums,
+//! the *partial state*, which another state merges, so that plan fragments can aggregate separately.
 
 mod collect;
 mod count;

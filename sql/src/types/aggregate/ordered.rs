@@ -24,8 +24,10 @@ enum Kind {
 
 struct Ordered {
     kind: Kind,
+    /// The direct argument: a percentile from 0 to 1, or an array of them. NULL for `mode`.
     fraction: Datum,
     values: Vec<Datum>,
+    /// The type of `values`, and so the element type of an array result.
     element: Oid,
 }
 
@@ -65,6 +67,7 @@ impl Ordered {
     fn mode(&self) -> Datum {
         let mut sorted: Vec<(usize, &Datum)> = self.values.iter().enumerate().collect();
         sorted.sort_by(|(i, a), (j, b)| compare(a, b).then(i.cmp(j)));
+        // The count of the most frequent value so far, and its first index in `values`.
         let mut best: Option<(usize, usize)> = None;
         for group in sorted.chunk_by(|(_, a), (_, b)| compare(a, b).is_eq()) {
             let first = group.first().map_or(0, |(i, _)| *i);
@@ -157,7 +160,7 @@ fn start(kind: Kind, args: &[PgType]) -> State {
     })
 }
 
-/// The aggregates of this file.
+/// The implementation of the aggregate `name`; `None` if this file has none for the call.
 pub(super) fn body(name: &str, _: &[Oid]) -> Option<AggregateImpl> {
     let start: fn(&[PgType]) -> State = match name {
         "percentile_cont" => |args| start(Kind::Continuous, args),

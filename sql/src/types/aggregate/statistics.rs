@@ -11,6 +11,7 @@ use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 /// Which of the one-variable statistics.
 #[derive(Clone, Copy)]
 struct Variance {
+    /// The sample statistic (divides by n - 1), not that of the population.
     sample: bool,
     is_stddev: bool,
 }
@@ -86,7 +87,8 @@ impl AggregateState for NumericVariance {
     }
 }
 
-/// Youngs and Cramer's running sums, as PostgreSQL keeps them.
+/// Youngs and Cramer's running sums, as PostgreSQL keeps them: the count `n`, the sums `sx` and `sy`, and the
+/// sums of squares (`sxx`, `syy`) and of products (`sxy`) of the deviations from the mean.
 #[derive(Clone, Copy, Default)]
 struct Moments {
     n: f64,
@@ -121,7 +123,8 @@ impl Moments {
         self.check_squares()
     }
 
-    /// An infinite input makes its squares NaN, so infinite ones have overflowed.
+    /// Fails if a sum of squares or products is infinite. That is always an overflow, because an infinite
+    /// input sets these sums to NaN.
     fn check_squares(&self) -> Result<(), SqlError> {
         match [self.sxx, self.syy, self.sxy]
             .iter()
@@ -281,15 +284,16 @@ fn float(wanted: Statistic) -> State {
     })
 }
 
+/// Creates an empty state for arguments of these types.
 type Start = fn(&[PgType]) -> State;
 
-/// The aggregates of this file.
+/// The implementation of the aggregate `name`; `None` if this file has none for the call.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
-    const STATE_TYPES: &[Oid] = &[Oid::FLOAT8; 6];
+    const FLOAT_PARTIAL_TYPES: &[Oid] = &[Oid::FLOAT8; 6];
     let floats = args.iter().all(|a| matches!(*a, Oid::FLOAT4 | Oid::FLOAT8));
     let variance = |exact: Start, float: Start| {
         let (start, partial): (Start, &'static [Oid]) = if floats {
-            (float, STATE_TYPES)
+            (float, FLOAT_PARTIAL_TYPES)
         } else {
             (exact, &[Oid::NUMERIC, Oid::NUMERIC, Oid::INT8])
         };
@@ -317,7 +321,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         ($wanted:ident) => {
             Some(AggregateImpl {
                 start: |_| float(Statistic::$wanted),
-                partial: STATE_TYPES,
+                partial: FLOAT_PARTIAL_TYPES,
                 strict: true,
                 native: None,
             })

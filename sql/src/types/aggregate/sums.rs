@@ -9,16 +9,16 @@ use crate::types::numeric::NumericSum;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
 
-/// sum of int2 and int4: int8.
+/// sum of int2 and int4; the result is int8.
 #[derive(Default)]
 struct IntegerSum {
     total: i64,
-    seen: bool,
+    has_input: bool,
 }
 
 impl IntegerSum {
     fn sum(&self) -> Datum {
-        if self.seen {
+        if self.has_input {
             Datum::Int8(self.total)
         } else {
             Datum::Null
@@ -33,7 +33,7 @@ impl AggregateState for IntegerSum {
                 .total
                 .checked_add(v)
                 .ok_or_else(|| out_of_range("bigint"))?;
-            self.seen = true;
+            self.has_input = true;
         }
         Ok(())
     }
@@ -51,7 +51,7 @@ impl AggregateState for IntegerSum {
     }
 }
 
-/// sum of int8 and numeric, avg of all integers and numeric: numeric.
+/// sum of int8 and numeric, avg of all integers and numeric; the result is numeric.
 struct ExactSum {
     sum: NumericSum,
     average: bool,
@@ -202,7 +202,7 @@ impl AggregateState for IntervalSum {
     }
 }
 
-fn is_single(args: &[PgType]) -> bool {
+fn takes_float4(args: &[PgType]) -> bool {
     args.first().is_some_and(|t| t.oid == Oid::FLOAT4)
 }
 fn integer_sum(_: &[PgType]) -> State {
@@ -221,23 +221,23 @@ fn exact_avg(_: &[PgType]) -> State {
     })
 }
 fn float_sum(args: &[PgType]) -> State {
-    let single = is_single(args);
+    let is_float4 = takes_float4(args);
     Box::new(FloatSum {
         count: 0,
         total: 0.0,
         has_infinite_input: false,
         average: false,
-        is_float4: single,
+        is_float4,
     })
 }
 fn float_avg(args: &[PgType]) -> State {
-    let single = is_single(args);
+    let is_float4 = takes_float4(args);
     Box::new(FloatSum {
         count: 0,
         total: 0.0,
         has_infinite_input: false,
         average: true,
-        is_float4: single,
+        is_float4,
     })
 }
 fn interval_sum(_: &[PgType]) -> State {
@@ -255,19 +255,21 @@ fn interval_avg(_: &[PgType]) -> State {
     })
 }
 
+// The types of the partial states: a total and a row count.
 const EXACT_PARTIAL: &[Oid] = &[Oid::NUMERIC, Oid::INT8];
 const FLOAT_PARTIAL: &[Oid] = &[Oid::FLOAT8, Oid::INT8];
 const INTERVAL_PARTIAL: &[Oid] = &[Oid::INTERVAL, Oid::INT8];
 
-/// The aggregates of this file.
+/// The implementation of the aggregate `name`; `None` if this file has none for the call. `native` names an
+/// equivalent aggregate on Arrow columns, which DataFusion plans use where they can.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let [arg] = args else {
         return None;
     };
     type Start = fn(&[PgType]) -> State;
     let (start, partial, native): (Start, &'static [Oid], _) = match (name, *arg) {
-        // Arrow's own sum wraps silently where int8 overflows; 2^32 rows of int4 cannot get there,
-        // so "sum" over the values widened to Int64 gives the same
+        // DataFusion's sum, over the values widened to Int64, wraps silently on overflow. It is used anyway,
+        // because an overflow takes more than 2^32 rows of int4.
         ("sum", Oid::INT2 | Oid::INT4) => {
             return Some(AggregateImpl {
                 start: integer_sum,

@@ -1,4 +1,5 @@
-//! Sums and differences of dates, times and intervals.
+//! Arithmetic on timestamps, times and intervals: sums, differences, scaling, `justify_*` and `age`. A
+//! timestamp is microseconds since 1970-01-01.
 
 use super::civil::{Civil, check_timestamp, days_in_month, days_to_timestamp};
 use super::parse::finite;
@@ -16,7 +17,8 @@ pub fn interval_out_of_range() -> SqlError {
     datetime_out_of_range("interval")
 }
 
-/// Adds months (keeping within the month), then days, then the time, on the wall clock.
+/// Adds an interval to a timestamp without time zone: months (clamping the day to the end of the month), then
+/// days, then the time.
 pub fn add_interval(timestamp: i64, span: Interval) -> Result<i64, SqlError> {
     if is_infinite(timestamp) {
         return Ok(timestamp);
@@ -92,7 +94,7 @@ fn interval_of(months: i64, days: i64, micros: i64) -> Result<Interval, SqlError
     })
 }
 
-/// Whole days of the time become days.
+/// Moves each full 24 hours of the interval's time into its days.
 pub fn justify_hours(span: Interval) -> Result<Interval, SqlError> {
     let mut days = i64::from(span.days) + span.micros / DAY;
     let mut micros = span.micros % DAY;
@@ -106,7 +108,7 @@ pub fn justify_hours(span: Interval) -> Result<Interval, SqlError> {
     interval_of(span.months.into(), days, micros)
 }
 
-/// Whole 30 days become months.
+/// Moves each full 30 days of the interval into its months.
 pub fn justify_days(span: Interval) -> Result<Interval, SqlError> {
     let mut months = i64::from(span.months) + i64::from(span.days / 30);
     let mut days = i64::from(span.days % 30);
@@ -167,7 +169,7 @@ pub fn neg(a: Interval) -> Result<Interval, SqlError> {
     negated().ok_or_else(interval_out_of_range)
 }
 
-/// Rounds to microseconds of a second, as PostgreSQL's TSROUND does.
+/// Rounds to six decimal places, as PostgreSQL's TSROUND does.
 fn ts_round(v: f64) -> f64 {
     (v * 1_000_000.0).round_ties_even() / 1_000_000.0
 }
@@ -257,7 +259,7 @@ pub fn add_time(time: i64, micros: i64) -> i64 {
     (time + micros % DAY).rem_euclid(DAY)
 }
 
-/// The fixed-offset zone for `AT TIME ZONE interval`.
+/// The fixed-offset zone for `AT TIME ZONE interval`. The offset is clamped to a week (168 hours).
 pub fn interval_zone(span: Interval) -> Result<Zone, SqlError> {
     if span.months != 0 || span.days != 0 {
         let mut text = String::new();

@@ -1,4 +1,6 @@
 //! The proleptic Gregorian calendar: days and microseconds to fields and back, and their limits.
+//!
+//! Day numbers and timestamps (microseconds) count from 1970-01-01.
 
 use super::{DAY, INFINITY, NEG_INFINITY};
 use crate::error::SqlError;
@@ -22,7 +24,8 @@ pub const DATE_MIN: i64 = -2_440_588;
 /// Day after the last that a date can be (5874897-12-31).
 pub const DATE_END: i64 = 2_145_042_906;
 
-/// Days since 1970-01-01.
+/// Days since 1970-01-01, by Howard Hinnant's algorithm: years begin in March, an era is 400 years or 146,097
+/// days, and 0000-03-01 is 719,468 days before 1970-01-01.
 pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let y = if month <= 2 { year - 1 } else { year };
     let era = y.div_euclid(400);
@@ -31,16 +34,16 @@ pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
 }
 
-/// Year, month and day of days since 1970-01-01.
+/// Year, month and day: the inverse of [`days_from_civil`].
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let z = days + 719_468;
-    let era = z.div_euclid(146_097);
-    let of_era = z.rem_euclid(146_097);
+    let days_since_era_0 = days + 719_468;
+    let era = days_since_era_0.div_euclid(146_097);
+    let of_era = days_since_era_0.rem_euclid(146_097);
     let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let mp = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * mp + 2) / 5 + 1;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
+    let months_since_march = (5 * of_year + 2) / 153;
+    let day = of_year - (153 * months_since_march + 2) / 5 + 1;
+    let month = if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
     (year + era * 400 + i64::from(month <= 2), month, day)
 }
 
@@ -78,8 +81,8 @@ pub fn iso_week(days: i64) -> (i64, i64) {
 
 /// The Monday of an ISO week.
 pub fn iso_week_start(year: i64, week: i64) -> i64 {
-    let fourth = days_from_civil(year, 1, 4);
-    fourth - (weekday(fourth) + 6) % 7 + (week - 1) * 7
+    let january_4 = days_from_civil(year, 1, 4);
+    january_4 - (weekday(january_4) + 6) % 7 + (week - 1) * 7
 }
 
 impl Civil {
@@ -120,7 +123,8 @@ pub fn days_to_timestamp(days: i64, micros: i64) -> Result<i64, SqlError> {
         .map_or_else(|| Err(datetime_out_of_range("timestamp")), check_timestamp)
 }
 
-/// Refuses the infinities and timestamps outside 4714 BC to 294247 AD; PostgreSQL's reach 294276 AD.
+/// Refuses the infinities and timestamps outside 4714 BC to 294247 AD. PostgreSQL's timestamps extend to
+/// 294276 AD, because they count from 2000.
 pub fn check_timestamp(micros: i64) -> Result<i64, SqlError> {
     let days = micros.div_euclid(DAY);
     if micros == INFINITY || micros == NEG_INFINITY || !(DATE_MIN..TIMESTAMP_END).contains(&days) {

@@ -1,4 +1,7 @@
 //! `extract`, `date_part` and `date_trunc`.
+//!
+//! `word` is the field or unit as the user wrote it, `ty` the type name for errors, and an offset is in
+//! seconds east of UTC. A result of `None` is NULL.
 
 use super::civil::{Civil, day_of_year, iso_week, iso_week_start, weekday};
 use super::words::{Unit, unit, unknown_unit};
@@ -241,7 +244,7 @@ pub fn extract_interval(word: &str, span: Interval) -> Result<Numeric, SqlError>
     let lower = word.to_ascii_lowercase();
     let months = i64::from(span.months);
     if lower == "epoch" {
-        // a year counts 365.25 days
+        // A year counts 365.25 days of 86,400 seconds (36,525 * 864), and a remaining month 30 days.
         let whole_seconds = i128::from(months / 12) * 36_525 * 864
             + (i128::from(months % 12) * 30 + i128::from(span.days)) * 86_400;
         return Ok(Numeric::new(
@@ -333,18 +336,18 @@ fn truncate_year(year: i64, unit: Unit) -> i64 {
 /// `date_trunc` on a timestamptz, in a zone.
 pub fn truncate_tz(word: &str, utc: i64, zone: Zone) -> Result<i64, SqlError> {
     let local = zone.to_local(utc);
-    let cut = truncate(word, local, "timestamp with time zone")?;
-    if cut == INFINITY || cut == NEG_INFINITY {
-        return Ok(cut);
+    let truncated = truncate(word, local, "timestamp with time zone")?;
+    if truncated == INFINITY || truncated == NEG_INFINITY {
+        return Ok(truncated);
     }
     // units below a day keep the input's offset, so a repeated DST hour stays unambiguous
     if matches!(
         unit(&word.to_ascii_lowercase()),
         Some(Unit::Microsecond | Unit::Millisecond | Unit::Second | Unit::Minute | Unit::Hour)
     ) {
-        return Ok(cut - i64::from(zone.offset_at(utc)) * SECOND);
+        return Ok(truncated - i64::from(zone.offset_at(utc)) * SECOND);
     }
-    zone.to_utc(cut)
+    zone.to_utc(truncated)
 }
 
 /// `date_trunc` on an interval.

@@ -7,7 +7,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Interval;
 use crate::types::fault::invalid_datetime;
 
-/// Sums in 128 bits, so that no field can overflow before the final check.
+/// The interval parsed so far, in 128 bits, so that no field can overflow before the final check.
 #[derive(Default)]
 struct Sum {
     months: i128,
@@ -17,13 +17,13 @@ struct Sum {
 
 const MICROS_DAY: i128 = 86_400_000_000;
 
-/// A decimal number in units of 1 / [`UNIT`].
+/// A fixed-point number: the integer divided by [`DENOMINATOR`].
 #[derive(Clone, Copy)]
 struct Decimal(i128);
 
 /// Number of fractional digits that are parsed.
 const DIGITS: u32 = 17;
-const UNIT: i128 = 10_i128.pow(DIGITS);
+const DENOMINATOR: i128 = 10_i128.pow(DIGITS);
 
 impl Decimal {
     fn parse(text: &str) -> Option<Self> {
@@ -57,16 +57,16 @@ impl Decimal {
         whole * factor + round(part * factor)
     }
 
-    /// The integer part and the fraction in units, of the same sign.
+    /// The integer part, and the fraction times [`DENOMINATOR`]; both have the same sign.
     fn parts(self) -> (i128, i128) {
-        (self.0 / UNIT, self.0 % UNIT)
+        (self.0 / DENOMINATOR, self.0 % DENOMINATOR)
     }
 }
 
-/// `value / UNIT`, rounded half to even.
+/// `value / DENOMINATOR`, rounded half to even.
 fn round(value: i128) -> i128 {
-    let (quotient, rest) = (value.div_euclid(UNIT), value.rem_euclid(UNIT));
-    if rest * 2 > UNIT || (rest * 2 == UNIT && quotient % 2 != 0) {
+    let (quotient, rest) = (value.div_euclid(DENOMINATOR), value.rem_euclid(DENOMINATOR));
+    if rest * 2 > DENOMINATOR || (rest * 2 == DENOMINATOR && quotient % 2 != 0) {
         quotient + 1
     } else {
         quotient
@@ -74,8 +74,9 @@ fn round(value: i128) -> i128 {
 }
 
 impl Sum {
-    fn fraction_of_days(&mut self, units: i128) {
-        self.micros += round(units * MICROS_DAY);
+    /// Adds `numerator / DENOMINATOR` days as microseconds.
+    fn add_day_fraction(&mut self, numerator: i128) {
+        self.micros += round(numerator * MICROS_DAY);
     }
 
     fn add(&mut self, value: Decimal, unit: Unit) {
@@ -88,19 +89,19 @@ impl Sum {
             Unit::Hour => self.micros += value.times(3_600_000_000),
             Unit::Day => {
                 self.days += whole;
-                self.fraction_of_days(part);
+                self.add_day_fraction(part);
             }
             Unit::Week => {
                 self.days += whole * 7;
                 let rest = Decimal(part * 7);
                 self.days += rest.parts().0;
-                self.fraction_of_days(rest.parts().1);
+                self.add_day_fraction(rest.parts().1);
             }
             Unit::Month => {
                 self.months += whole;
                 let rest = Decimal(part * 30);
                 self.days += rest.parts().0;
-                self.fraction_of_days(rest.parts().1);
+                self.add_day_fraction(rest.parts().1);
             }
             Unit::Quarter => self.add(Decimal(value.0 * 3), Unit::Month),
             // Fractions of years are rounded to months.
@@ -247,7 +248,7 @@ pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interva
     sum.finish(text)
 }
 
-/// ISO 8601: "1Y2M3DT4H5M6.5S", "3W", "0001-02-03T04:05:06".
+/// Parses ISO 8601 after the leading `P`: "1Y2M3DT4H5M6.5S", "3W", "0001-02-03T04:05:06".
 fn parse_iso(text: &str) -> Option<Sum> {
     let mut sum = Sum::default();
     let (date, time) = match text.split_once(['T', 't']) {

@@ -1,8 +1,8 @@
 //! Dates, times, zones: input, output and arithmetic.
 //!
-//! Inside, dates are days and timestamps microseconds since 1970-01-01; the extremes of the
-//! integers are the infinities. Texts are read by PostgreSQL's token rules with DateStyle
-//! "ISO, MDY" and written in ISO form.
+//! A date is an `i32` of days and a timestamp an `i64` of microseconds since 1970-01-01; the least and
+//! greatest integers are the infinities. Texts are read by PostgreSQL's token rules with DateStyle "ISO, MDY"
+//! and written in ISO form.
 
 pub mod arith;
 pub mod civil;

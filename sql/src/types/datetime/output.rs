@@ -1,4 +1,4 @@
-//! ISO output of dates and times.
+//! ISO output of dates and times. Dates and timestamps count from 1970-01-01; year 0 is 1 BC.
 
 use super::civil::{Civil, civil_from_days};
 use super::zone::write_offset;
@@ -10,7 +10,7 @@ fn two_digits(v: i64, out: &mut String) {
     out.push(char::from(b'0' + (v % 10) as u8));
 }
 
-/// Year, month and day; the era follows the time, so the caller writes it.
+/// Writes year, month and day. In a timestamp " BC" comes after the time, so the caller writes it.
 fn ymd(year: i64, month: i64, day: i64, out: &mut String) {
     let shown = if year > 0 { year } else { 1 - year };
     if shown < 1000 {
@@ -68,12 +68,13 @@ pub(super) fn fraction(micros: i64, out: &mut String) {
     out.push_str(text.trim_end_matches('0'));
 }
 
-/// Writes a timetz.
+/// Writes a timetz; `offset` is in seconds east of UTC.
 pub fn write_timetz(micros: i64, offset: i32, out: &mut String) {
     write_time(micros, out);
     write_offset(offset, out);
 }
 
+/// Writes the timestamp if it is infinite, and returns whether it is.
 fn write_infinity(micros: i64, out: &mut String) -> bool {
     match micros {
         INFINITY => out.push_str("infinity"),

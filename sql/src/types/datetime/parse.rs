@@ -14,7 +14,9 @@ use crate::types::registry::EvalContext;
 enum ParseFailure {
     Format,
     Overflow,
+    /// The month is not 1 to 12 or the day not 1 to 31, which suggests another field order.
     MonthDay,
+    /// The offset from UTC is out of range.
     Displacement,
     Other(SqlError),
 }
@@ -35,6 +37,7 @@ impl ParseFailure {
     }
 }
 
+/// A word that stands for a date or time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Special {
     Now,
@@ -56,6 +59,7 @@ struct ParsedFields {
     day: Option<i64>,
     day_of_year: Option<i64>,
     julian: Option<i64>,
+    /// Microseconds since midnight, before AM or PM is applied.
     time: Option<i64>,
     zone: Option<Zone>,
     special: Option<Special>,
@@ -79,7 +83,7 @@ impl ParsedFields {
         match shape {
             Shape::Date => {
                 if self.has_date() && self.time.is_some() && self.zone.is_none() {
-                    // "... 12:00 EST5-..." and the like
+                    // after a date and a time, a field with the separators of a date can only be a zone
                     self.zone = Some(Zone::lookup(text).ok_or(ParseFailure::Format)?);
                     return Ok(());
                 }
@@ -185,6 +189,7 @@ impl ParsedFields {
         Ok(())
     }
 
+    /// Parses a field with a leading sign as an offset from UTC.
     fn signed(&mut self, text: &str) -> Result<(), ParseFailure> {
         let (sign, digits) = match text.split_at_checked(1) {
             Some(("-", digits)) => (-1, digits),
@@ -278,7 +283,7 @@ impl ParsedFields {
             (true, false, true) => self.month = Some(value),
             (true, true, true) => {
                 if self.text_month && self.two_digit_year && digits.len() > 2 {
-                    // "08-Jan-1999": the number parsed as the year is the day
+                    // a further number of over two digits is the year; the short year becomes the day
                     self.day = self.year;
                     year(self);
                 } else {
@@ -289,6 +294,8 @@ impl ParsedFields {
         Ok(())
     }
 
+    /// Parses a numeric field: a time ("040506") once the date is complete, else a whole date ("19990108",
+    /// "1999.008") or one part of it.
     fn number(&mut self, text: &str, next: Option<&Field>) -> Result<(), ParseFailure> {
         let (digits, fraction) = match text.split_once('.') {
             Some((d, f)) => (d, Some(f)),
@@ -330,22 +337,22 @@ impl ParsedFields {
             }
             return Err(ParseFailure::Format);
         }
-        let untouched = self.year.is_none() && self.month.is_none() && self.day.is_none();
+        let date_is_empty = self.year.is_none() && self.month.is_none() && self.day.is_none();
         match digits.len() {
-            8 if untouched => {
+            8 if date_is_empty => {
                 self.year = Some(part(0, 4));
                 self.month = Some(part(4, 6));
                 self.day = Some(part(6, 8));
                 Ok(())
             }
-            6 if untouched => {
+            6 if date_is_empty => {
                 self.year = Some(part(0, 2));
                 self.two_digit_year = true;
                 self.month = Some(part(2, 4));
                 self.day = Some(part(4, 6));
                 Ok(())
             }
-            n if n > 8 && untouched => {
+            n if n > 8 && date_is_empty => {
                 self.date_number(digits.get(..n - 4).unwrap_or_default())?;
                 self.month = Some(part(n - 4, n - 2));
                 self.day = Some(part(n - 2, n));
@@ -355,7 +362,7 @@ impl ParsedFields {
         }
     }
 
-    /// The day of the date, checked.
+    /// The validated date, as days since 1970-01-01 (Julian day 2,440,588).
     fn days(&self) -> Result<i64, ParseFailure> {
         if let Some(julian) = self.julian {
             return Ok(julian - 2_440_588);
@@ -407,6 +414,7 @@ impl ParsedFields {
     }
 }
 
+/// The validated time of day, as microseconds since midnight.
 fn clock(h: i64, m: i64, s: i64, micros: i64) -> Result<i64, ParseFailure> {
     let total = || h * HOUR + m * MINUTE + s * SECOND + micros;
     if h > 24 || m > 59 || s > 60 || total() > DAY {
@@ -471,14 +479,15 @@ fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
 
 /// A parsed instant or local time, with the zone given in the text.
 enum Moment {
-    /// Wall-clock days and microseconds, and the zone of the text.
+    /// Local days since 1970-01-01, microseconds since midnight, and the zone if the text names one.
     Local(i64, i64, Option<Zone>),
-    /// An instant (`now`, `epoch`).
+    /// `now` as microseconds since 1970, or 0 for `epoch`, which is never shifted into the session's zone.
     Utc(i64),
-    /// An infinity.
+    /// [`INFINITY`] or [`NEG_INFINITY`].
     Infinite(i64),
 }
 
+/// Parses the text of a date or timestamp, and resolves words such as `today`.
 fn temporal(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
     let read = read(text)?;
     let today = || {
@@ -527,7 +536,7 @@ pub fn parse_date(text: &str, cx: &dyn EvalContext) -> Result<i32, SqlError> {
 
 /// Input of `timestamp`: a zone in the text is read and ignored.
 pub fn parse_timestamp(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError> {
-    let ranged = |r: Result<i64, SqlError>| {
+    let quote_text_in_error = |r: Result<i64, SqlError>| {
         r.map_err(|_| {
             SqlError::new(
                 SqlState::DATETIME_FIELD_OVERFLOW,
@@ -536,7 +545,7 @@ pub fn parse_timestamp(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlError
         })
     };
     match temporal(text, cx).map_err(|e| e.error("timestamp", text))? {
-        Moment::Local(days, micros, _) => ranged(days_to_timestamp(days, micros)),
+        Moment::Local(days, micros, _) => quote_text_in_error(days_to_timestamp(days, micros)),
         Moment::Utc(0) => Ok(0),
         Moment::Utc(micros) => Ok(cx.time_zone().to_local(micros)),
         Moment::Infinite(v) => Ok(v),
@@ -559,6 +568,8 @@ pub fn parse_timestamptz(text: &str, cx: &dyn EvalContext) -> Result<i64, SqlErr
     }
 }
 
+/// Microseconds since midnight and, if the text determines it, the offset in seconds east of UTC. `ty` is the
+/// type name for errors.
 fn parse_time_and_offset(
     text: &str,
     ty: &str,

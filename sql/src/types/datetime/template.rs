@@ -19,7 +19,7 @@ pub(super) enum Key {
     DayOfYear,
     /// `DD`
     Day,
-    /// `D`: from 1, Sunday
+    /// `D`: Sunday is 1
     Weekday,
     /// `FF1` to `FF6`
     Fraction(u8),
@@ -155,7 +155,7 @@ pub(super) struct Field<'a> {
     pub(super) case: Case,
     /// FM: no padding.
     pub(super) fill_mode: bool,
-    /// TM: names of the locale, which are the English ones, without padding.
+    /// TM: localized day and month names, without padding. Only English names are implemented.
     pub(super) translated: bool,
     /// The ordinal suffix: `Some(true)` for `TH`, `Some(false)` for `th`.
     pub(super) ordinal: Option<bool>,
@@ -178,7 +178,7 @@ pub(super) fn is_separator(c: char) -> bool {
 }
 
 impl Key {
-    /// Whether its text begins with a digit.
+    /// Whether the value that the keyword stands for begins with a digit.
     pub(super) fn is_number(self) -> bool {
         !matches!(
             self,
@@ -197,6 +197,7 @@ impl Key {
     }
 }
 
+/// The keyword at the start of `text`: its key, its case, its spelling, and the remaining text.
 fn keyword(text: &str) -> Option<(Key, Case, &str, &str)> {
     let first = text.as_bytes().first()?.to_ascii_uppercase();
     KEYWORDS.iter().find_map(|(word, key)| {
@@ -208,14 +209,14 @@ fn keyword(text: &str) -> Option<(Key, Case, &str, &str)> {
             Case::Upper
         } else if head.eq_ignore_ascii_case(word) {
             let mut letters = head.bytes();
-            let first_small = letters.next().is_some_and(|b| !b.is_ascii_uppercase());
+            let first_is_lower = letters.next().is_some_and(|b| !b.is_ascii_uppercase());
             let names = [
                 Key::DayName,
                 Key::ShortDayName,
                 Key::MonthName,
                 Key::ShortMonthName,
             ];
-            match (first_small, letters.all(|b| !b.is_ascii_uppercase())) {
+            match (first_is_lower, letters.all(|b| !b.is_ascii_uppercase())) {
                 (true, true) => Case::Lower,
                 (false, true) if names.contains(key) => Case::Title,
                 _ => return None,
@@ -264,6 +265,7 @@ pub(super) fn tokenize(template: &str) -> Vec<Piece<'_>> {
         if let Some((key, case, word, tail)) = keyword(rest) {
             rest = tail;
             let ordinal = strip(&mut rest, "TH", "th");
+            // PostgreSQL accepts the suffix SP (spell mode) and ignores it.
             if ordinal.is_none() {
                 rest = rest.strip_prefix("SP").unwrap_or(rest);
             }

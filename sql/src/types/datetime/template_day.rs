@@ -50,7 +50,8 @@ impl Calendar {
 pub(super) struct Slot(i64);
 
 impl Slot {
-    /// Sets the field; rejects a value that conflicts with an earlier one.
+    /// Sets the field; rejects a value that conflicts with an earlier one. `word` is the template keyword,
+    /// for the error.
     pub(super) fn set(&mut self, value: i64, word: &str) -> Result<(), SqlError> {
         if self.0 != 0 && self.0 != value {
             return Err(invalid(
@@ -67,10 +68,11 @@ impl Slot {
     }
 }
 
-/// All fields.
+/// The fields parsed from the text so far.
 #[derive(Default, Debug)]
 pub(super) struct Fields {
     calendar: Option<Calendar>,
+    /// 1 for BC; 0 for AD or missing.
     pub(super) bc: Slot,
     century: Slot,
     year: Slot,
@@ -79,7 +81,7 @@ pub(super) struct Fields {
     pub(super) month: Slot,
     day: Slot,
     day_of_year: Slot,
-    /// From 1, Sunday.
+    /// Sunday is 1.
     pub(super) weekday: Slot,
     week: Slot,
     week_of_month: Slot,
@@ -92,10 +94,11 @@ pub(super) struct Fields {
     micros: Slot,
     /// The digits of FF1 to FF6, to which the seconds are rounded.
     precision: Option<u8>,
+    /// 1 for PM; 0 for AM or missing.
     pub(super) pm: Slot,
     /// The hour uses the 12-hour clock.
     pub(super) is_12_hour: bool,
-    /// 0: the text names no zone.
+    /// 1 east of UTC, -1 west; 0 if the text names no zone.
     pub(super) zone_sign: i32,
     pub(super) zone_hours: Slot,
     pub(super) zone_minutes: Slot,
@@ -192,6 +195,7 @@ impl Fields {
         })
     }
 
+    /// Microseconds since midnight.
     fn time(&self, text: &str) -> Result<i64, SqlError> {
         let of_day = self.seconds_of_day.0;
         let or = |slot: Slot, other: i64| if slot.known() { slot.0 } else { other };
@@ -235,7 +239,7 @@ impl Fields {
         Ok(Some(Zone::Fixed(self.zone_sign * seconds)))
     }
 
-    /// The year, astronomical; `None` if the text has none.
+    /// The year, where 0 is 1 BC; `None` if the text has none.
     fn astronomical_year(&self) -> Option<i64> {
         let bc = self.bc.known();
         let century = if bc { -self.century.0 } else { self.century.0 };
@@ -258,11 +262,12 @@ impl Fields {
         })
     }
 
+    /// Days since 1970-01-01.
     fn date(&mut self, text: &str) -> Result<i64, SqlError> {
         let named_year = self.astronomical_year();
         let mut year = named_year.unwrap_or(0);
         let is_iso_week = self.calendar == Some(Calendar::IsoWeek);
-        let mut start = None;
+        let mut start = None; // The date that a Julian day or an ISO week gives.
         if self.julian.known() {
             start = Some(self.julian.0 - JULIAN_1970);
         }
@@ -297,12 +302,12 @@ impl Fields {
             if is_iso_week {
                 return Ok(iso_week_start(year, 1) + of_year - 1);
             }
-            let (of_month, within) = month_of(year, of_year);
+            let (derived_month, derived_day) = month_of(year, of_year);
             if month <= 1 {
-                month = of_month;
+                month = derived_month;
             }
             if day <= 1 {
-                day = within;
+                day = derived_day;
             }
         }
         let days = if named_year.or(start).is_some() {

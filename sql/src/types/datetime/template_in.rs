@@ -19,7 +19,7 @@ pub struct ParsedDateTime {
     pub zone: Option<Zone>,
 }
 
-/// The months in Roman numerals; each precedes the numerals that are its prefixes.
+/// The months in Roman numerals, from December down, so that a numeral is tried before its prefixes.
 const ROMAN: [&str; 12] = [
     "XII", "XI", "X", "IX", "VIII", "VII", "VI", "V", "IV", "III", "II", "I",
 ];
@@ -71,13 +71,15 @@ pub fn parse_with_template(text: &str, template: &str) -> Result<ParsedDateTime,
     fields.finish(text)
 }
 
+/// A cursor in the input text. In its methods, `word` is the template keyword, for errors.
 struct Reader<'a> {
     rest: &'a str,
-    /// Skipped input characters that the template has not yet accounted for.
+    /// Input characters skipped since the last field, minus the template characters that account for them.
+    /// Negative if template separators had no match in the input.
     skipped: i32,
     /// FX: each template character consumes exactly one input character.
     exact: bool,
-    /// The last skipped separator was a minus.
+    /// The last skipped character was a minus, which may be the sign of a following `TZH`.
     after_minus: bool,
 }
 
@@ -211,6 +213,8 @@ impl Reader<'_> {
         }
     }
 
+    /// Parses the value of one keyword into `fields`. `any_width`: no number follows directly in the
+    /// template, so this one takes all digits.
     fn field(
         &mut self,
         field: Field<'_>,
@@ -289,6 +293,7 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Parses `Y,YYY`: a year with a comma after the thousands.
     fn grouped_year(&mut self, word: &str, fields: &mut Fields) -> Result<(), SqlError> {
         let digits = |text: &str, max: usize| {
             let found = text.bytes().take_while(u8::is_ascii_digit).take(max);
