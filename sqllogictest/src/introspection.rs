@@ -1,7 +1,8 @@
 //! Replays the statements that tools send while they look at a schema, recorded on PostgreSQL.
 //!
-//! One JSON object a line: `sql`, `params`, `cols` (null for a command), `n` rows, `rows` in text
-//! form (null where only "at least one row" is asked), `mask` (columns whose values are volatile).
+//! One JSON object a line: `sql`, `params`, `cols` (column names; null for a command), `n` (the row count),
+//! `rows` in text form (if null, any rows pass, but there must be one if `n` > 0), and `mask` (the indexes
+//! of columns whose values are not compared).
 //! `{{kind:name}}` in a statement stands for the oid of an object of `schema.sql`.
 
 use std::path::Path;

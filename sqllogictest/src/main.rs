@@ -1,8 +1,11 @@
 //! `slt`: runs SQL suites against a server and prints how much of each passes.
 //!
-//! Without a choice of suites it runs our own cases and a sample of the SQLite files. It starts a server unless
-//! `--connect` names one. It exits with 1 when a suite is below its required rate, and with 2 when it cannot
-//! run.
+//! Without a choice of suites it runs our own cases and a sample of SQLite's sqllogictest files. Instead of
+//! suites it can compare generated statements with PostgreSQL (`--generate`), rewrite the expected results
+//! of our cases (`--rewrite`), or run a shell command against the server (`--with`).
+//!
+//! It starts a server unless `--connect` names one. It exits with 1 when a check fails or the server dies,
+//! and with 2 when it cannot run.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -30,7 +33,7 @@ const FAMILIES: [&str; 5] = [
     "pgregress",
 ];
 
-type Failed = Box<dyn std::error::Error>;
+type BoxError = Box<dyn std::error::Error>;
 
 #[derive(Debug, Parser)]
 #[command(about = "Runs SQL suites against Pontoon or PostgreSQL")]
@@ -112,7 +115,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(options: &Options) -> Result<bool, Failed> {
+/// Returns whether all checks passed, as do the functions for each suite and mode below.
+fn run(options: &Options) -> Result<bool, BoxError> {
     if options.generate {
         return generated(options);
     }
@@ -163,7 +167,7 @@ fn run(options: &Options) -> Result<bool, Failed> {
 }
 
 /// Runs a command that finds the server through libpq's environment variables.
-fn run_with(command: &str, target: &Target) -> Result<bool, Failed> {
+fn run_with(command: &str, target: &Target) -> Result<bool, BoxError> {
     let address = target.address();
     let status = Command::new("sh")
         .args(["-c", command])
@@ -175,7 +179,7 @@ fn run_with(command: &str, target: &Target) -> Result<bool, Failed> {
     Ok(status.success())
 }
 
-fn open(options: &Options) -> Result<Target, Failed> {
+fn open(options: &Options) -> Result<Target, BoxError> {
     let wait_max = Duration::from_secs(options.timeout_s);
     Ok(match connect_address(options)? {
         None => Target::start(options.engine, wait_max)?,
@@ -184,7 +188,7 @@ fn open(options: &Options) -> Result<Target, Failed> {
 }
 
 /// The server that `--connect` names.
-fn connect_address(options: &Options) -> Result<Option<Address>, Failed> {
+fn connect_address(options: &Options) -> Result<Option<Address>, BoxError> {
     let Some(place) = &options.connect else {
         return Ok(None);
     };
@@ -197,7 +201,7 @@ fn connect_address(options: &Options) -> Result<Option<Address>, Failed> {
 }
 
 /// Compares generated statements; prints the unsupported features, the most frequent first.
-fn generated(options: &Options) -> Result<bool, Failed> {
+fn generated(options: &Options) -> Result<bool, BoxError> {
     let findings = generate(&GenerateOptions {
         seed: options.seed,
         statements: options.statements,
@@ -215,7 +219,7 @@ fn generated(options: &Options) -> Result<bool, Failed> {
     Ok(findings.different == 0 && findings.restarts == 0)
 }
 
-fn case_files(options: &Options) -> Result<Vec<PathBuf>, Failed> {
+fn case_files(options: &Options) -> Result<Vec<PathBuf>, BoxError> {
     let files = chosen_files(&options.case_dir, "slt", &options.file);
     if files.is_empty() {
         let folder = options.case_dir.display();
@@ -230,7 +234,7 @@ fn chosen_files(folder: &Path, extension: &str, filter: &str) -> Vec<PathBuf> {
     files
 }
 
-fn own_cases(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, Failed> {
+fn own_cases(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, BoxError> {
     let files = case_files(options)?;
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
     for failure in tally.files.iter().flat_map(|file| &file.failures) {
@@ -241,7 +245,7 @@ fn own_cases(options: &Options, target: &mut Target, report: &mut String) -> Res
     Ok(tally.passed() == tally.counted())
 }
 
-fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, Failed> {
+fn sqlite(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, BoxError> {
     let Some(folder) = corpus_folder(options, "sqlite") else {
         return Ok(true);
     };
@@ -268,7 +272,7 @@ fn family(
     name: &str,
     target: &mut Target,
     report: &mut String,
-) -> Result<bool, Failed> {
+) -> Result<bool, BoxError> {
     if !FAMILIES.contains(&name) {
         return Err(format!("no family {name:?}; there are {FAMILIES:?}").into());
     }
@@ -294,7 +298,7 @@ fn introspection(
     options: &Options,
     target: &mut Target,
     report: &mut String,
-) -> Result<bool, Failed> {
+) -> Result<bool, BoxError> {
     let Some(folder) = corpus_folder(options, "introspection") else {
         return Ok(true);
     };
@@ -333,6 +337,7 @@ fn progress(options: &Options) -> impl FnMut(&FileResult) {
     }
 }
 
+/// Prints a suite's pass rate and at most `causes` causes of failure; appends all failures to `report`.
 fn finish(name: &str, tally: &Tally, causes: usize, report: &mut String) {
     if causes > 0 && tally.passed() < tally.counted() {
         println!("{name}: most frequent causes of failure");

@@ -1,4 +1,6 @@
 //! The results of a test suite: passed records by file, and failures by cause, the most frequent first.
+//!
+//! A record is one statement or query of a test file, with its expected result.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -31,9 +33,9 @@ impl Failure {
 /// The results of the counted records of one file.
 #[derive(Debug, Clone, Default)]
 pub struct FileResult {
-    /// The file's name below its suite.
+    /// The file's path relative to the suite's folder.
     pub name: String,
-    /// Records that count.
+    /// Records that enter the pass rate; skipped and excluded ones, and those of included files, do not.
     pub counted: usize,
     /// Records that passed.
     pub passed: usize,
@@ -53,7 +55,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Records that count.
+    /// Records that enter the pass rate.
     pub fn counted(&self) -> usize {
         self.files.iter().map(|file| file.counted).sum()
     }

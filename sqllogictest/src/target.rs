@@ -15,6 +15,7 @@ pub struct Target {
     /// `None` for a server that this runner did not start.
     server: Option<Server>,
     address: Address,
+    /// How long one response may take.
     wait_max: Duration,
     /// The number of empty databases requested so far, one per test file.
     files: u64,
@@ -168,7 +169,7 @@ impl Target {
     }
 }
 
-/// Drops every schema, relation and type that a user made.
+/// Drops every schema, relation and enum type that a user made.
 fn drop_user_objects(address: &Address) -> Result<(), TargetFailure> {
     let mut client = Client::connect(address)?;
     let left = leftovers(&mut client)?;

@@ -10,21 +10,23 @@ use crate::wire::{Address, WireError};
 
 /// How long either server may compute a statement.
 const STATEMENT_TIMEOUT: &str = "10s";
-/// PostgreSQL JIT-compiles statements over tables without statistics, which takes longer than running them.
+/// Session settings; Pontoon gets only the first. JIT is off because PostgreSQL would compile statements over
+/// tables without statistics, which takes longer than running them.
 const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_TIMEOUT), ("jit", "off")];
 
 /// Why a comparison cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum ComparisonFailure {
-    /// No server.
+    /// A server could not be started.
     #[error(transparent)]
     Server(#[from] ServerFailure),
-    /// No session.
+    /// A connection, or a statement that sets up a session, failed.
     #[error("{0}")]
     Wire(#[from] WireError),
 }
 
-/// Both servers' results for the step that differs, or for the last one.
+/// Both servers' results for a statement. For a script: those of the first statement whose verdict is not
+/// `Same`, or else of the last.
 #[derive(Debug)]
 pub(super) struct Answers {
     pub(super) postgres: Answer,
@@ -138,6 +140,7 @@ impl Pair {
         }))
     }
 
+    /// Sends one request to both servers; `is_ordered` compares the order of the rows too.
     fn request(
         &mut self,
         request: &Request,

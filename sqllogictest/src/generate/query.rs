@@ -10,7 +10,8 @@ use super::types::{Expression, Type};
 pub(super) struct Shape {
     /// The types of its columns; any where `None`.
     pub(super) types: Option<Vec<Type>>,
-    /// Equal values must be written alike and be comparable: for DISTINCT, set operations, LIMIT.
+    /// The columns must be comparable, and equal values must print alike (not 1.0 and 1.00): DISTINCT, set
+    /// operations and LIMIT may keep any one of several equal values.
     pub(super) is_canonical: bool,
     /// Each column has a distinct name.
     pub(super) is_named: bool,
@@ -44,7 +45,7 @@ pub(super) struct Query {
 }
 
 impl Generator<'_> {
-    /// A query of this shape.
+    /// A query of this shape; `depth` limits the further nesting of queries and expressions.
     pub(super) fn query(&mut self, shape: &Shape, depth: usize) -> Query {
         match depth > 0 && self.random.chance(14) {
             true => self.with(shape, depth),
@@ -74,7 +75,7 @@ impl Generator<'_> {
         }
     }
 
-    /// A subquery with columns of these types and any number of rows, for IN, ANY, ALL and EXISTS.
+    /// A subquery with any number of rows, for IN, ANY, ALL and EXISTS. Empty `types` allow any columns.
     pub(super) fn subquery(&mut self, types: &[Type], depth: usize) -> Tree {
         let shape = match types {
             [] => Shape::default(),
@@ -102,7 +103,7 @@ impl Generator<'_> {
         });
         self.scopes.pop();
         let outputs = outputs(vec![output.tree]);
-        // HAVING makes one group of all rows, also where the output shrinks to a constant.
+        // HAVING makes one group of all rows, also if the output contains no aggregate.
         Tree::form(
             Role::Query,
             "SELECT {} FROM {}{} HAVING true",
@@ -121,7 +122,8 @@ impl Generator<'_> {
         Tree::form(Role::Query, "{}{}", vec![query.tree, order])
     }
 
-    /// Replaces the innermost scope, after grouping or adding window functions.
+    /// Replaces the operands that expressions of the innermost query may use, after grouping or adding window
+    /// functions.
     pub(super) fn replace_scope(&mut self, leaves: Vec<Expression>) {
         if let Some(scope) = self.scopes.last_mut() {
             *scope = leaves;
@@ -160,7 +162,7 @@ impl Generator<'_> {
         query
     }
 
-    /// Counts up to a few steps from the rows of a table, or from one row.
+    /// The body of the recursive CTE `name`: for each starting row, column `i` counts from 1 to at most 4.
     fn recursion(&mut self, name: &str) -> Query {
         let column = |name: String, ty| Expression {
             is_column: true,
@@ -262,6 +264,7 @@ impl Generator<'_> {
         }
     }
 
+    /// ORDER BY all output columns, the first four with a random direction and NULL order.
     pub(super) fn order(&mut self) -> Tree {
         let forms = [
             "{}",
@@ -367,8 +370,9 @@ impl Generator<'_> {
     }
 }
 
-/// PostgreSQL 15 computes a comparison with ANY or ALL of an array after the outer join that pads it,
-/// and gives a truth value for NULL where the array is empty. Within COALESCE it computes it before.
+/// Avoids a bug of PostgreSQL 15. If a subquery on the nullable side of an outer join outputs `x op ANY
+/// (array)` or ALL, PostgreSQL evaluates that above the join, so with an empty array a NULL-padded row gets
+/// true or false instead of NULL. COALESCE forces the evaluation below the join.
 fn avoid_padding_bug(column: Tree) -> Tree {
     let sql = column.sql();
     match sql.contains(" ANY (") || sql.contains("<> ALL (") {

@@ -12,7 +12,7 @@ use super::statement::Statement;
 use super::table::{NAMES, Table};
 use crate::wire::Address;
 
-/// Statements over the same tables.
+/// A round runs this many statements over one set of random tables.
 const STATEMENTS_PER_ROUND: usize = 30;
 /// Rounds between two lines of progress.
 const PROGRESS_ROUNDS: u64 = 100;
@@ -103,7 +103,8 @@ struct Run {
 }
 
 impl Run {
-    /// One set of tables; returns the number of statements.
+    /// Runs one round. Returns the number of statements generated, or 1 if the tables cannot be created, so
+    /// that the run still ends.
     fn round(&mut self, seed: u64, options: &GenerateOptions) -> Result<usize, ComparisonFailure> {
         let mut random = Random::new(seed);
         let has_large = random.chance(LARGE_PERCENT);

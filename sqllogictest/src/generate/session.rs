@@ -25,6 +25,7 @@ pub(super) struct Calls {
     pub(super) types: Vec<u32>,
     /// The values of each call.
     pub(super) arguments: Vec<Vec<Option<Vec<u8>>>>,
+    /// The parameter values are in binary format.
     pub(super) sends_binary: bool,
     pub(super) returns_binary: bool,
 }
@@ -39,7 +40,7 @@ pub(super) struct Answer {
     pub(super) rows: Vec<Vec<u8>>,
     pub(super) tag: String,
     pub(super) error: Option<ServerError>,
-    /// The transaction's status after it.
+    /// The transaction status byte of the closing ReadyForQuery: `I`, `T` or `E`.
     pub(super) status: u8,
 }
 
@@ -51,15 +52,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 pub(super) struct Session {
     address: Address,
     client: Client,
-    /// The initial settings of a session: limits, and the time zone.
+    /// The statements that run after every connect: the one given to `open`, then `SET timezone`.
     settings: [String; 2],
     /// Outstanding ReadyForQuery messages.
     awaited: usize,
+    /// The transaction status byte of the last ReadyForQuery.
     status: u8,
 }
 
 impl Session {
-    /// Opens a session and changes a setting in it.
+    /// Opens a session in UTC. `setting` is a statement that runs now and after every reconnect.
     pub(super) fn open(address: Address, setting: &str) -> Result<Self, WireError> {
         let settings = [setting.to_owned(), "SET timezone = 'UTC'".to_owned()];
         let address = Address {
@@ -126,7 +128,8 @@ impl Session {
                 b'T' => answer.columns = Some(row_description(&frame.body)),
                 b'D' => {
                     let columns = answer.columns.as_deref().unwrap_or_default();
-                    // A malformed row shows in the comparison.
+                    // The sign bit of a binary NaN is not compared. A malformed row is not an error here: the
+                    // comparison reports it.
                     nan::clear_signs(&mut frame.body, columns);
                     answer.rows.push(frame.body);
                 }
@@ -182,7 +185,8 @@ fn nul_terminated(text: &str) -> Vec<u8> {
     [text.as_bytes(), b"\0"].concat()
 }
 
-/// Parse, the calls and Close, each followed by Sync: an error in one call leaves the others.
+/// The messages that parse, execute and close a statement. Sync follows Parse, each call and Close, so that
+/// an error in one call does not skip the others.
 fn prepared(sql: &str, calls: &Calls) -> Vec<u8> {
     let mut parse = [STATEMENT, &nul_terminated(sql), &count(calls.types.len())].concat();
     for oid in &calls.types {
@@ -220,6 +224,7 @@ fn bind(arguments: &[Option<Vec<u8>>], calls: &Calls) -> Vec<u8> {
     body
 }
 
+/// A 16-bit field of a message: a count or a format code.
 fn count(number: usize) -> [u8; 2] {
     u16::try_from(number).unwrap_or(u16::MAX).to_be_bytes()
 }

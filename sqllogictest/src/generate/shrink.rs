@@ -12,7 +12,7 @@ use super::tree::{Part, Role, Tree};
 const TRIALS_MAX: usize = 1_500;
 /// Time that one case may take: each of its statements can run for seconds.
 const TIME_MAX: Duration = Duration::from_secs(60);
-/// Expressions or queries within a node that are tried in its place.
+/// The search for descendants to try in a node's place goes no deeper once it has this many candidates.
 const INNER_MAX: usize = 10;
 
 /// Tables and a statement over them that the servers answer differently.
@@ -36,8 +36,8 @@ pub(super) struct Shrinker<'a> {
     pub(super) kind: Kind,
     trials: usize,
     began: Instant,
-    /// Each trial needs new tables: the statement changes them, the server is lost with them, or only
-    /// the first read of a table differs.
+    /// Each trial recreates the tables: the statement changes them, or may crash the server, whose
+    /// replacement is empty, or the difference does not repeat on the same tables.
     needs_new_tables: bool,
 }
 
@@ -127,7 +127,7 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Takes the tables into the case if the difference stays with them.
+    /// Replaces the case's tables if the difference persists with `tables`; returns whether it did.
     fn try_tables(
         &mut self,
         case: &mut Case,
@@ -242,7 +242,7 @@ fn inner(node: &Tree, role: &Role, found: &mut Vec<Tree>) {
     }
 }
 
-/// A subquery under an alias: the alias may stand for a table instead.
+/// For a FROM item `(subquery) AS alias`: each base table under that alias.
 fn tables_for(node: &Tree) -> Vec<Tree> {
     let [Part::Tree(member), Part::Text(alias)] = node.parts.as_slice() else {
         return Vec::new();

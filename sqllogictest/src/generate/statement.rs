@@ -21,7 +21,9 @@ pub(super) struct Statement {
 #[derive(Debug, Clone)]
 pub(super) struct Prepared {
     pub(super) types: Vec<Type>,
+    /// The parameter values of each execution.
     pub(super) calls: Vec<Vec<Argument>>,
+    /// The parameter values are sent in binary format.
     pub(super) sends_binary: bool,
     pub(super) returns_binary: bool,
 }

@@ -1,4 +1,6 @@
 //! Random tables for one round of generated statements: their columns, constraints and rows.
+//!
+//! The first column of each table is `k`, which numbers the rows from 1 and may be its key.
 
 use super::random::Random;
 use super::tree::Tree;
@@ -31,7 +33,7 @@ pub(super) struct Column {
     pub(super) ty: Type,
     /// The type with its modifier.
     pub(super) declared: &'static str,
-    /// NOT NULL, DEFAULT, PRIMARY KEY and the like, each of which may be left out.
+    /// NOT NULL, DEFAULT, PRIMARY KEY and the like, one clause per element.
     pub(super) constraints: Vec<String>,
     pub(super) is_indexed: bool,
 }
@@ -39,14 +41,14 @@ pub(super) struct Column {
 impl Column {
     /// The column as an expression, under the name that a statement has for it.
     pub(super) fn expression(&self, reference: String) -> Expression {
-        let is_uniform =
+        let equal_values_print_alike =
             self.declared.contains('(') || matches!(self.ty, Type::Float4 | Type::Float8);
         let magnitude_bits = match self.name {
             "k" => KEY_BITS,
             _ => self.ty.magnitude_bits() + 1,
         };
         Expression {
-            is_canonical: !self.ty.has_multiple_forms() || is_uniform,
+            is_canonical: !self.ty.has_multiple_forms() || equal_values_print_alike,
             is_column: true,
             ..Expression::new(self.ty, Tree::text(reference)).with_magnitude_bits(magnitude_bits)
         }
@@ -69,7 +71,7 @@ impl Column {
     }
 }
 
-/// The column `k` counts the rows, so it has at most this many bits until a script writes.
+/// The initial values of `k` are below two to this power; generated writes may store larger ones.
 const KEY_BITS: u32 = 12;
 
 impl Table {
@@ -258,6 +260,7 @@ fn row(columns: &[Column], key: usize, is_large: bool, random: &mut Random) -> V
     row
 }
 
+/// A value in COPY's text format.
 fn copied(value: Option<&str>) -> String {
     match value {
         None => "\\N".to_owned(),

@@ -32,7 +32,7 @@ pub(super) enum Role {
     /// ORDER BY every output column, each in a form such as `{} DESC`; the number of columns is
     /// counted when the text is written.
     Order(Vec<&'static str>),
-    /// An ORDER BY of every output column that does not shrink.
+    /// Like `Order`, but written out as fixed text.
     Ordered,
 }
 
@@ -144,18 +144,18 @@ impl Tree {
 
     /// The node with this number, counted in preorder from 0.
     pub(super) fn at_mut(&mut self, index: usize) -> Option<&mut Self> {
-        let mut before = index;
-        self.after(&mut before)
+        let mut to_skip = index;
+        self.after(&mut to_skip)
     }
 
-    /// The node that `before` others precede; counts down by those that it passes.
-    fn after(&mut self, before: &mut usize) -> Option<&mut Self> {
-        if *before == 0 {
+    /// The node reached by skipping `to_skip` nodes in preorder; decrements it for each node skipped.
+    fn after(&mut self, to_skip: &mut usize) -> Option<&mut Self> {
+        if *to_skip == 0 {
             return Some(self);
         }
-        *before -= 1;
+        *to_skip -= 1;
         self.parts.iter_mut().find_map(|part| match part {
-            Part::Tree(tree) => tree.after(before),
+            Part::Tree(tree) => tree.after(to_skip),
             Part::Text(_) => None,
         })
     }
@@ -170,6 +170,7 @@ impl Tree {
         found.unwrap_or_default()
     }
 
+    /// Appends the SQL text. `outputs` is the column count of the enclosing query, for `Role::Order`.
     fn write(&self, out: &mut String, outputs: usize) {
         let outputs = match self.role {
             Role::Query => self.outputs(),

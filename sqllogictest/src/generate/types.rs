@@ -1,6 +1,8 @@
-//! The types that generated statements use, and the values that their columns hold.
+//! The types that generated statements use, the values that their columns hold, and typed [`Expression`]s.
 //!
-//! Values collide on purpose, and include empty values, extremes, and equal values with different text.
+//! Each type has few values, so that joins and groups find equal ones. They include empty values, extremes,
+//! and equal values with different text. To "shrink" is to minimize a statement that the servers answer
+//! differently.
 
 use super::tree::{Role, Tree};
 
@@ -33,7 +35,7 @@ pub(super) enum Type {
     Dates,
 }
 
-/// All types; the frequent ones more than once.
+/// All types, for random draws; a type is repeated to be drawn more often.
 pub(super) const TYPES: [Type; 32] = [
     Type::Int4,
     Type::Int4,
@@ -342,8 +344,8 @@ pub(super) fn quoted(text: &str) -> String {
 pub(super) struct Expression {
     pub(super) tree: Tree,
     pub(super) ty: Type,
-    /// An integer's magnitude is at most two to this power: sums that could overflow are not
-    /// written, since whether they are computed depends on the plan.
+    /// An integer's magnitude is at most two to this power. The generator avoids arithmetic that could
+    /// overflow: the plan decides for which rows it is evaluated, so only one server might raise the error.
     pub(super) magnitude_bits: u32,
     /// Equal values are written alike, even if the type has multiple forms.
     pub(super) is_canonical: bool,
@@ -362,7 +364,7 @@ impl Expression {
         }
     }
 
-    /// A node that may shrink to a part of itself.
+    /// The template `form` with each `{}` replaced by the next child. It may shrink to a subexpression.
     pub(super) fn form(ty: Type, form: &str, children: Vec<Tree>) -> Self {
         Self::new(ty, Tree::form(Role::Value(ty), form, children))
     }
@@ -374,8 +376,8 @@ impl Expression {
         }
     }
 
-    /// The same value in the one form that all its equals have. The wrapper does not shrink: without
-    /// it the answer would be unspecified.
+    /// Wraps the expression so that equal values print alike. Shrinking keeps the wrapper: without it each
+    /// server could return a different one of several equal values.
     pub(super) fn canonical(self) -> Self {
         let form = match self.ty {
             Type::Numeric => "round({}, 4)",

@@ -23,8 +23,8 @@ impl Generator<'_> {
         }
     }
 
-    /// Counts the answers of a subquery that must run once for each row. It names a column of a table:
-    /// without one PostgreSQL runs it once.
+    /// Counts the distinct results of a volatile subquery, which must run once for each row. The subquery is
+    /// correlated, since PostgreSQL runs an uncorrelated one only once.
     pub(super) fn volatile_count(&mut self) -> Tree {
         let table = self.random.one_of(NAMES);
         let call = self.random.one_of(["random()", "gen_random_uuid()"]);

@@ -1,8 +1,8 @@
-//! Statements that change tables, each followed by a read of the whole table.
+//! Generates scripts of writes, with transactions and savepoints. A read of the table follows each write.
 //!
 //! The column `k` of a table may be its key. New keys are taken from a range that no earlier
-//! statement used, unless a statement conflicts on purpose. Where PostgreSQL could meet one of two
-//! errors first, one of them is ruled out.
+//! statement used, unless a statement conflicts on purpose. Other values fit their column's type and
+//! NOT NULL: if a statement could fail in two ways, the servers might report different errors.
 
 use super::from::scope;
 use super::generator::{Field, Generator, Relation};
@@ -12,9 +12,9 @@ use super::types::{Expression, Type};
 
 /// The keys that the n-th write of a script inserts begin at this times 4^n, above those of earlier inserts.
 const FIRST_KEY: usize = 10_000;
-/// Updates move keys up by this, which keeps them apart.
+/// An UPDATE of `k` adds this, so that the new keys do not collide with inserted ones.
 const KEY_STEP: usize = 100_000_000;
-/// Bits of a key after the writes of a script.
+/// After the writes of a script, keys are below two to this power.
 pub(super) const LARGE_KEY_BITS: u32 = 29;
 
 impl Generator<'_> {

@@ -1,4 +1,5 @@
 //! The two engines a suite can run against, and a server of either kind.
+//! Also the steps that both use to start: finding a free port and waiting until the server answers.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};

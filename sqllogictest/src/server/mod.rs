@@ -1,7 +1,7 @@
 //! Throw-away servers on random loopback ports: PostgreSQL 15 clusters and Pontoon nodes.
 //!
 //! Dropping a server's handle kills it and removes its directory, unless the caller supplied that.
-//! This module touches only servers that it started.
+//! This module touches only servers that it started. [`SmallDisk`] is a file system for disk-full tests.
 
 mod disk;
 mod engine;

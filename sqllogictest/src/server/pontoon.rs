@@ -1,4 +1,5 @@
 //! A Pontoon node as a child process: start, kill -9, restart on the same directory.
+//! Tests observe it through its log, its admin pages, and its memory and threads in `/proc`.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -124,7 +125,7 @@ impl PontoonNode {
         Self::start_with(data_dir, &[])
     }
 
-    /// Starts a node on the given data directory with further flags.
+    /// Starts a node on the given data directory with `--insecure` and these flags.
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
@@ -132,7 +133,7 @@ impl PontoonNode {
         Self::start_secure(data_dir, &[&["--insecure"], flags].concat())
     }
 
-    /// Starts a node that talks to others by certificates: without `--insecure`.
+    /// Starts a node without adding `--insecure`, so it needs certificates unless `flags` has that flag.
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
@@ -140,7 +141,7 @@ impl PontoonNode {
         Self::start_at(NodeHost::local(), data_dir, flags)
     }
 
-    /// Starts a node on the given host, with no flags but these.
+    /// Starts a node on the given host, with only these flags besides its directory and addresses.
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
@@ -341,7 +342,7 @@ impl PontoonNode {
         self.status_kib("VmHWM:")
     }
 
-    /// Waits until [`Self::resident_kib`] is `kib` or less, or `wait_max` is over; returns it then.
+    /// Waits until [`Self::resident_kib`] is `kib` or less, or `wait_max` is over; returns its last value.
     pub fn wait_for_resident_kib(
         &self,
         kib: u64,

@@ -17,7 +17,7 @@ const BAG_VALUES_MAX: u64 = 200;
 #[derive(Default)]
 pub(super) struct Bags {
     /// The last value allocated.
-    things: AtomicU64,
+    last_thing: AtomicU64,
     outcomes: Mutex<BTreeMap<i64, TxnOutcome>>,
 }
 
@@ -42,7 +42,7 @@ impl Checker for Bags {
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        let thing = self.things.fetch_add(1, Ordering::Relaxed) + 1;
+        let thing = self.last_thing.fetch_add(1, Ordering::Relaxed) + 1;
         let txn_outcome = if worker.draw(2) == 0 {
             worker
                 .statement(&format!("INSERT INTO things VALUES ({thing})"))

@@ -7,7 +7,8 @@ use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
-/// Ranges over which the rows of a chain are spread, one after the other.
+/// Row `n` of a chain has the key prefix `n % SLOTS`. Each such slot is a range, so consecutive rows are in
+/// different ranges.
 const SLOTS: u64 = 5;
 
 /// How many rows ahead of the writer a reader may start.

@@ -10,7 +10,8 @@ use crate::wire::{Client, WireError};
 /// The checker.
 #[derive(Default)]
 pub(super) struct Counts {
-    ids: AtomicU64,
+    next_serial: AtomicU64,
+    /// Each committed transaction with the number that it allocated.
     numbers: Mutex<Vec<(TimedOutcome, i64)>>,
 }
 
@@ -35,8 +36,9 @@ impl Checker for Counts {
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        // Consecutive numbers get distant keys.
-        let serial = self.ids.fetch_add(1, Ordering::Relaxed);
+        // Consecutive inserts get keys in different ranges. 797 is coprime to 1,600, so this permutes each
+        // block of 1,600 keys.
+        let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
         let id = serial / 1_600 * 1_600 + serial * 797 % 1_600;
         let mut n = 0;
         let ended = worker.transaction(|client| {

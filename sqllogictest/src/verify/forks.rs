@@ -11,8 +11,8 @@ use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
-/// Steps after which two new rows are written.
-const STEPS: u64 = 12;
+/// Operations, over all clients, after which the clients move to a new pair of rows.
+const STEPS_PER_PAIR: u64 = 12;
 /// The key distance between the two rows of a pair, which puts them in different ranges.
 const KEY_DISTANCE: u64 = 1_000_000;
 
@@ -42,7 +42,7 @@ impl Checker for Forks {
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        let pair = self.steps.fetch_add(1, Ordering::Relaxed) / STEPS;
+        let pair = self.steps.fetch_add(1, Ordering::Relaxed) / STEPS_PER_PAIR;
         let rows = [pair, pair + KEY_DISTANCE];
         if worker.draw(4) == 0 {
             let row = if worker.draw(2) == 0 {
@@ -55,7 +55,7 @@ impl Checker for Forks {
             ));
             return;
         }
-        let second_first = worker.draw(2) == 0;
+        let reads_in_reverse = worker.draw(2) == 0;
         // Lets a write happen between the two reads.
         let pause = Duration::from_millis(worker.draw(6));
         let mut visible = [false; 2];
@@ -67,7 +67,7 @@ impl Checker for Forks {
                     &format!("SELECT count(*) FROM forks WHERE id = {row}"),
                 )
             };
-            let order = if second_first { [1, 0] } else { [0, 1] };
+            let order = if reads_in_reverse { [1, 0] } else { [0, 1] };
             visible[order[0]] = count_row(order[0])? > 0;
             std::thread::sleep(pause);
             visible[order[1]] = count_row(order[1])? > 0;

@@ -5,34 +5,35 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use petgraph::algo::kosaraju_scc;
 use petgraph::graph::{DiGraph, NodeIndex};
 
-/// The dependency that orders one transaction before another.
+/// The dependency that orders transaction A before transaction B.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Dependency {
-    /// Write-write: the other overwrote its write.
+    /// Write-write: B overwrote A's write.
     Ww,
-    /// Write-read: the other read its write.
+    /// Write-read: B read A's write.
     Wr,
-    /// Read-write: the other overwrote a value that it read.
+    /// Read-write, or anti-dependency: B overwrote a value that A read.
     Rw,
-    /// Real time: it ended before the other began.
+    /// Real time: A ended before B began.
     Time,
 }
 
 /// The dependencies between transactions, which are identified by their index in the history.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
+    /// `(from, to, dependency)`: `from` precedes `to`.
     edges: BTreeSet<(usize, usize, Dependency)>,
 }
 
 /// A cycle: each transaction with its dependency to the next one, and the last with that to the first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Cycle {
-    /// Its name after Adya.
+    /// The anomaly's name in Adya's classification (G0, G1c, ...), unless the cycle has a real-time edge.
     pub(super) name: &'static str,
     pub(super) steps: Vec<(usize, Dependency)>,
 }
 
-/// The kinds of dependence that are looked at together, the worst anomalies first.
+/// The kinds of edges that each pass of the cycle search follows; earlier passes find worse anomalies.
 const PASSES: [&[Dependency]; 4] = [
     &[Dependency::Ww],
     &[Dependency::Ww, Dependency::Wr],
@@ -58,7 +59,8 @@ impl Graph {
     pub(super) fn add_times(&mut self, times: &[(usize, u64, u64)]) {
         let mut events = Vec::with_capacity(times.len() * 2);
         for (txn, began, ended) in times {
-            // A transaction that ends exactly when another begins is concurrent with it.
+            // Starts (0) sort before ends (1): a transaction that ends as another begins is concurrent with
+            // it.
             events.push((*began, 0, *txn));
             events.push((*ended, 1, *txn));
         }
@@ -171,7 +173,7 @@ impl Graph {
     }
 }
 
-/// The shortest way from one transaction to another, without the last one.
+/// The shortest path: each transaction except `to`, with its outgoing edge. `edges` must be sorted.
 fn shortest_path(
     edges: &[(usize, usize, Dependency)],
     from: usize,

@@ -14,16 +14,16 @@ use crate::wire::{Client, Outcome, WireError};
 /// Lists that are in use at one time.
 const LISTS: u64 = 6;
 /// Number of appends after which the clients move to new lists.
-const VALUES: u64 = 240;
+const APPENDS_PER_LIST_SET: u64 = 240;
 /// Statements of a transaction, at most.
 const STATEMENTS: u64 = 4;
 
 /// An operation of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Op {
-    /// It appended a value to a list.
+    /// The list's key and the value appended.
     Append(u64, u64),
-    /// It read a list.
+    /// The list's key and the values read.
     Read(u64, Vec<u64>),
 }
 
@@ -77,12 +77,12 @@ impl Checker for Lists {
     }
 
     fn split_statement(&self) -> Option<&'static str> {
-        // Neighbours are in different ranges now and then.
+        // Each split point lies within a set of lists that are in use together, so transactions span ranges.
         Some("ALTER TABLE lists SPLIT AT VALUES (3), (9), (15), (21), (40), (82), (123), (300)")
     }
 
     fn step(&self, worker: &mut Worker<'_>) {
-        let first = self.values.load(Ordering::Relaxed) / VALUES * LISTS;
+        let first = self.values.load(Ordering::Relaxed) / APPENDS_PER_LIST_SET * LISTS;
         // Per statement: the key, the value to append if any, and the number of lists to read otherwise.
         let mut plan = Vec::new();
         for _ in 0..=worker.draw(STATEMENTS) {
@@ -113,7 +113,8 @@ impl Checker for Lists {
     }
 
     fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
-        let count = self.values.load(Ordering::Relaxed) / VALUES * LISTS + LISTS;
+        let count = self.values.load(Ordering::Relaxed) / APPENDS_PER_LIST_SET * LISTS + LISTS;
+        // A final read of all lists joins the history as a transaction that follows all others.
         let ops = read(client, 0, count)?;
         let mut history = locked(&self.history).clone();
         let ended = TimedOutcome {
@@ -126,7 +127,8 @@ impl Checker for Lists {
     }
 }
 
-/// The writers and readers of the values, over all transactions.
+/// The writer and order of the appended values, and the anomalies found so far. A transaction is identified
+/// by its index in `history`.
 struct ValueIndex<'a> {
     history: &'a [Txn],
     /// The writer of each value.
@@ -156,6 +158,7 @@ impl<'a> ValueIndex<'a> {
         index
     }
 
+    /// All appends, as `(transaction, key, value)`.
     fn appends(&self) -> Vec<(usize, u64, u64)> {
         let mut all = Vec::new();
         for (txn, record) in self.history.iter().enumerate() {
@@ -167,7 +170,7 @@ impl<'a> ValueIndex<'a> {
         all
     }
 
-    /// The reads of committed transactions, without their own appends.
+    /// The reads of committed transactions, as `(transaction, key, values)`, without their own appends.
     fn reads(&self) -> Vec<(usize, u64, &'a [u64])> {
         let mut all = Vec::new();
         for (txn, record) in self.history.iter().enumerate() {
@@ -214,8 +217,8 @@ impl<'a> ValueIndex<'a> {
             let Some(last) = list.last() else { continue };
             for value in list {
                 let writer = self.writers.get(value).copied();
-                let txn_outcome = writer.and_then(|writer| self.history.get(writer));
-                match txn_outcome.map(|record| record.ended.txn_outcome) {
+                let writer_txn = writer.and_then(|writer| self.history.get(writer));
+                match writer_txn.map(|record| record.ended.txn_outcome) {
                     None => {
                         let anomaly = format!("list {k} has {value}, which nobody wrote");
                         self.anomalies.insert(anomaly);
@@ -230,12 +233,12 @@ impl<'a> ValueIndex<'a> {
                 }
             }
             let writer = self.writers.get(last).copied().unwrap_or(txn);
-            let mut own = self
+            let mut writer_ops = self
                 .history
                 .get(writer)
                 .into_iter()
                 .flat_map(|record| &record.ops);
-            let last_append = own.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
+            let last_append = writer_ops.rfind(|op| matches!(op, Op::Append(to, _) if *to == k));
             if writer != txn && last_append != Some(&Op::Append(k, *last)) && last_append.is_some()
             {
                 self.anomalies.insert(format!(
@@ -361,7 +364,8 @@ fn find_anomalies(history: &[Txn], level: Level) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// A transaction per line: when, how it ended, and what it did, as in `0-5 ok 1+7 1=7,8 2=`.
+    /// One transaction per line. `0-5 ok 1+7 2=8,9 3=` ran from time 0 to 5 and committed; it appended 7 to
+    /// list 1, read list 2 as [8, 9], and read list 3 as empty.
     fn anomalies_of(history: &str, level: Level) -> Vec<String> {
         let txn = |line: &str| {
             let mut words = line.split_whitespace();
@@ -398,7 +402,7 @@ mod tests {
         find_anomalies(&lines.map(txn).collect::<Vec<_>>(), level)
     }
 
-    /// Passes below `level`, and is found at it by a text that has `what` in it.
+    /// Asserts that the history has no anomaly below `level`, and from `level` on one that mentions `what`.
     fn assert_found_from(level: Level, what: &str, history: &str) {
         use Level::{ReadCommitted, RepeatableRead, Serializable, Strict};
         for at in [ReadCommitted, RepeatableRead, Serializable, Strict] {

@@ -2,8 +2,8 @@
 //! level allows them.
 //!
 //! Each [`Checker`] has its own tables, a transaction that its clients repeat, and a verdict over their
-//! results. [`run`] runs all of them concurrently while its caller injects faults. A finding contradicts the
-//! isolation level under any timing.
+//! results. [`run`] runs all of them concurrently while its caller injects faults. A reported anomaly is a
+//! violation of the isolation level: no delay or fault can explain it.
 //!
 //! The central one is [`lists`], after Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
 //! from Experimental Observations", VLDB 2020). The others look for one anomaly each in the form in
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use crate::wire::{Address, Client, WireError};
 use worker::Worker;
 
-/// The schema of all tables; it is dropped before and after.
+/// The schema of all tables; it is dropped before and after a run.
 const SCHEMA: &str = "pontoon_verify";
 /// How long the schema's creation, the final reads and the cleanup are retried.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 pub enum Level {
     /// Each statement has a snapshot of its own.
     ReadCommitted,
-    /// Each transaction has one.
+    /// Each transaction has one snapshot.
     RepeatableRead,
     /// As if transactions ran one after the other.
     Serializable,
@@ -266,7 +266,8 @@ pub fn run(
     Ok(verdicts)
 }
 
-/// Retries an operation on the nodes in turn until one succeeds.
+/// Retries an operation on the nodes in turn until one succeeds or `WAIT_MAX` passes. Returns the
+/// connection on which it succeeded.
 fn with_retries<T>(
     options: &Options,
     mut operation: impl FnMut(&mut Client) -> Result<T, WireError>,

@@ -8,7 +8,7 @@ use crate::wire::{Client, WireError};
 
 const REGISTERS: u64 = 5;
 
-/// One use of a register: the number of the write that was seen or done.
+/// A committed read or write of a register. `version` is the value read or written; each write adds 1.
 #[derive(Clone, Copy, Debug)]
 struct RegisterAccess {
     register: u64,
@@ -139,6 +139,7 @@ fn find_anomalies(accesses: &mut [RegisterAccess], level: Level) -> Vec<String> 
 mod tests {
     use super::*;
 
+    /// The number of anomalies among accesses given as `(start, end, writes, version)`.
     fn found(accesses: &[(u64, u64, bool, i64)]) -> usize {
         let access = |(began, ended, writes, version): &(u64, u64, bool, i64)| RegisterAccess {
             register: 1,

@@ -8,7 +8,7 @@ use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
-/// By the index on `n`, where there is one, and without it.
+/// The same count twice: the first query can use the index on `n`; `n + 0` forces a table scan.
 const CHECK_QUERIES: [&str; 2] = [
     "SELECT count(*) FROM changing WHERE n > 0",
     "SELECT count(*) FROM changing WHERE n + 0 > 0",
@@ -17,7 +17,7 @@ const CHECK_QUERIES: [&str; 2] = [
 /// The checker.
 #[derive(Default)]
 pub(super) struct Schemas {
-    ids: AtomicU64,
+    next_id: AtomicU64,
     anomalies: Mutex<Vec<String>>,
 }
 
@@ -46,7 +46,7 @@ impl Checker for Schemas {
             std::thread::sleep(std::time::Duration::from_millis(worker.draw(200)));
             return;
         }
-        let id = self.ids.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let other = worker.draw(id + 1);
         match worker.draw(4) {
             0 => {

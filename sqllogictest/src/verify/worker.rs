@@ -26,13 +26,14 @@ pub(super) struct Worker<'a> {
     pub(super) number: usize,
     pub(super) rng: SmallRng,
     connection: Option<Client>,
-    /// Counts connections: the next one is to another node.
-    connections: usize,
+    /// The index, modulo their count, of the address to connect to next; each attempt advances it.
+    next_address: usize,
 }
 
 /// Whether this SQLSTATE guarantees that the transaction did not commit.
 fn is_definite_abort(code: &str) -> bool {
-    // Conflicts, constraint violations, refusals and exhausted resources.
+    // The classes: data exception, constraint violation, transaction state, rollback, syntax or access rule,
+    // resources, object state. 40003 is `statement_completion_unknown`.
     let refusals = ["22", "23", "25", "40", "42", "53", "55"];
     code != "40003" && refusals.iter().any(|class| code.starts_with(class))
 }
@@ -52,7 +53,7 @@ impl<'a> Worker<'a> {
             number,
             rng: SmallRng::seed_from_u64(seed),
             connection: None,
-            connections: number,
+            next_address: number,
         }
     }
 
@@ -67,8 +68,8 @@ impl<'a> Worker<'a> {
 
     fn connect(&mut self) -> Result<Client, WireError> {
         let addresses = &self.options.addresses;
-        let address = addresses.get(self.connections % addresses.len().max(1));
-        self.connections += 1;
+        let address = addresses.get(self.next_address % addresses.len().max(1));
+        self.next_address += 1;
         let mut client = Client::connect(address.ok_or(WireError::Closed)?)?;
         let level = self.options.level.name();
         client.simple(&format!(

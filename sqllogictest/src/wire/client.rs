@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::error::{ServerError, WireError};
 use super::frame::{Frame, FrameReader, message, startup_message};
 
-/// The server, user and database of a connection.
+/// The server, user, database and timeout of a connection.
 #[derive(Debug, Clone)]
 pub struct Address {
     /// Host name or address.
@@ -226,12 +226,14 @@ impl Client {
         parameters: &[Option<&str>],
     ) -> Result<Outcome, WireError> {
         let mut out = Vec::new();
+        // The unnamed statement, its text, and no parameter types.
         let mut parse = vec![0];
         parse.extend_from_slice(sql.as_bytes());
         parse.extend_from_slice(&[0, 0, 0]);
         out.extend(message(b'P', &parse));
         out.extend(message(b'B', &bind_body("", "", parameters)));
         out.extend(message(b'D', b"P\0"));
+        // Executes the unnamed portal without a row limit.
         out.extend(message(b'E', &[0, 0, 0, 0, 0]));
         out.extend(message(b'S', &[]));
         self.send(&out)?;
@@ -244,6 +246,7 @@ impl Client {
     /// When the second connection cannot be made.
     pub fn cancel(&self) -> Result<(), WireError> {
         let mut stream = self.address.dial()?;
+        // The code of a CancelRequest.
         let mut body = 80_877_102_i32.to_be_bytes().to_vec();
         body.extend_from_slice(&self.pid.to_be_bytes());
         body.extend_from_slice(&self.secret);
@@ -337,6 +340,7 @@ impl Client {
         self.send(&out)
     }
 
+    /// Handles AuthenticationOk (0) and AuthenticationCleartextPassword (3).
     fn authenticate(&mut self, body: &[u8]) -> Result<(), WireError> {
         match be_i32(body.get(..4).unwrap_or_default()) {
             0 => Ok(()),
@@ -427,11 +431,13 @@ pub fn row_description(body: &[u8]) -> Vec<Column> {
     for _ in 0..count {
         let end = rest.iter().position(|b| *b == 0).unwrap_or(rest.len());
         let name = String::from_utf8_lossy(take(&mut rest, end)).into_owned();
+        // Skips the name's terminator, the table's OID and the column number.
         take(&mut rest, 1 + 4 + 2);
         let type_oid = take(&mut rest, 4)
             .try_into()
             .map(u32::from_be_bytes)
             .unwrap_or_default();
+        // Skips the type's size, the typmod and the format code.
         take(&mut rest, 2 + 4 + 2);
         columns.push(Column { name, type_oid });
     }

@@ -50,6 +50,7 @@ fn length_word(length: usize) -> [u8; 4] {
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: Vec<u8>,
+    /// The offset in `buffer` of the first byte not yet returned in a frame.
     start: usize,
 }
 
@@ -62,7 +63,7 @@ impl FrameReader {
         }
     }
 
-    /// The next frame.
+    /// The next frame. Only `deadline` limits the wait; `wait_max` is the duration that `Timeout` reports.
     ///
     /// # Errors
     /// `Timeout` at the deadline, `Closed` at the end of the stream, `Protocol` for a length that
