@@ -140,6 +140,7 @@ impl Membership {
             position,
             ..Self::default()
         };
+        // The argument of `count` is the minimum encoded size of one item, in bytes.
         for _ in 0..reader.count(4)? {
             let mut config = BTreeSet::new();
             for _ in 0..reader.count(8)? {

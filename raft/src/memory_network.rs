@@ -62,6 +62,7 @@ struct State {
 
 /// The delays and losses drawn for one message.
 struct Delivery {
+    /// The recipient; `None` if the link is down or the node is disconnected.
     host: Option<Host>,
     delay: Duration,
     reply_delay: Duration,

@@ -91,8 +91,8 @@ pub trait StateMachine: Send + 'static {
     /// never above.
     fn durable_applied(&self) -> Option<LogPosition>;
 
-    /// Writes the whole state as of the applied position to `sink` in chunks and returns that
-    /// state.
+    /// Writes all data as of the applied position to `sink` in chunks. Returns that position and its
+    /// membership.
     fn write_snapshot(
         &self,
         sink: &mut dyn FnMut(Bytes) -> Result<(), StorageError>,
@@ -150,7 +150,8 @@ impl SnapshotSource for CopiedSnapshot {
     }
 }
 
-/// The chunks of a snapshot. Dropping an unsealed snapshot deletes it.
+/// The chunks of an incoming snapshot, stored until it is installed. Dropping it before [`Self::seal`]
+/// deletes them.
 pub trait SpooledSnapshot: Send + 'static {
     /// Appends a chunk, which must not be empty. May block on the disk.
     fn append(&mut self, chunk: Bytes) -> Result<(), StorageError>;

@@ -1,4 +1,7 @@
-//! State shared by the log thread and its callers: the write queue, the groups and the segment files.
+//! State shared by the log thread and its callers: the write queue, the groups and the segment files. Also
+//! [`LogOptions`], and [`WalGroup`], through which one Raft group reads and writes its part of the log.
+//!
+//! The *writer lock* is the mutex in `RaftLog` that a thread holds while it drains and writes the queue.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -49,7 +52,8 @@ impl LogOptions {
     }
 }
 
-/// Counters.
+/// The current values of `LogStats`. `segments` counts the files in use; `bytes_rewritten`, the entry bytes
+/// that compaction has copied.
 #[derive(Default)]
 pub(super) struct Stats {
     pub(super) batches: AtomicU64,
@@ -88,9 +92,10 @@ pub(super) type InlineWriter = Box<dyn Fn() + Send + Sync>;
 /// State shared by the log thread and its callers.
 pub(super) struct Shared {
     pub(super) queue: Mutex<Queue>,
-    /// True while `queue.urgent` is; read without the lock.
+    /// A copy of `queue.urgent` that can be read without the queue's lock.
     pub(super) pending: AtomicBool,
-    /// The log thread shrinks the log after its next batch.
+    /// A shrink is requested: after its next batch the log thread frees disk space, by compacting segments
+    /// and removing spare files.
     pub(super) shrink_due: AtomicBool,
     /// Wakes the log thread.
     pub(super) wake: Condvar,
@@ -228,6 +233,8 @@ impl WalGroup {
         })
     }
 
+    /// Queues a record that is not an entry. `dropped` counts the bytes of the entries that it makes
+    /// obsolete.
     fn queue_metadata(&self, record: Record, dropped: BytesBySegment, done: Option<Done>) {
         let urgency = match done {
             Some(_) => Urgency::Thread,

@@ -1,4 +1,5 @@
-//! An in-memory disk that loses unsynced writes in a crash.
+//! An in-memory disk that loses unsynced writes in a crash. It also simulates process kills, a full disk,
+//! write errors and corruption.
 //!
 //! Writes stay pending until a sync. In a crash each sector of each pending write survives with a seeded
 //! probability, as in a real power failure: unsynced writes may be lost, torn and reordered; synced data is
@@ -46,7 +47,7 @@ struct State {
     /// Failed retries on a full disk before the space limit is lifted; `None`: it is never lifted.
     retries_until_space: Option<u32>,
     fail_writes: bool,
-    /// The number of the sync during which the process ends.
+    /// The value of `syncs` at which the process is killed; `u64::MAX`: never.
     kill_at_sync: u64,
 }
 
@@ -56,6 +57,7 @@ struct FileState {
     visible: Vec<u8>,
     /// The synced contents.
     durable: Vec<u8>,
+    /// The unsynced writes, oldest first: file offset and bytes.
     pending: Vec<(usize, Vec<u8>)>,
 }
 
@@ -166,7 +168,7 @@ impl SimDisk {
         copy
     }
 
-    /// A handle to the disk that is valid until the next crash.
+    /// A handle to the disk that is valid until the next crash or kill.
     pub(super) fn attach(&self) -> Arc<Attached> {
         let epoch = self.state.lock().epoch;
         Arc::new(Attached {
@@ -176,7 +178,7 @@ impl SimDisk {
     }
 }
 
-/// One process's handle to the disk; invalid after a crash.
+/// One process's handle to the disk; invalid after a crash or kill.
 pub(super) struct Attached {
     state: Arc<Mutex<State>>,
     epoch: u64,
@@ -197,6 +199,7 @@ impl Attached {
     }
 }
 
+/// Runs `body` on the state, or fails if there has been a crash or kill since `epoch`.
 fn with<T>(
     state: &Mutex<State>,
     epoch: u64,

@@ -32,7 +32,7 @@ pub(super) struct Spares {
     state: Mutex<State>,
     /// Notified when a preallocation ends.
     made: Condvar,
-    /// Whether files are made by another thread.
+    /// Whether [`Self::prepare`] creates files in the background; false on a simulated disk.
     preallocates: bool,
 }
 

@@ -1,4 +1,7 @@
-//! The write path of the log: batches of commands -> frames in segments.
+//! The write path of the log: writes batches of commands to segment files, and compacts and frees segments.
+//!
+//! A *frame* is a checksummed batch of records, written with one sync. The *manifest* is a file that records
+//! which segments must exist. An entry is *live* while its group's index points to that copy of it.
 //!
 //! One thread at a time uses a [`Store`]. Invariant: a frame is written only after the previous one is
 //! synced. Recovery relies on it: an invalid frame followed by a valid one is corruption.
@@ -78,6 +81,7 @@ struct PendingFrame {
     done: Vec<Done>,
     /// Bytes of the entries that its records make obsolete.
     dropped: Vec<BytesBySegment>,
+    /// The groups whose logs its records remove.
     removed: Vec<GroupId>,
     /// The frame header is final, so no more records can be added.
     sealed: bool,
@@ -92,11 +96,11 @@ pub(super) struct Store {
     manifest: Manifest,
     manifest_file: Arc<dyn DiskFile>,
     segments: BTreeMap<u64, Segment>,
-    /// Files of segments that the manifest on disk still names.
+    /// Files of freed segments. They become spares once the manifest on disk no longer names them.
     released: Vec<Spare>,
     /// Sequence of the segment being written; 0 before the first.
     current: u64,
-    /// Where the next frame goes.
+    /// The offset of the next frame in the current segment.
     tail: usize,
     /// The log sequence number of the next record.
     lsn: u64,
@@ -198,7 +202,7 @@ impl Store {
             }
             None => store.begin_segment(0)?,
         }
-        store.count_segments();
+        store.publish_segment_count();
         Ok(store)
     }
 
@@ -255,7 +259,8 @@ impl Store {
         self.fill(commands)?;
         self.flush(WriteMode::MayBlock)?;
         if std::mem::take(&mut self.compaction_due) {
-            // Padding does not count as garbage here, or every entry of a lone client would be written twice.
+            // Padding does not count as garbage here. With one client each small entry is padded to a block,
+            // so every segment would look sparse and every entry would be rewritten.
             self.compact(SEGMENTS_KEPT, |segment| segment.entry_bytes)?;
         }
         if self.shared.shrink_due.swap(false, Ordering::AcqRel) {
@@ -371,12 +376,12 @@ impl Store {
 
     /// Pads the buffer to a block boundary.
     fn fill_block(&mut self) {
-        let whole = self.in_blocks(self.buffer.len());
+        let whole = self.padded_len(self.buffer.len());
         self.buffer.resize(whole, 0);
     }
 
     /// Rounds `bytes` up to whole blocks.
-    fn in_blocks(&self, bytes: usize) -> usize {
+    fn padded_len(&self, bytes: usize) -> usize {
         bytes.next_multiple_of(self.options.block_bytes)
     }
 
@@ -446,7 +451,7 @@ impl Store {
             .get(&self.current)
             .map_or(0, |segment| segment.length);
         // Leave space for the end-of-log marker.
-        let end = self.tail + self.in_blocks(bytes) + self.in_blocks(FRAME_HEADER_BYTES);
+        let end = self.tail + self.padded_len(bytes) + self.padded_len(FRAME_HEADER_BYTES);
         self.tail >= SEGMENT_HEAD_BYTES && end as u64 <= room
     }
 
@@ -533,8 +538,8 @@ impl Store {
         self.fill_block();
         let needed = SEGMENT_HEAD_BYTES
             + self.buffer.len()
-            + self.in_blocks(bytes)
-            + self.in_blocks(FRAME_HEADER_BYTES);
+            + self.padded_len(bytes)
+            + self.padded_len(FRAME_HEADER_BYTES);
         let length = (self.options.segment_bytes).max((needed as u64).next_multiple_of(4096));
         let taken = self.retry_while_full(|| self.spares.take(&*self.disk, length));
         let Spare { slot, file, length } =
@@ -571,14 +576,15 @@ impl Store {
         self.buffer = pending;
         self.has_end_marker = false;
         self.compaction_due = true;
-        self.count_segments();
+        self.publish_segment_count();
         self.spares.prepare(&self.disk, self.options.segment_bytes);
         Ok(())
     }
 
-    /// Writes and syncs the head of the current segment.
+    /// Writes and syncs the header of the current segment.
     ///
-    /// Invariant: no frame is written before, so a frame behind a bad head proves corruption.
+    /// Invariant: the header is durable before the segment's first frame is written, so a valid frame after
+    /// an invalid header proves corruption.
     fn write_head(&mut self, length: u64) -> Result<(), StorageError> {
         let head = Head {
             store: self.options.store.0,
@@ -618,7 +624,7 @@ impl Store {
         Ok(())
     }
 
-    fn count_segments(&self) {
+    fn publish_segment_count(&self) {
         self.shared
             .stats
             .segments
@@ -651,7 +657,8 @@ impl Store {
         if (!self.released.is_empty() || self.spares.bytes() > spare_bytes)
             && let Some(&Segment { slot, length, .. }) = self.segments.get(&self.current)
         {
-            // Also with nothing released: a recovered manifest may name a spare as the next segment.
+            // Needed even if nothing was released: after a crash, the manifest may name a spare file as the
+            // next segment, and recovery would fail if `trim` removed that file.
             self.write_manifest(self.current, slot, length)?;
             self.spares.trim(&*self.disk, spare_bytes);
         }
@@ -661,7 +668,8 @@ impl Store {
     }
 
     /// Rewrites the live entries of the oldest segments, while there are more than `kept` segments and at
-    /// most half of their `bytes` is live. This keeps an idle group from pinning old segments.
+    /// most half of the whole log is live; `bytes` gives a segment's size for that ratio. This keeps an idle
+    /// group from pinning old segments.
     fn compact(&mut self, kept: usize, bytes: fn(&Segment) -> u64) -> Result<(), StorageError> {
         let newest = self.current;
         while self.segments.len() > kept {
@@ -679,7 +687,7 @@ impl Store {
                 break;
             }
         }
-        self.count_segments();
+        self.publish_segment_count();
         Ok(())
     }
 
@@ -706,9 +714,11 @@ impl Store {
         self.flush(WriteMode::MayBlock).map(|_| ())
     }
 
-    /// Writes the end-of-log marker without syncing. Called when the log is idle.
+    /// Writes the end-of-log marker without syncing, and frees an oversized buffer. Called when the log is
+    /// idle and after a shrink. The marker is an empty frame; it proves to recovery that the frame before it
+    /// was complete, so that damage to that frame is not taken for a torn write.
     pub(super) fn write_end_marker(&mut self) {
-        // One long entry has grown the buffer to as much as twice its length.
+        // After one large entry the buffer would otherwise keep up to twice that entry's size.
         if self.buffer.capacity() > FRAME_BYTES && !self.has_pending_frame() {
             self.buffer = Vec::new();
         }
@@ -716,9 +726,9 @@ impl Store {
             return;
         }
         if let Some(segment) = self.segments.get(&self.current) {
-            let mut mark = Vec::with_capacity(self.in_blocks(FRAME_HEADER_BYTES));
+            let mut mark = Vec::with_capacity(self.padded_len(FRAME_HEADER_BYTES));
             frame::put_end_marker(&mut mark, self.checksum_seed(), self.lsn);
-            mark.resize(self.in_blocks(mark.len()), 0);
+            mark.resize(self.padded_len(mark.len()), 0);
             // Best effort: if this write fails, the next frame's will too and report the error.
             self.has_end_marker = segment.file.write_at(self.tail as u64, &mark).is_ok();
         }

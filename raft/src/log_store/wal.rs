@@ -47,7 +47,7 @@ struct Writer {
     on_failure: Option<OnLogFailure>,
 }
 
-/// Idle time before the end-of-log marker is written.
+/// Idle time before the end-of-log marker is written, which proves to recovery that the last write completed.
 const END_MARKER_AFTER: Duration = Duration::from_millis(200);
 /// Limits on the commands and entry bytes of one inline write.
 const INLINE_COMMANDS_MAX: usize = 64;
@@ -107,6 +107,8 @@ impl RaftLog {
         Ok(log)
     }
 
+    /// Recovers or creates the log, without starting a writer. `nonce` seeds the checksums of a new log; with
+    /// `preallocates`, a background thread creates segment files ahead of need.
     fn on_disk(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -192,7 +194,7 @@ impl RaftLog {
     }
 }
 
-/// A manifest for a new log; the store begins the first segment.
+/// Creates the manifest file and returns the state of an empty log; [`Store::new`] begins the first segment.
 fn create(disk: &dyn Disk, options: LogOptions, nonce: u64) -> Result<Recovered, LogOpenError> {
     let error = |source| LogOpenError::Io {
         action: "create",
@@ -282,6 +284,7 @@ fn try_write(shared: &Shared, writer: &mut Writer) -> bool {
         take(shared, &mut queue)
     };
     let outcome = write(shared, writer, batch, Store::run_inline);
+    // The segment or the disk is full: the batch stays in the store, for the log thread to write.
     if outcome == Some(false) {
         shared.queue.lock().urgent = true;
         shared.pending.store(true, Ordering::Release);

@@ -6,7 +6,8 @@ use crate::state_machine::{SnapshotSource, SpooledSnapshot};
 
 /// The snapshot data that is passed through openraft.
 pub(crate) enum SnapshotData {
-    /// Only a position: the state machine keeps its data itself.
+    /// No data. The snapshots that openraft builds in order to purge its log need only a position, since the
+    /// state machine's data is already durable.
     Metadata,
     /// A view of the state machine, to be read and sent to a peer.
     Live(Box<dyn SnapshotSource>),

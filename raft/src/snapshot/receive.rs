@@ -23,9 +23,9 @@ pub(crate) enum Received {
     Append(SpoolSlot),
     /// It is a duplicate.
     Duplicate,
-    /// It was the last one, which is empty.
+    /// It is the empty chunk that ends the transfer: the slot holds the whole snapshot.
     Complete(SpoolSlot),
-    /// It was the last one of a snapshot that is being installed.
+    /// It repeats the last chunk, to poll this installation.
     Installing(Install),
     /// It is out of sequence or corrupt.
     Restart,
@@ -53,13 +53,14 @@ impl Install {
         }
     }
 
-    /// Waits for the installation; `None` on timeout.
+    /// Waits for the installation and returns the replica's vote; `None` on timeout, `Some(None)` if the
+    /// replica has stopped.
     pub(crate) async fn wait(&mut self, at_most: Duration) -> Option<Option<Vote>> {
         tokio::time::timeout(at_most, &mut self.done).await.ok()
     }
 }
 
-/// The transfer that is under way to a replica, if any.
+/// A replica's incoming snapshots: the transfer in progress and the installation in progress, if any.
 #[derive(Default)]
 pub(crate) struct Staging {
     current: Option<Transfer>,

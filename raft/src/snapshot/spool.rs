@@ -26,7 +26,8 @@ pub trait SnapshotSpool: Send + Sync + 'static {
         number: u64,
     ) -> Result<Option<Box<dyn SpooledSnapshot>>, StorageError>;
 
-    /// Removes all snapshots except `wanted`.
+    /// Removes all snapshots except `wanted`, each given by its group and the number under which it is
+    /// sealed.
     fn keep_only(&self, wanted: &[(GroupId, u64)]);
 }
 
@@ -42,13 +43,14 @@ pub struct MemorySpool {
 /// A snapshot in memory.
 struct MemorySpooled {
     group: GroupId,
+    /// The number under which it is sealed; 0 until then.
     number: u64,
     chunks: VecDeque<Bytes>,
     sealed: Sealed,
 }
 
 impl MemorySpool {
-    fn holding(
+    fn new_snapshot(
         &self,
         group: GroupId,
         number: u64,
@@ -65,7 +67,7 @@ impl MemorySpool {
 
 impl SnapshotSpool for MemorySpool {
     fn begin(&self, group: GroupId) -> Result<Box<dyn SpooledSnapshot>, StorageError> {
-        Ok(self.holding(group, 0, VecDeque::new()))
+        Ok(self.new_snapshot(group, 0, VecDeque::new()))
     }
 
     fn find(
@@ -74,7 +76,7 @@ impl SnapshotSpool for MemorySpool {
         number: u64,
     ) -> Result<Option<Box<dyn SpooledSnapshot>>, StorageError> {
         let sealed = self.sealed.lock().get(&(group, number)).cloned();
-        Ok(sealed.map(|chunks| self.holding(group, number, chunks)))
+        Ok(sealed.map(|chunks| self.new_snapshot(group, number, chunks)))
     }
 
     fn keep_only(&self, wanted: &[(GroupId, u64)]) {

@@ -209,7 +209,8 @@ pub enum Refusal {
     /// The message was delivered to a node or store that it is not addressed to.
     #[error("message is for another store")]
     OtherStore,
-    /// The replica has stopped, runs in single-replica mode, or refuses data while its disk is full.
+    /// The replica has stopped, expects no messages because it is its group's only member, or refuses data
+    /// while its disk is full.
     #[error("replica is stopped")]
     Stopped,
     /// The message is invalid.

@@ -5,8 +5,8 @@
 //!                <---Reply----
 //! ```
 //!
-//! A message is addressed to (node, store, group, replica); the receiver checks all four, so that
-//! a message to a replica that is gone never reaches its successor.
+//! A message is addressed to (node, store, group, replica); the receiver checks all four, so that a message
+//! to a removed replica never reaches a later replica of the same group on that store.
 
 mod message;
 

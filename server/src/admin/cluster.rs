@@ -25,7 +25,8 @@ pub(crate) fn page(monitor: &Monitor) -> String {
     )
 }
 
-/// Why ranges cannot be repaired, one line each: the first few, then the total count.
+/// Why under-replicated ranges cannot get another replica, one line each: the first few, then the total
+/// count. `reasons` holds range ids with their reason.
 pub(crate) fn stuck(reasons: &[(u64, String)]) -> String {
     const SHOWN: usize = 3;
     let lines = reasons.iter().take(SHOWN);
@@ -46,7 +47,7 @@ pub(crate) fn nodes(view: &View) -> String {
         "node", "address", "sql", "roles", "state", "replicas", "leads", "data", "free", "locality",
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    // Decommissioned nodes stay in the view only so that they can be refused.
+    // Decommissioned nodes stay in the view only so that their connections can be refused.
     let is_member = |status: &&NodeStatus| status.row.state != NodeState::Gone;
     for status in view.nodes.iter().filter(is_member) {
         rows.push(row(status, view.coordinator == status.row.place.node));
@@ -69,7 +70,8 @@ pub(crate) fn vacating_nodes(view: &View) -> String {
     lines.collect()
 }
 
-/// Ranges as a table. Their bounds are in hexadecimal unless `names` has them.
+/// Ranges as a table. `names` has readable bounds in the order of `ranges`; if it is empty, the bounds are in
+/// hexadecimal.
 pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
     let head = [
         "range", "from", "to", "leader", "members", "behind", "bytes",
@@ -296,6 +298,7 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
     }
 }
 
+/// Formats a range's end key: `end` at the end of the user key space, otherwise hexadecimal.
 fn end(end_key: &[u8]) -> String {
     match end_key == keys::user_span().end {
         true => "end".to_owned(),

@@ -122,7 +122,8 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
     Page::text(UNAVAILABLE, format!("cannot {scope}: {reason}\n{problem}"))
 }
 
-/// Describes the node's role if it has only one.
+/// A line about the node's role if it has only one of `data` (holds replicas) and `query` (serves SQL);
+/// otherwise empty.
 fn role(node: &Node) -> String {
     let replicas = node.router.replicas().len();
     match node.router.roles() {

@@ -33,6 +33,7 @@ impl Phase {
                     None => format!("{waits}."),
                 }
             }
+            // The detail is shown only to a client that is refused because startup has not finished.
             Self::Serving(_) => "The node is about to serve.".to_owned(),
         }
     }

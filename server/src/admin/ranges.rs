@@ -22,7 +22,8 @@ pub(crate) fn unnamed(span: &Span) -> NamedSpan {
     }
 }
 
-/// Ranges as a table, followed by the reasons why any are stuck.
+/// Ranges as a table, followed by the reasons why any are *stuck*: under-replicated, with no node that can
+/// take another replica.
 pub(crate) fn list(overview: &Overview, ranges: &[(&RangeReport, &NamedSpan)]) -> String {
     let head = [
         "range",
@@ -151,6 +152,7 @@ fn tables(tables: &[String]) -> String {
     }
 }
 
+/// Truncates the text of a key to [`KEY_MAX`] characters.
 pub(super) fn shortened(text: &str) -> String {
     match text.chars().count() > KEY_MAX {
         true => text.chars().take(KEY_MAX - 2).chain("..".chars()).collect(),

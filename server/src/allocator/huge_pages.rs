@@ -1,8 +1,11 @@
 //! Decides whether the process gets new huge pages, which make statements about a tenth faster.
 //!
-//! Returned memory leaves holes in the heap. Linux fills each hole beside a live block to make a huge page,
-//! and mimalloc does not return that memory again. So a process gets huge pages only while it is busy and,
-//! once it has returned much memory, only while it is also small.
+//! Memory that mimalloc returns to the system leaves holes in the heap. To form a transparent huge page
+//! around a live block, Linux makes the holes beside it resident again; mimalloc regards them as returned
+//! already, so they stay resident. A process therefore gets huge pages only while it is busy and, once it has
+//! returned much memory, only while it is also small. They also pause while replicas open.
+//!
+//! The inputs are *samples* of memory use and processor time, taken every 200 ms.
 
 use std::time::Duration;
 
@@ -18,14 +21,15 @@ const BUSY: Duration = Duration::from_millis(10);
 const WORK_MIN: Duration = Duration::from_millis(100);
 /// The cap on that accumulated time; it decays to [`WORK_MIN`] in 15 idle seconds.
 const WORK_MAX: Duration = Duration::from_millis(850);
-/// So many replicas open without pausing huge pages: a new node allocates its hottest memory meanwhile.
+/// The first replicas, up to this number, open without pausing huge pages: they open during startup, when the
+/// node also allocates the memory that it accesses most.
 const FIRST_REPLICAS: u64 = 4;
-/// Samples without huge pages after a later replica opens.
+/// The length of the pause, in samples, when a replica beyond [`FIRST_REPLICAS`] opens.
 const OPENING_SAMPLES: u32 = 10;
 
 static POLICY: Mutex<Policy> = Mutex::new(Policy::NEW);
 
-/// Takes the memory limit of the process. Huge pages fill holes only up to a third of it.
+/// Caps the size below which the process counts as small at a third of its memory limit, `bytes`.
 pub(super) fn limit(bytes: usize) {
     update(|policy| policy.small_bytes = SMALL_BYTES.min(bytes / 3));
 }
@@ -35,7 +39,8 @@ pub(super) fn sample(used_bytes: usize, processor_time: Duration) {
     update(|policy| policy.sample(used_bytes, processor_time));
 }
 
-/// Pauses huge pages: openraft allocates 1.5 MB of queues for a replica, and touches little of them.
+/// Pauses huge pages before a replica opens. openraft allocates 1.5 MB of queues for a replica and touches
+/// little of them; huge pages would make all of it resident.
 pub(crate) fn before_replica() {
     update(Policy::note_replica);
 }
@@ -45,18 +50,18 @@ fn update(change: impl FnOnce(&mut Policy)) {
     let allowed_before = policy.allows();
     change(&mut policy);
     if policy.allows() != allowed_before {
-        allow(policy.allows());
+        set_allowed(policy.allows());
     }
 }
 
 #[cfg(target_os = "linux")]
-fn allow(are_allowed: bool) {
+fn set_allowed(are_allowed: bool) {
     // An error says that the system has no huge pages.
     let _ = rustix::thread::disable_transparent_huge_pages(!are_allowed);
 }
 
 #[cfg(not(target_os = "linux"))]
-fn allow(_: bool) {}
+fn set_allowed(_: bool) {}
 
 struct Policy {
     small_bytes: usize,

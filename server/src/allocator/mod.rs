@@ -1,10 +1,11 @@
 //! The allocator, and the thread that has it return freed memory to the system.
 //!
-//! Statements are granted memory by what the process holds ([`memory_limit`]), so freed memory must not linger.
-//! mimalloc's functions that set options and purge need `unsafe`, so this module does both indirectly.
+//! [`memory_limit`] admits a statement's allocations by the resident size of the process, so freed memory
+//! must be *purged* (returned to the system) promptly. mimalloc's functions that set options and purge need
+//! `unsafe`, so this module sets environment variables and triggers a purge by ending a thread.
 //!
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
-//! each then gets a new address, and the map of all addresses ever used grows to gigabytes.
+//! each then gets a new address, and mimalloc's map of all addresses ever used grows to gigabytes.
 
 mod huge_pages;
 
@@ -18,7 +19,8 @@ pub(crate) use huge_pages::before_replica;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The interval between two purges; a statement waits several times as long for memory.
+/// The interval between two purges. Several fit into the time that a statement waits for memory before it
+/// fails.
 const PURGE_EVERY: Duration = Duration::from_millis(200);
 
 /// Sets the memory limit of the process.
@@ -52,8 +54,9 @@ fn restart_with_options() {
     const OPTIONS: [(&str, &str); 2] = [
         // Milliseconds for which freed memory is kept for reuse; 1,000 by default.
         ("MIMALLOC_PURGE_DELAY", "200"),
-        // Pages of a size class that a thread takes back by freeing in them; unlimited by default. An idle
-        // thread keeps them even when other threads have freed the rest. This is mimalloc's limit for pools.
+        // A thread that frees a block in a page it has abandoned becomes the page's owner again, up to this
+        // many pages per size class; unlimited by default. An idle owner keeps its pages even after other
+        // threads have emptied them. 32 is mimalloc's own limit for the threads of a thread pool.
         ("MIMALLOC_PAGE_MAX_RECLAIM", "32"),
     ];
     let mut unset = OPTIONS.to_vec();
@@ -71,8 +74,8 @@ fn restart_with_options() {
         .exec();
 }
 
-/// Returns the memory whose delay has passed. mimalloc has no timer for that; it purges all arenas when a
-/// thread ends that has allocated.
+/// Returns to the system the memory that has been free for `MIMALLOC_PURGE_DELAY`. mimalloc has no timer for
+/// that, but it purges all arenas at the exit of any thread that has allocated.
 fn purge() {
     let allocate = || drop(std::hint::black_box(Box::new(0_u8)));
     if let Ok(thread) = thread::Builder::new().spawn(allocate) {

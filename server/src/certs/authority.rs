@@ -1,7 +1,7 @@
 //! The certificate authority (CA) of a cluster.
 //!
-//! Invariant: the CA's private key is stored only in the system range; the certificate directories of nodes
-//! hold just its certificate.
+//! Invariant: the CA's private key is stored only in the system range (the replicated cluster metadata); the
+//! certificate directories of nodes hold just its certificate.
 
 use std::time::{Duration, SystemTime};
 
@@ -63,8 +63,8 @@ impl Authority {
     pub(crate) fn generate(cluster: u64) -> Result<Self, String> {
         let failed = |e| format!("cannot make a certificate authority: {e}");
         let key = KeyPair::generate().map_err(failed)?;
-        let mut params = params_of(cluster);
-        (params.not_before, params.not_after) = lifetime(after(AUTHORITY_LIFETIME));
+        let mut params = ca_params(cluster);
+        (params.not_before, params.not_after) = validity_period(after(AUTHORITY_LIFETIME));
         let certificate = params.self_signed(&key).map_err(failed)?;
         Ok(Self {
             cluster,
@@ -141,8 +141,8 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         params.use_authority_key_identifier_extension = true;
-        (params.not_before, params.not_after) = lifetime(until);
-        let issuer_params = params_of(self.cluster);
+        (params.not_before, params.not_after) = validity_period(until);
+        let issuer_params = ca_params(self.cluster);
         let issuer = Issuer::from_params(&issuer_params, &self.key);
         let certificate = params.signed_by(key, &issuer).map_err(failed)?;
         Ok(certificate.der().clone())
@@ -150,7 +150,7 @@ impl Authority {
 }
 
 /// The parameters of a cluster's CA certificate, except for key and validity.
-fn params_of(cluster: u64) -> CertificateParams {
+fn ca_params(cluster: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     // Unique per cluster, so that the issuer identifies a foreign certificate.
     params.distinguished_name = distinguished_name(&format!("Pontoon cluster {cluster:016x}"));
@@ -166,12 +166,13 @@ fn distinguished_name(common_name: &str) -> DistinguishedName {
     name
 }
 
+/// The instant `time` from now.
 fn after(time: Duration) -> SystemTime {
     let now = SystemTime::now();
     now.checked_add(time).unwrap_or(now)
 }
 
-fn lifetime(until: SystemTime) -> (OffsetDateTime, OffsetDateTime) {
+fn validity_period(until: SystemTime) -> (OffsetDateTime, OffsetDateTime) {
     let now = SystemTime::now();
     let from = now.checked_sub(CLOCK_SKEW_MAX).unwrap_or(now);
     (from.into(), until.into())

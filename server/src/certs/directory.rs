@@ -3,11 +3,11 @@
 //! ```text
 //! ca.crt     certificate of the cluster's authority
 //! node.key   private key, for the owner of the directory only (0600)
-//! node.crt   certificate of the node; written last, so it implies the other two
+//! node.crt   certificate of the node; written last, so if it exists the other two do
 //! ```
 //!
 //! All files are PEM and are replaced atomically, even across a power failure. The key is generated once, so
-//! a renewal changes only one file.
+//! a renewal changes the contents of `node.crt` only, and a crash cannot leave the files mismatched.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -78,7 +78,7 @@ impl CertDir {
         CertificateDer::from_pem_file(&path).map_err(|e| unreadable(&path, &e))
     }
 
-    /// Loads the node's key, generating it if it is missing.
+    /// Loads the node's private key; if there is none, generates one and writes it to the directory.
     pub(crate) fn key(&self) -> Result<KeyPair, String> {
         let path = self.0.join(KEY);
         if path.exists() {
@@ -92,7 +92,7 @@ impl CertDir {
         Ok(key)
     }
 
-    /// Saves a certificate for [`Self::key`].
+    /// Saves the CA's certificate and the node's, which must be issued for [`Self::key`].
     pub(crate) fn save(
         &self,
         certificate: &CertificateDer<'_>,
@@ -102,9 +102,9 @@ impl CertDir {
         self.write(CERTIFICATE, "CERTIFICATE", certificate, PUBLIC_MODE)
     }
 
-    fn write(&self, name: &str, kind: &str, der: &[u8], mode: u32) -> Result<(), String> {
+    fn write(&self, name: &str, pem_label: &str, der: &[u8], mode: u32) -> Result<(), String> {
         let path = self.0.join(name);
-        let text = pem::encode(&pem::Pem::new(kind, der));
+        let text = pem::encode(&pem::Pem::new(pem_label, der));
         let write_atomically = || -> io::Result<()> {
             fs::DirBuilder::new()
                 .recursive(true)

@@ -11,7 +11,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
         .and_then(|inner| inner.downcast_ref::<Error>());
     let known = match inner {
         Some(Error::InvalidCertificate(wrong)) => of_certificate(wrong),
-        // The alert that an insecure node sends; see rpc::socket.
+        // A node that runs with `--insecure` answers a TLS handshake with this alert.
         Some(Error::AlertReceived(AlertDescription::InsufficientSecurity)) => Some(
             "it was started with --insecure and speaks no TLS, this node without: \
              start both in the same way",

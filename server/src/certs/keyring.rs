@@ -96,7 +96,7 @@ impl LoadedCertificate {
             .with_root_certificates(Arc::clone(&roots))
             .with_client_auth_cert(chain.to_vec(), key)
             .map_err(failed)?;
-        harden(&mut client);
+        configure_client(&mut client);
         // A client without a certificate may connect, since it may be a joining node. The RPC server
         // restricts its requests.
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
@@ -177,7 +177,7 @@ pub(super) fn client() -> Result<
 }
 
 /// Applies the settings shared by all RPC clients.
-pub(super) fn harden(config: &mut ClientConfig) {
+pub(super) fn configure_client(config: &mut ClientConfig) {
     config.alpn_protocols = vec![HTTP2.to_vec()];
     config.resumption = Resumption::disabled();
     // SNI is unused and would send the name in the clear.

@@ -2,15 +2,16 @@
 //! theirs.
 //!
 //! ```text
-//! CertDir (D/certs) --load--> Keyring --configurations of TLS--> rpc::socket
+//! CertDir (on disk) --load--> Keyring --configurations of TLS--> rpc::socket
 //!     ^                          ^
 //!     '------save------ certificate <--sign-- Authority (a row of the system range)
 //! ```
 //!
-//! A cluster has one certificate authority (CA). Its key is a row of the system range, so any node can sign.
-//! A certificate names its node and cluster ([`NodeName`]), and both ends of a connection present one. A new
-//! node has a [`JoinToken`] instead: it verifies the CA by the token's fingerprint before sending anything,
-//! then authenticates with the token's secret.
+//! A cluster has one certificate authority (CA). Its key is a row of the system range (the replicated cluster
+//! metadata), which every node can read, so any node can sign. A certificate names its node and cluster
+//! ([`NodeName`]), and both ends of a connection present one. A new node has a [`JoinToken`] instead: it
+//! verifies the CA by the token's fingerprint before sending anything, then authenticates with the token's
+//! secret.
 //!
 //! This module opens no connections. rcgen generates certificates and rustls verifies them.
 

@@ -39,7 +39,7 @@ impl NodeName {
             node: NodeId(node.parse().ok()?),
             cluster: u64::from_str_radix(cluster, 16).ok()?,
         };
-        // Accept only the canonical spelling, since names are also compared elsewhere.
+        // Accept only the canonical spelling: TLS verification compares names as text, not as numbers.
         (read.unique() == name).then_some(read)
     }
 
@@ -49,7 +49,8 @@ impl NodeName {
         certificate.valid_dns_names().find_map(Self::parse)
     }
 
-    /// The name that the server's certificate must match: the node's, or the cluster-wide one for node id 0.
+    /// The name that the server's certificate must match. Node id 0 means that the client knows only an
+    /// address and accepts any node of the cluster.
     pub(crate) fn expected(self) -> Option<ServerName<'static>> {
         let name = match self.node {
             NodeId(0) => self.cluster_wide(),

@@ -21,7 +21,7 @@ use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use super::keyring::{client, harden, provider};
+use super::keyring::{client, configure_client, provider};
 use super::token::JoinToken;
 
 /// A TLS client configuration that trusts one CA, identified by its fingerprint.
@@ -47,7 +47,7 @@ impl Pin {
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&verifier) as _)
             .with_no_client_auth();
-        harden(&mut config);
+        configure_client(&mut config);
         Ok(Self {
             config: Arc::new(config),
             verifier,

@@ -1,7 +1,7 @@
 //! Issues the first node certificate of a cluster, and renews certificates.
 //!
-//! Every node can read the cluster's CA and signs its own renewals. That needs only a quorum of the system
-//! range.
+//! Every node signs its own renewals with the key of the cluster's certificate authority (CA). Reading that
+//! key needs only a quorum of the system range, which holds the cluster metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 /// The retry interval after a failed renewal.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// Ensures that a node whose store is open has a valid certificate.
+/// Ensures at startup that `keyring` has a valid certificate of this node: issues one if it is missing or
+/// expired, and rejects that of another node.
 ///
 /// # Errors
 /// A message that tells the operator what to do.
@@ -135,7 +136,7 @@ mod tests {
     /// Longer than anything here should take.
     const LONG: Duration = Duration::from_secs(60);
 
-    /// A node that has its first certificate.
+    /// A node of cluster 7 that has its first certificate.
     async fn certified() -> (tempfile::TempDir, Db, CertDir, Arc<Keyring>, Authority) {
         let (folder, db) = (tempfile::tempdir().unwrap(), Db::in_memory());
         let (directory, keyring) = (CertDir::of_data_dir(folder.path()), Arc::default());

@@ -1,7 +1,8 @@
 //! A joining node's certificate signing request: its public key and a proof of possession.
 //!
 //! ```text
-//! request = 1, public key (65), signature (DER) by it over: context, SHA-256 of the secret, public key
+//! request        = format byte (1) | public key (65 bytes) | signature (DER) made with its private key
+//! signed message = CONTEXT | SHA-256 of the join token's secret | public key
 //! ```
 //!
 //! These are the only parts of PKCS #10 that are needed: the cluster assigns the subject name and would
@@ -31,7 +32,7 @@ impl SigningRequest {
     pub(crate) fn write(key: &KeyPair, secret: &[u8]) -> Result<Bytes, String> {
         let public = key.public_key_raw();
         let signature = key
-            .sign(&signed(public, secret))
+            .sign(&message_to_sign(public, secret))
             .map_err(|e| format!("cannot sign with the key of this node: {e}"))?;
         Ok([&[FORMAT], public, &signature].concat().into())
     }
@@ -43,13 +44,13 @@ impl SigningRequest {
         };
         let (public, signature) = rest.split_at_checked(KEY_BYTES)?;
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, public)
-            .verify(&signed(public, secret), signature)
+            .verify(&message_to_sign(public, secret), signature)
             .ok()?;
         Some(PublicKey(public.to_vec()))
     }
 }
 
-fn signed(public: &[u8], secret: &[u8]) -> Vec<u8> {
+fn message_to_sign(public: &[u8], secret: &[u8]) -> Vec<u8> {
     [CONTEXT, digest(&SHA256, secret).as_ref(), public].concat()
 }
 

@@ -1,4 +1,5 @@
-//! Tests of node certificates: key and CA matching, expiry and storage.
+//! Tests of node certificates (key and CA matching, expiry, storage), and credentials for other modules'
+//! tests.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
@@ -22,7 +23,7 @@ pub(crate) fn an_hour_ago() -> SystemTime {
     SystemTime::now() - HOUR
 }
 
-/// A certificate that is valid until then.
+/// A certificate for `node`, with a new key, that expires at `until`.
 pub(crate) fn valid_until(
     authority: &Authority,
     node: NodeId,

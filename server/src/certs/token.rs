@@ -4,7 +4,8 @@
 //! pt1-<SHA-256 of the authority's certificate, hex>-<secret, hex>
 //! ```
 //!
-//! The new node verifies the cluster by the fingerprint before it sends the secret.
+//! The hash is the *fingerprint* of the cluster's certificate authority (CA). The new node verifies the
+//! cluster by it before it sends the secret.
 
 use std::fmt;
 use std::str::FromStr;
@@ -62,7 +63,7 @@ impl JoinToken {
 
 fn sha256(bytes: &[u8]) -> [u8; 32] {
     let mut hash = [0; 32];
-    // Both have that length.
+    // A SHA-256 digest has 32 bytes, so this fills `hash`.
     for (to, from) in hash.iter_mut().zip(digest(&SHA256, bytes).as_ref()) {
         *to = *from;
     }
@@ -107,6 +108,7 @@ impl FromStr for JoinToken {
     }
 }
 
+/// Decodes exactly `N` bytes from hexadecimal.
 fn bytes<const N: usize>(hex: &str) -> Option<[u8; N]> {
     let digits: Option<Vec<u8>> = hex.chars().map(digit).collect();
     let digits = digits.filter(|digits| digits.len() == 2 * N)?;

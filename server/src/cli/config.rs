@@ -104,7 +104,8 @@ impl NodeConfig {
     }
 }
 
-/// Parses `key=value` pairs, or `none`.
+/// Parses `key=value` pairs. No input gives `None`, which keeps the locality of the last start; `none` gives
+/// an empty list, which clears it.
 fn locality(given: &[String]) -> Result<Option<Vec<(String, String)>>, String> {
     let pair = |tier: &String| match tier.split_once('=') {
         Some((key, value)) if !key.is_empty() && !value.is_empty() => {

@@ -99,6 +99,7 @@ fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error
         .map_err(D::Error::custom)
 }
 
+/// A string or an integer as text. Any other value gives an empty string, which the unit parsers reject.
 fn text<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     Ok(match Value::deserialize(from)? {
         Value::String(text) => text,
@@ -146,14 +147,14 @@ mod tests {
 
     #[test]
     fn errors_explain_invalid_input() {
-        for (bytes, named) in [
+        for (bytes, expected) in [
             (&b"locality = \"region=z\xfcrich\""[..], "save it as UTF-8"),
             (b"\nmemory_bytes = \"much\"", "line 2"),
             (b"memory_bytes = -1", "as in 512MB"),
             (b"role = \"all\"", "`data` or `query`"),
         ] {
             let error = read(bytes).unwrap_err();
-            assert!(error.contains(named), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

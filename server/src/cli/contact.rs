@@ -1,5 +1,8 @@
-//! The RPC client of the operator commands. It connects to a node's RPC address and authenticates with a node
-//! certificate.
+//! The RPC client of the operator commands, and their shared functions for running, parsing and printing. The
+//! client connects to a node's RPC address and authenticates with a node certificate.
+//!
+//! The *coordinator* is the node that leads the range with the cluster metadata. A *diagnosis* is one node's
+//! own view of the cluster's health, available without a quorum.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -156,8 +159,8 @@ impl Contact {
         }
     }
 
-    /// Sends a request to the coordinator, passing cluster errors on unchanged. `None` if that node is no
-    /// longer the coordinator.
+    /// Sends a request to the coordinator that `overview` names; `None` if that node is no longer the
+    /// coordinator. The message of an `Unavailable` error reaches the user unchanged.
     pub(super) async fn call_coordinator(
         &self,
         overview: &Overview,

@@ -90,7 +90,8 @@ async fn run(session: &mut Session, script: &str) -> Result<(), SqlError> {
     session.finish().await
 }
 
-/// The configuration of a further node of the demo, on ports that are free.
+/// The configuration of an additional demo node, which listens on free ports and joins through the first
+/// node's RPC `address`. The `true` beside each listen address marks it as chosen explicitly, not a default.
 pub(crate) fn joining(first: &NodeConfig, address: Option<SocketAddr>) -> NodeConfig {
     let free = || "127.0.0.1:0".to_owned();
     NodeConfig {

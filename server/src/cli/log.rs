@@ -27,7 +27,7 @@ const REMEMBERED_MAX: usize = 4_096;
 /// This target logs state transitions, so its lines are never suppressed.
 const HEALTH: &str = "pontoon::health";
 
-/// The component that a line names, by the module that writes it. The first match counts.
+/// Module path prefixes, each with the component name that its log lines show. The first match counts.
 const COMPONENTS: [(&str, &str); 22] = [
     (HEALTH, "cluster"),
     ("pontoon::rpc", "network"),
@@ -75,7 +75,8 @@ pub(super) fn start(format: LogFormat, is_quiet: bool) {
     }
 }
 
-/// The system's message, if the event is fjall's debug output of an I/O error.
+/// The operating system's error message, if the event comes from fjall (the storage engine) and contains an
+/// I/O error in `Debug` format.
 fn store_io_error(event: &Event<'_>) -> Option<String> {
     if event.metadata().target() != "log" {
         return None;

@@ -1,4 +1,7 @@
 //! `pontoon node`: inspects and administers the nodes of a cluster over RPC.
+//!
+//! The *overview* of nodes and ranges comes from the *coordinator*, the node that leads the range with the
+//! cluster metadata. A *diagnosis* is the contacted node's own view, available without a quorum.
 
 use std::time::Duration;
 
@@ -91,7 +94,7 @@ impl Contact {
     async fn recommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Active;
         self.ask(Call::SetNodeState { node, state }).await?;
-        // Only the node itself knows that it was drained.
+        // A drain is state of the drained node, not cluster metadata, so that node needs the call too.
         let mut statuses = self.fetch_overview().await?.view.nodes.into_iter();
         let drained =
             statuses.find(|other| other.row.place.node == node && other.alive && other.stopping);
@@ -146,7 +149,8 @@ impl Contact {
                 continue;
             };
             let memberships = overview.memberships_of(node);
-            // An unresponsive node cannot close its replicas, and they are no longer members of any range.
+            // Done once no range lists the node and it has closed its replicas. An unresponsive node cannot
+            // report closing them, so its replica count is ignored.
             if memberships == 0 && (status.replicas == 0 || !status.alive) {
                 break;
             }
