@@ -1,5 +1,5 @@
-//! Identities of the replication layer. Each is a newtype, so that a store is never taken for a
-//! node or a replica for a group.
+//! The ids of the replication layer, and [`LogPosition`]. Each id is a newtype, so that a store is never
+//! taken for a node or a replica for a group.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ id!(
     NodeId, "n"
 );
 id!(
-    /// A data directory: one Raft log and one data database.
+    /// A data directory: one Raft log and one database for the applied data, both shared by its replicas.
     StoreId, "s"
 );
 id!(
@@ -46,7 +46,8 @@ id!(
 pub struct LogPosition {
     /// The term in which the entry was proposed.
     pub term: u64,
-    /// The index of the entry, from 1 on; 0 stands for the empty log.
+    /// The index of the entry; the first entry of a log has index 1. Index 0 names no entry: it is the
+    /// default, used as the end of an empty log where an `Option<LogPosition>` is `None`.
     pub index: u64,
 }
 

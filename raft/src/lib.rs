@@ -12,8 +12,8 @@
 //!  \--supervises: reopens failed replicas, purges logs
 //! ```
 //!
-//! Time, randomness, network and disk are reached through [`Clock`], a seed, [`Transport`] and
-//! [`LogEngine`]; [`shell`] holds the real ones.
+//! Time, randomness, network and disk are reached through [`Clock`], a seed, [`Transport`] and [`LogEngine`],
+//! so that a simulation can replace them. [`shell`] holds the system clock and starts threads and tasks.
 
 #![cfg_attr(
     test,

@@ -1,8 +1,8 @@
 //! openraft's log storage on top of a [`GroupLog`].
 //!
 //! `append` returns when the entries are readable and reports durability through the callback. On a follower
-//! with a fast disk it also writes them inline. `save_vote` always waits for the sync, since openraft may act
-//! on a vote immediately afterwards.
+//! with a fast disk it also writes them inline: on the calling thread instead of the log thread. `save_vote`
+//! always waits for the sync, since openraft may act on a vote immediately afterwards.
 
 use std::fmt::Debug;
 use std::io;
@@ -30,7 +30,8 @@ const REPLICATION_BYTES_MAX: usize = 2 << 20;
 #[derive(Clone)]
 pub(crate) struct LogAdapter {
     pub(super) log: Arc<dyn GroupLog>,
-    /// Receives votes and memberships before they take effect, for the leadership check.
+    /// Tracks whether this replica leads and may serve reads. It is told of votes and memberships before they
+    /// are written.
     pub(super) cell: Arc<LeaderCell>,
     /// The appends that are not durable yet; the state machine waits for them.
     pub(super) unsynced: Arc<Unsynced>,
@@ -145,7 +146,8 @@ impl RaftLogStorage<Types> for LogAdapter {
             }
             callback.io_completed(result.map_err(io::Error::from));
         };
-        // A follower cannot respond before the sync, so it writes inline; a leader replicates meanwhile.
+        // A follower (`led_term` is 0) cannot respond before the sync, so it writes inline. A leader leaves
+        // the write to the log thread and replicates meanwhile.
         if self.cell.led_term() == 0 {
             self.log.append_later(entries, Box::new(done));
             self.log.write_inline();

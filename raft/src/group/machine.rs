@@ -32,9 +32,10 @@ type Responder = openraft::storage::ApplyResponder<Types>;
 pub(crate) struct Machine {
     applier: Applier,
     log: Arc<dyn GroupLog>,
+    /// The appends that are not durable yet. An entry is applied only once it is durable in the local log.
     unsynced: Arc<Unsynced>,
-    /// False while openraft starts, when it asks for a snapshot only to see whether the state
-    /// machine lags behind one; ours never does.
+    /// False while openraft starts. It then asks for the current snapshot only to see whether the state
+    /// machine lags behind it, and gets none: snapshots are read from the state machine, so none is newer.
     running: Arc<AtomicBool>,
 }
 
@@ -67,7 +68,8 @@ impl Machine {
         }
     }
 
-    /// Applies `entries`, responds to their proposers, and leaves `entries` empty.
+    /// Applies `entries`, responds to their proposers, and leaves `entries` empty. `bytes` is the total size
+    /// of their commands.
     async fn apply_batch(
         &self,
         entries: &mut Vec<Entry>,

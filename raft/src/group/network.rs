@@ -1,4 +1,5 @@
-//! openraft's network on top of a [`Transport`].
+//! openraft's network on top of a [`Transport`]: sends appends, votes, leadership transfers and, in chunks,
+//! snapshots. Also notifies a peer that has lost entries that it acknowledged.
 //!
 //! Covers three pitfalls of openraft: the default `pre_vote` always grants, the default `transfer_leader`
 //! fails, and the network must enforce RPC timeouts itself.
@@ -41,7 +42,7 @@ use crate::transport::{
 
 /// The stream of a peer's append responses.
 type AppendResponses<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
-type Appending<'s> = BoxFuture<'s, Result<AppendResponses<'s>, RPCError<Types>>>;
+type AppendResponsesFuture<'s> = BoxFuture<'s, Result<AppendResponses<'s>, RPCError<Types>>>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
 /// Timeout of a snapshot chunk, on top of its transfer time. The chunk is then resent.
@@ -61,13 +62,17 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) from: Peer,
     pub(crate) transport: Arc<dyn Transport>,
+    /// Numbers the snapshot transfers of this store, so that a receiver can tell their chunks apart.
     pub(crate) next_transfer_id: Arc<AtomicU64>,
+    /// Limits the number of snapshots that this store sends at a time.
     pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
+    /// Delays appends that no commit waits for, in order to batch them.
     pub(super) pacer: Arc<AppendPacer>,
     /// What each peer has acknowledged, to detect one that has lost entries.
     pub(super) acknowledged: Arc<Acknowledged>,
-    /// The peers with an outstanding reply; one that is overdue gets probes instead of appends.
+    /// The peers with an outstanding reply. One that is overdue gets no appends until it answers a probe
+    /// ([`Request::Wake`]).
     pub(super) unanswered: Arc<Unanswered>,
     /// Timeout of an append request, on top of its transfer time.
     pub(super) append_timeout: Duration,
@@ -147,7 +152,8 @@ impl Connection {
         }
     }
 
-    /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`.
+    /// Notifies the peer that it has lost entries that it acknowledged, up to `acknowledged`. Returns the
+    /// error with which the current append fails.
     async fn report_log_loss(&self, term: u64, acknowledged: LogPosition) -> RPCError<Types> {
         let lost = Request::LogLost(LogLost { term, acknowledged });
         let reported = self.call(lost, RPCTypes::AppendEntries, self.append_timeout);
@@ -198,7 +204,7 @@ impl Connection {
     }
 
     /// Sends one chunk, retrying on timeout; the last chunk is repeated until the snapshot is installed.
-    /// `Ok(Some(vote))` ends the transfer.
+    /// Returns `None` if the peer expects the next chunk, or the peer's vote if the transfer is over.
     async fn send_chunk(
         &self,
         chunk: SnapshotChunk,
@@ -285,7 +291,8 @@ impl Connection {
 
 /// The chunks of a snapshot that is being read.
 enum SnapshotChunks {
-    /// Read up front on a single-threaded runtime, where another thread would break determinism.
+    /// Read up front on a single-threaded runtime, where another thread would break determinism. The result
+    /// is that of the read, and is reported after the last chunk.
     Buffered(VecDeque<Bytes>, Result<(), StorageError>),
     /// Read by another thread, with backpressure; the channel closes after the last chunk.
     Reading(mpsc::Receiver<Result<Bytes, StorageError>>),
@@ -383,7 +390,7 @@ impl RaftNetworkV2<Types> for Connection {
         }
     }
 
-    fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> Appending<'s>
+    fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> AppendResponsesFuture<'s>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {

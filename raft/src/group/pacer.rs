@@ -35,7 +35,7 @@ const MANY_ENTRIES: usize = 64;
 /// The same for bytes of commands.
 const MANY_BYTES: usize = 64 << 10;
 
-type Appends = AppendEntriesRequest<Types>;
+type RaftAppendRequest = AppendEntriesRequest<Types>;
 
 /// The replication progress of a leader's peers.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ pub(super) struct AppendPacer {
 
 #[derive(Debug, Default)]
 struct PacerState {
-    /// The voters: a majority of each set is needed.
+    /// The voter sets, two during joint consensus. A commit needs a majority of each.
     configs: Vec<BTreeSet<ReplicaId>>,
     /// The last index that each peer has acknowledged as durable.
     stored: BTreeMap<ReplicaId, u64>,
@@ -74,7 +74,8 @@ impl AppendPacer {
         self.state.lock().stored.insert(peer, index);
     }
 
-    /// Whether the leader and the voters ahead of `peer` form a quorum without it.
+    /// Whether the leader and the voters ahead of `peer` form a quorum without it. Of two peers at the same
+    /// index, the one with the higher id counts as ahead.
     pub(super) fn can_wait(&self, peer: ReplicaId) -> bool {
         let PacerState { configs, stored } = &*self.state.lock();
         let rank = |replica| stored.get(&replica).map(|index| (*index, replica));
@@ -94,9 +95,9 @@ pub(super) fn paced<S>(
     requests: S,
     pacer: Arc<AppendPacer>,
     peer: ReplicaId,
-) -> BoxStream<'static, Appends>
+) -> BoxStream<'static, RaftAppendRequest>
 where
-    S: Stream<Item = Appends> + Send + Unpin + 'static,
+    S: Stream<Item = RaftAppendRequest> + Send + Unpin + 'static,
 {
     // The first request may be a probe of the peer's log position.
     let is_urgent = true;
@@ -124,8 +125,8 @@ where
     .boxed()
 }
 
-/// Whether there is likely to be more to send.
-fn is_full(request: &Appends) -> bool {
+/// Whether the request is so large that more entries are probably waiting to be sent.
+fn is_full(request: &RaftAppendRequest) -> bool {
     let bytes = request.entries.iter().map(|entry| match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
@@ -134,9 +135,9 @@ fn is_full(request: &Appends) -> bool {
 }
 
 /// Returns the empty request `commit_only`, or a later one that supersedes it within the delay.
-async fn coalesce_commit_only<S>(commit_only: Appends, requests: &mut Fuse<S>) -> Appends
+async fn coalesce_commit_only<S>(commit_only: RaftAppendRequest, requests: &mut Fuse<S>) -> RaftAppendRequest
 where
-    S: Stream<Item = Appends> + Unpin,
+    S: Stream<Item = RaftAppendRequest> + Unpin,
 {
     let mut request = commit_only;
     let mut delay = pin!(tokio::time::sleep(COMMIT_ONLY_DELAY));
@@ -146,7 +147,8 @@ where
             later = requests.next() => later,
             () = &mut delay => None,
         };
-        // A probe is the only request of its stream, which ends at once.
+        // The delay is over or the stream has ended. A probe of the peer's log position is also empty, but it
+        // is the only request of its stream, so it is not delayed.
         let Some(later) = later else { break };
         request = later;
     }
@@ -176,7 +178,7 @@ mod tests {
     }
 
     /// A request with `count` entries after entry `after`, and `after` as its commit index.
-    fn request(after: u64, count: u64) -> Appends {
+    fn request(after: u64, count: u64) -> RaftAppendRequest {
         let id = |index| convert::log_id(LogPosition { term: 1, index });
         let entry = |index| RaftEntry {
             log_id: id(index),
@@ -187,7 +189,7 @@ mod tests {
             candidate: ReplicaId(1),
             committed: true,
         };
-        Appends {
+        RaftAppendRequest {
             vote: convert::raft_vote(&vote),
             prev_log_id: Some(id(after)),
             entries: (after + 1..=after + count).map(entry).collect(),
@@ -196,10 +198,10 @@ mod tests {
     }
 
     fn stream_of(
-        requests: mpsc::Receiver<Appends>,
+        requests: mpsc::Receiver<RaftAppendRequest>,
         pacer: &Arc<AppendPacer>,
-    ) -> BoxStream<'static, Appends> {
-        let next = |mut requests: mpsc::Receiver<Appends>| async {
+    ) -> BoxStream<'static, RaftAppendRequest> {
+        let next = |mut requests: mpsc::Receiver<RaftAppendRequest>| async {
             requests.recv().await.map(|request| (request, requests))
         };
         paced(unfold(requests, next).boxed(), Arc::clone(pacer), PEER)
@@ -225,7 +227,7 @@ mod tests {
         );
         pacer.forget(b);
         assert!(!pacer.can_wait(a), "a new connection proves nothing");
-        // Two of five, or one of each of two sets.
+        // The leader needs two followers among five voters; in joint consensus, one in each set of three.
         pacer.set_members(members(&[&[1, 2, 3, 4, 5]]));
         pacer.note_stored(b, 9);
         assert!(!pacer.can_wait(a) && !pacer.can_wait(b) && pacer.can_wait(c));

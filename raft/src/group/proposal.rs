@@ -14,7 +14,8 @@ use super::types::{LogId, Types};
 
 /// An in-flight command with the result type `T`.
 pub(crate) struct Proposal<T> {
-    /// The term in which the proposer waits only for the commit; 0 for none.
+    /// If the command commits in this term, the proposer is woken at the commit instead of after the apply.
+    /// With 0 it always waits for the apply.
     early_ack_term: u64,
     stage: Mutex<Stage<T>>,
     proposer: AtomicWaker,
@@ -24,13 +25,13 @@ enum Stage<T> {
     InFlight,
     Committed,
     Answered(T),
-    /// It was dropped without an answer.
+    /// The [`ProposalResponder`] was dropped without an answer, or the proposer has taken the answer.
     Dropped,
 }
 
 /// An event delivered to the proposer.
 pub(crate) enum ProposalEvent<T> {
-    /// The command is committed, in the term that the proposer named.
+    /// The command is committed in `early_ack_term`, and may not be applied yet.
     Committed,
     Answered(T),
     /// No result will come: replication stopped with the command in flight.

@@ -10,8 +10,11 @@
 //! above detects the dead node and wakes the groups it led, or when a follower probes the leader, about once
 //! a minute.
 //!
-//! A quiescent replica refuses a pre-vote and wakes instead; otherwise a restarting node would take over
-//! every quiescent group.
+//! A quiescent replica refuses a pre-vote and wakes instead. Having had no recent heartbeat, it would
+//! otherwise grant it, and a restarting node would take over every quiescent group.
+//!
+//! Idle time is counted in rounds of the host's supervisor, which visits each replica every `supervise_ms`.
+//! [`Core`] is the openraft instance of a replica, and `led_term()` is 0 unless the replica leads.
 //!
 //! Safety does not depend on this module. A quiescent leader's lease expires as usual, after which it serves
 //! nothing without a quorum round trip. Timers affect only liveness.
@@ -272,6 +275,7 @@ impl GroupInner {
         let is_from_leader = core
             .leader_hint()
             .is_some_and(|leader| leader.replica == from.replica);
+        // The vote guard is the period after a restart in which a replica neither votes nor campaigns.
         let is_allowed = !self.stays_awake.load(Ordering::Relaxed) && !core.vote_guard_holds();
         let agreed = state_matches && is_from_leader && is_allowed && core.stop_timers();
         Reply::Quiesce { agreed }

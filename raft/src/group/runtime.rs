@@ -1,8 +1,10 @@
 //! The async runtime for openraft: tokio, made deterministic.
 //!
-//! Randomness is seeded ([`super::types::seeded`]) and watch channels wake in order ([`super::watch`]). A
-//! paused single-threaded tokio runtime has no other source of nondeterminism. The tasks of one core run in
-//! one tokio task ([`super::task_set`]).
+//! Randomness is seeded ([`super::types::seeded`]) and watch channels wake their receivers in FIFO order
+//! ([`super::watch`]). A paused single-threaded tokio runtime has no other source of nondeterminism.
+//!
+//! To cut latency, the tasks of one openraft instance run in one tokio task ([`super::task_set`]), and very
+//! short sleeps are skipped.
 
 use std::cell::Cell;
 use std::time::Duration;

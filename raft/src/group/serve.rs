@@ -1,8 +1,10 @@
-//! Passes the messages of other replicas to openraft.
+//! Handles the messages of other replicas. Appends, votes and leadership transfers go to the replica's
+//! openraft instance ([`Core`]); the chunks of a snapshot are spooled until the last one arrives. Quiescence
+//! requests and a leader's report of lost entries are answered without openraft.
 //!
-//! Except in a leadership transfer, votes are refused for one lease after a replica restarts: before it
-//! stopped it may have acknowledged a leader, whose lease counts on this replica's refusal, and openraft does
-//! not remember that over a restart.
+//! The *vote guard*: except in a leadership transfer, votes are refused for one lease duration after a
+//! replica restarts. Before it stopped it may have acknowledged a leader, whose lease counts on this
+//! replica's refusal, and openraft does not remember that over a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,7 +50,7 @@ fn needs_disk_space(request: &Request) -> bool {
 impl GroupInner {
     /// Handles a message; the host has checked that it is for this replica.
     pub(crate) async fn serve(&self, envelope: Envelope) -> Result<Reply, Refusal> {
-        // A single replica has no peers, so the sender is not a member of the group.
+        // Without openraft the replica is either stopped or the only member of its group.
         let Some(Running::Core(core)) = self.running() else {
             return Err(Refusal::Stopped);
         };
@@ -106,8 +108,9 @@ impl GroupInner {
         let LogLost { term, acknowledged } = lost;
         let state = core.log.state();
         let end = state.last.max(state.snapshot_expected).unwrap_or_default();
-        let voted = state.vote.map_or(0, |vote| vote.term);
-        let confirmed = end.index < acknowledged.index && voted <= term;
+        let voted_term = state.vote.map_or(0, |vote| vote.term);
+        // After a vote in a later term, a newer leader may have truncated the entries legitimately.
+        let confirmed = end.index < acknowledged.index && voted_term <= term;
         if confirmed {
             core.log_loss.get_or_init(|| {
                 format!(
@@ -151,7 +154,7 @@ impl GroupInner {
         }))
     }
 
-    /// Whether a joining replica may be initialized from this snapshot.
+    /// Whether a joining replica may be initialized from the snapshot that starts with the chunk `first`.
     ///
     /// Invariant: the replica is a member in its initial snapshot, so it never applies an entry from before
     /// it was added.
@@ -245,6 +248,7 @@ async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, 
     Ok(Reply::Snapshot(
         match install.wait(INSTALL_REPLY_INTERVAL).await {
             Some(Some(vote)) => SnapshotReply::Installed(vote),
+            // The installation ended without a result: openraft has stopped.
             Some(None) => return Err(Refusal::Stopped),
             None => {
                 core.staging.lock().installing(install);

@@ -1,8 +1,8 @@
 //! [`Suspensions`]: detects that the machine was suspended.
 //!
-//! Leases use the monotonic clock, which stops during a suspension, while the other members elect a new
-//! leader. The boot-time clock keeps running, so a change in the offset between the two clocks reveals a
-//! suspension. Acknowledgements from before it do not count for a lease.
+//! A Raft leader's lease uses the monotonic clock, which stops during a suspension, while the other members
+//! elect a new leader. The boot-time clock keeps running, so a change in the offset between the two clocks
+//! reveals a suspension. Followers' acknowledgements from before a suspension do not count for a lease.
 //!
 //! In a virtual machine that its host pauses both clocks may stop: see "Time" in `docs/internals/architecture.md`.
 
@@ -25,10 +25,10 @@ const READINGS: usize = 4;
 /// Tracks suspensions of the machine.
 pub(crate) struct Suspensions {
     clock: Arc<dyn Clock>,
-    began: Instant,
+    created_at: Instant,
     /// The difference between the clocks at the last suspension, or at the beginning.
     offset_ns: AtomicU64,
-    /// When the last suspension was detected, after `began`; 0: there was none.
+    /// When the last suspension was detected, in nanoseconds since `created_at`; 0: there was none.
     detected_ns: AtomicU64,
 }
 
@@ -38,7 +38,7 @@ impl Suspensions {
         Self {
             offset_ns: AtomicU64::new(clock_offset(&*clock)),
             clock,
-            began: Instant::now(),
+            created_at: Instant::now(),
             detected_ns: AtomicU64::new(0),
         }
     }
@@ -50,7 +50,7 @@ impl Suspensions {
             self.resample();
         }
         let detected_ns = self.detected_ns.load(Ordering::Acquire);
-        (detected_ns > 0).then(|| self.began + Duration::from_nanos(detected_ns))
+        (detected_ns > 0).then(|| self.created_at + Duration::from_nanos(detected_ns))
     }
 
     fn has_changed(&self, offset_ns: u64) -> bool {
@@ -62,7 +62,7 @@ impl Suspensions {
         let readings = [(); READINGS].map(|()| clock_offset(&*self.clock));
         let offset_ns = readings.into_iter().min().unwrap_or_default();
         if self.has_changed(offset_ns) {
-            let now = Instant::now().saturating_duration_since(self.began);
+            let now = Instant::now().saturating_duration_since(self.created_at);
             let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX).max(1);
             // In this order: a thread that reads the new difference reads the new time as well.
             self.detected_ns.fetch_max(now_ns, Ordering::AcqRel);

@@ -1,18 +1,17 @@
-//! Runs the tasks of one openraft core inside one tokio task.
+//! Runs the tasks of one core (the openraft instance of one replica) inside one tokio task.
 //!
-//! openraft runs a replica as half a dozen tasks that wake each other through channels: the core, the I/O
-//! completion forwarder, the apply worker, timers. On a multi-threaded runtime each such wake-up unparks
+//! openraft runs a replica as half a dozen tasks that wake each other through channels: the main loop, the
+//! I/O completion forwarder, the apply worker, timers. On a multi-threaded runtime each such wake-up unparks
 //! another worker to steal the task, which costs more than the work itself when a single client waits for a
-//! single entry. Here they are member futures of one task, so a proposal and its reply cost one wake-up each.
+//! single entry. Here they are futures (*members*) of one task, so a proposal and its reply cost one wake-up
+//! each.
 //!
 //! Members must not block, since that stalls the core. The state machine adapter moves slow work to the
 //! blocking pool.
 //!
-//! ```text
-//! Raft::new                 spawn ... spawn           on one thread, in one poll: [`spawn_as_one_task`]
-//!   -> GATHERING              | boxed futures
-//!   -> one task: TaskSet { members, ready_set }
-//! ```
+//! While [`spawn_as_one_task`] polls `Raft::new`, [`spawn`] collects the futures in a thread-local instead of
+//! starting them. After the poll they start together, as one [`TaskSet`].
+//!
 //! openraft does not report a panic of one of its tasks. Each task that a core starts, now or later, sets the
 //! core's [`Panicked`] when it panics, and the host's supervisor reads that.
 //!
@@ -91,9 +90,9 @@ impl Drop for PanicFlagGuard {
 }
 
 /// Stops collecting futures on this thread when dropped, including on panic.
-struct CollectGuard;
+struct GatheringGuard;
 
-impl Drop for CollectGuard {
+impl Drop for GatheringGuard {
     fn drop(&mut self) {
         GATHERING.take();
     }
@@ -105,7 +104,7 @@ pub(crate) async fn spawn_as_one_task<F: Future>(panicked: &Panicked, future: F)
     let mut future = std::pin::pin!(PANICKED.scope(panicked.clone(), future));
     std::future::poll_fn(move |cx| {
         GATHERING.set(Some(Members::new()));
-        let gathering = CollectGuard;
+        let gathering = GatheringGuard;
         let polled = future.as_mut().poll(cx);
         let members = GATHERING.take().unwrap_or_default();
         drop(gathering);
@@ -320,8 +319,8 @@ mod tests {
             .enable_all()
             .build()
             .unwrap();
-        let polls = Arc::new(AtomicU64::new(0));
-        let counted = Arc::clone(&polls);
+        let relayed = Arc::new(AtomicU64::new(0));
+        let counted = Arc::clone(&relayed);
         let outcome = runtime.block_on(async move {
             let (input_tx, mut input_rx) = mpsc::channel::<u64>(4);
             let (relay_tx, mut relay_rx) = mpsc::channel::<u64>(1);
@@ -358,7 +357,7 @@ mod tests {
             (handles.0.await, handles.1.await)
         });
         assert!(outcome.0.is_ok() && outcome.1.is_ok(), "members end");
-        assert_eq!(polls.load(Ordering::Relaxed), ROUNDS);
+        assert_eq!(relayed.load(Ordering::Relaxed), ROUNDS);
     }
 
     #[tokio::test]
@@ -388,7 +387,7 @@ mod tests {
     )]
     async fn a_task_that_a_member_starts_notes_its_panic_too() {
         let panicked = Panicked::default();
-        let member = spawn_as_one_task(&panicked, async { spawn(async { spawn(later()) }) }).await;
+        let member = spawn_as_one_task(&panicked, async { spawn(async { spawn(panic_after_yield()) }) }).await;
         let task = member.await.unwrap();
         assert!(matches!(task, TaskHandle::Standalone(_)));
         assert!(!panicked.is_set());
@@ -396,7 +395,7 @@ mod tests {
         assert!(panicked.is_set());
     }
 
-    async fn later() {
+    async fn panic_after_yield() {
         tokio::task::yield_now().await;
         panic!("on purpose");
     }

@@ -1,4 +1,4 @@
-//! The parameters with which openraft is used.
+//! openraft's type configuration ([`Types`]), aliases of the resulting types, and the seeding of its tasks.
 //!
 //! Leader ids are those of plain Raft (at most one leader a term), not openraft's default (several,
 //! ordered by node): the layer above takes a term as the name of one leadership, and a log position

@@ -2,7 +2,7 @@
 //!
 //! Every append extends the period in which a follower refuses other candidates. A leader whose requests
 //! arrive while the replies are lost commits nothing and would still prevent an election. So it sends an
-//! unresponsive peer only probes, which do not extend that period, until one is answered.
+//! unresponsive peer only probes (`Request::Wake`), which do not extend that period, until one is answered.
 //!
 //! openraft's `quorum_loss_probe_interval` is not enough: it suppresses heartbeats but not entries, and it
 //! mistakes a leader that wakes from quiescence for one that has lost its quorum.
@@ -21,7 +21,7 @@ use crate::ids::ReplicaId;
 #[derive(Debug)]
 pub(super) struct Unanswered {
     silent_after: Duration,
-    /// When the first append after a peer's last reply was due.
+    /// For each peer, when the leader first tried to send it an append since the peer's last reply.
     since: Mutex<BTreeMap<ReplicaId, Instant>>,
 }
 
@@ -35,7 +35,7 @@ impl Unanswered {
         }
     }
 
-    /// Records that an append to `peer` is due at `now`; returns whether the peer is silent.
+    /// Records an attempt to send `peer` an append at `now`; returns whether the peer is silent.
     pub(super) fn note_append(&self, peer: ReplicaId, now: Instant) -> bool {
         let since = *self.since.lock().entry(peer).or_insert(now);
         now.saturating_duration_since(since) >= self.silent_after

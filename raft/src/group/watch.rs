@@ -33,7 +33,7 @@ struct Waiting {
 }
 
 impl<T> Channel<T> {
-    fn announce(&self) {
+    fn publish_change(&self) {
         self.version.fetch_add(1, Ordering::AcqRel);
         self.wake();
     }
@@ -119,7 +119,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for OrderedSen
             return Err(SendError(value));
         }
         let before = std::mem::replace(&mut *self.channel.value.write(), value);
-        self.channel.announce();
+        self.channel.publish_change();
         drop(before);
         Ok(())
     }
@@ -127,7 +127,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for OrderedSen
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
         let modified = modify(&mut self.channel.value.write());
         if modified {
-            self.channel.announce();
+            self.channel.publish_change();
         }
         modified
     }

@@ -26,7 +26,7 @@ use crate::transport::{Envelope, Refusal, Reply, Transport};
 /// its snapshot is complete, so queueing is better than sharing the bandwidth.
 const CONCURRENT_SNAPSHOTS_MAX: usize = 2;
 
-/// The replicas of one store. Clones are the same host.
+/// The replicas of one store (a data directory). Clones are the same host.
 #[derive(Clone)]
 pub struct Host {
     inner: Arc<HostInner>,
@@ -57,7 +57,7 @@ impl Host {
         let raft_config = config.raft_config().map_err(|error| OpenError::Config {
             reason: error.to_string(),
         })?;
-        let every = Duration::from_millis(config.supervise_ms.max(1));
+        let supervise_interval = Duration::from_millis(config.supervise_ms.max(1));
         let host_context = Arc::new(HostContext {
             config,
             raft_config: Arc::new(raft_config),
@@ -80,7 +80,7 @@ impl Host {
             stopped: AtomicBool::new(false),
             supervisor: Mutex::new(None),
         });
-        let supervisor = crate::shell::spawn_task(supervise(Arc::downgrade(&inner), every));
+        let supervisor = crate::shell::spawn_task(supervise(Arc::downgrade(&inner), supervise_interval));
         *inner.supervisor.lock() = Some(supervisor);
         Ok(Self { inner })
     }
@@ -156,8 +156,9 @@ impl Host {
         Ok(Group { inner: opened })
     }
 
-    /// Prepares the log of a replica whose state machine begins at `position` rather than empty
-    /// (the new range of a split). Durable when this returns; the group is opened after it.
+    /// Records in the log that a replica's state machine begins at `position` rather than empty (the new
+    /// range of a split); otherwise a log behind the data counts as having lost records. Durable when this
+    /// returns; call it before opening the group.
     pub async fn seed_group(
         &self,
         group: GroupId,

@@ -1,5 +1,6 @@
-//! The supervisor of a host's groups: reports and reopens failed replicas, compacts logs, and lets restarted
-//! replicas campaign once that is safe.
+//! The supervisor of a host's groups. In each periodic round it reports and reopens failed replicas, compacts
+//! logs and quiesces idle groups. It also lets a restarted replica campaign once its *vote guard* is over:
+//! the time for which a leader's lease may rest on an acknowledgement from before the restart.
 //!
 //! A replica has failed when its state machine or one of openraft's tasks has panicked, or when openraft has
 //! exited. A disk failure ends the process instead.
@@ -58,11 +59,13 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
 
 /// Purges entries that are durable in the state machine and beyond the entry or byte limit retained for
 /// lagging peers. openraft purges by entry count after a snapshot, which here is just the durable position;
-/// purging by bytes needs an explicit trigger.
+/// purging by bytes needs an explicit trigger. A limit may be exceeded by a quarter, so that entries are
+/// purged in batches.
 ///
 /// # Errors
 /// When openraft has exited.
 async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), CoreFailure> {
+    // openraft's indexes start at 0, the log's at 1.
     let (applied, snapshot) = {
         let metrics = core.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index() + 1);
@@ -83,8 +86,8 @@ async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), Core
     } else {
         0
     };
-    // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable in
-    // the state machine.
+    // The first entry is purged as soon as it is durable in the state machine, so that a joining replica is
+    // sent a snapshot. It needs one, since the log does not contain the group's initial state.
     let upto_min = u64::from(purged == 0 && snapshot > 0);
     if purged == 0 && snapshot == 0 && applied > 0 && !too_many_entries && !too_many_bytes {
         core.raft.trigger().snapshot().await?;
@@ -113,12 +116,13 @@ impl HostInner {
                 Some(reason) => {
                     let panicked = single.has_panicked();
                     drop(single);
-                    self.end_failed(group, reason, panicked, panicked).await;
+                    self.handle_failure(group, reason, panicked, panicked).await;
                 }
             },
         }
     }
 
+    /// Supervises a replica that runs under openraft; `core` is its openraft instance.
     async fn supervise_core(&self, group: &Arc<GroupInner>, core: Arc<Core>) {
         let failure = match core.failure() {
             Some(failure) => failure,
@@ -140,12 +144,13 @@ impl HostInner {
         };
         // The core holds the state machine, which must be dropped before another is opened.
         drop(core);
-        self.end_failed(group, reason, panicked, reopens).await;
+        self.handle_failure(group, reason, panicked, reopens).await;
     }
 
-    /// Stops a failed replica and reopens it, except after a disk failure, which leaves the on-disk state
-    /// unknown.
-    async fn end_failed(
+    /// Stops a failed replica and reopens it if `reopens`. That is false after a disk failure, which leaves
+    /// the on-disk state unknown and is fatal. `panicked` makes reopening back off, since a panic is likely
+    /// to repeat.
+    async fn handle_failure(
         &self,
         group: &Arc<GroupInner>,
         reason: String,
@@ -169,6 +174,7 @@ impl HostInner {
 
     async fn try_reopen(&self, group: &Arc<GroupInner>) {
         match group.restart(BACKOFF_ROUNDS_MAX).await {
+            // No restart is needed, or it is not due yet.
             Ok(false) => {}
             Ok(true) => {
                 tracing::info!("the replica of range {} runs again", group.id.0);

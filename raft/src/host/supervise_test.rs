@@ -11,6 +11,7 @@ use crate::support::{Cluster, simulate};
 
 const GROUP: GroupId = GroupId(1);
 
+/// The openraft instance of the replica on node `n`.
 fn core(cluster: &Cluster, n: u64) -> Arc<Core> {
     match cluster.group(n, GROUP).inner.running() {
         Some(Running::Core(core)) => core,
@@ -38,8 +39,9 @@ async fn propose(cluster: &Cluster, text: &'static str) {
     proposed.await.expect("the group serves");
 }
 
-/// Makes a task of a replica panic, then makes the quorum depend on that replica.
-async fn survives_panic<F>(seed: u64, of_leader: bool, panics: impl FnOnce(Arc<Core>) -> F)
+/// Calls `cause_panic` on the leader (`of_leader`) or on a follower, then makes the quorum depend on that
+/// replica.
+async fn survives_panic<F>(seed: u64, of_leader: bool, cause_panic: impl FnOnce(Arc<Core>) -> F)
 where
     F: Future<Output = ()>,
 {
@@ -51,7 +53,7 @@ where
         true => (leader, leader % 3 + 1),
         false => (leader % 3 + 1, leader),
     };
-    panics(core(&cluster, victim)).await;
+    cause_panic(core(&cluster, victim)).await;
     let up = async {
         while cluster.nodes[&victim].events.up.lock().unwrap().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 /// Alignment of direct writes: one page, and a multiple of any disk's sector size.
 const BLOCK: usize = 4096;
-/// Longer writes go through the page cache, where they cost no more.
+/// The longest direct write. Longer ones gain nothing from direct I/O and go through the page cache.
 const BYTES_MAX: usize = 256 << 10;
 
 /// The aligned buffer for direct writes, shared by a directory's files, which are written one at a time.
@@ -28,7 +28,8 @@ pub(super) struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// Calls `body` with a copy of `bytes` that begins at a multiple of [`BLOCK`].
+    /// Calls `body` with a copy of `bytes` whose address is a multiple of [`BLOCK`]; `None` if it does not
+    /// fit.
     fn with<T>(&self, bytes: &[u8], body: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let mut memory = self.bytes.lock();
         if memory.is_empty() {
@@ -68,7 +69,7 @@ mod linux {
     pub(in super::super) struct Direct {
         /// `None` if direct I/O is unavailable.
         file: Option<File>,
-        /// The file system has refused a write.
+        /// The file system has rejected a direct write as unsupported, so no more are tried.
         refused: AtomicBool,
         aligned_buffer: Arc<AlignedBuffer>,
     }

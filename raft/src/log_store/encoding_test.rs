@@ -1,4 +1,5 @@
-//! Pins the bytes of the log in `raft/encodings.txt`. Every field has another value, so that a swap shows.
+//! Compares the log's on-disk encodings with the golden file `raft/encodings.txt`. The fields of a sample
+//! have distinct values, so that swapping two of them changes the bytes.
 
 #[path = "../../../sqllogictest/tests/source/golden.rs"]
 mod golden;

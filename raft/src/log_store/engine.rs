@@ -1,4 +1,6 @@
-//! The contract between a group and the log of its store.
+//! The traits of the Raft log: [`LogEngine`] is the one log of a store (a data directory), and [`GroupLog`]
+//! is one group's part of it. Changes of all groups enter one queue, which is written to segment files in
+//! batches, normally by the log thread.
 
 use std::sync::Arc;
 
@@ -76,9 +78,8 @@ pub trait GroupLog: Send + Sync + 'static {
     /// Drops every entry after `last` (all of them for `None`). Durable with the next append.
     fn truncate_after(&self, last: Option<LogPosition>);
 
-    /// Drops every entry up to and including `upto`, which may lie above the end of the log (after
-    /// a snapshot was installed). Durable with the next append, or never: then the entries are
-    /// there again after a restart.
+    /// Drops every entry up to and including `upto`, which may lie above the end of the log (after a snapshot
+    /// was installed). Durable with the next append; after a crash before that, the entries may reappear.
     fn purge(&self, upto: LogPosition);
 
     /// Reads entries `from..to` (indexes, `to` exclusive), as many as fit in `bytes_max` bytes, but at least
@@ -114,7 +115,7 @@ pub struct LogState {
     pub last: Option<LogPosition>,
 }
 
-/// Counters of a log since it was opened.
+/// Counters of a log since it was opened, and its current use of the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LogStats {
     /// Batches written, each with one sync.

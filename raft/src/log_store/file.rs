@@ -1,4 +1,4 @@
-//! The real disk: this crate's only access to the file system.
+//! The Raft log's [`Disk`] on the real file system.
 //!
 //! Small block-aligned writes use direct I/O where supported: syncing a cached page adds 20 us to the disk's
 //! latency, mostly for the page lookup. Direct and buffered writes never share a page, since segments are
@@ -216,7 +216,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let disk = FileDisk::open(directory.path()).unwrap();
         let file = disk.create("a", 64 << 10).unwrap();
-        // Frames of this length are written through the page cache.
+        // An unaligned write goes through the page cache.
         file.write_at(1, &[7; 40_000]).unwrap();
         file.sync().unwrap();
         drop(file);
@@ -225,7 +225,7 @@ mod tests {
         if !is_on_disk || is_cached(&path) != Some(true) {
             return;
         }
-        // The probe starts a readahead, which may finish before the probe does.
+        // `is_cached` itself starts a readahead, which may cache the page before the call returns: so retry.
         let file = (0..100)
             .map(|_| disk.open("a").unwrap().unwrap())
             .find(|_| is_cached(&path) == Some(false))

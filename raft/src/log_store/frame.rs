@@ -5,7 +5,8 @@
 //! frame   = magic u32 | body length u32 | crc32c u32 | kind u8 | 0 u24 | lsn u64 | count u32
 //!         | 0 u32 | body | zeros up to a multiple of the segment's block
 //! ```
-//! The head holds the segment's block size. In version 1, which is still readable, it is 16 bytes.
+//! A segment is one file of the log. Its head holds its block size; in version 1, which is still readable,
+//! the block size is always 16 bytes.
 //!
 //! A frame's checksum also covers the store's nonce and the segment's sequence number, so frames left in a
 //! recycled file or embedded in user data never validate.
@@ -69,7 +70,7 @@ pub(super) struct Frame {
     pub(super) length: usize,
 }
 
-/// Reserves space for a frame's header in front of its body.
+/// Reserves space for a frame's header in front of its body. Returns the header's offset in `buffer`.
 pub(super) fn begin(buffer: &mut Vec<u8>) -> usize {
     let start = buffer.len();
     buffer.resize(start + FRAME_HEADER_BYTES, 0);
@@ -102,6 +103,7 @@ fn finish_kind(
     kind: u8,
 ) {
     let body_length = buffer.len() - start - FRAME_HEADER_BYTES;
+    // The header after its first 12 bytes: magic, body length and checksum.
     let mut tail = Vec::with_capacity(FRAME_HEADER_BYTES - 12);
     tail.put_u8(kind);
     tail.put_slice(&[0; 3]);
@@ -210,7 +212,9 @@ impl Head {
         Self::parse(bytes).unwrap_or(Err(BadHead::Invalid))
     }
 
+    /// The outer error means invalid bytes; the inner one, an intact header of an unsupported version.
     fn parse(bytes: &[u8]) -> Result<Result<Self, BadHead>, Malformed> {
+        // 56 bytes of fields, then 4 of their checksum.
         let covered = bytes.get(..56).ok_or(Malformed)?;
         let mut reader = Reader::new(Bytes::copy_from_slice(bytes.get(..60).ok_or(Malformed)?));
         if reader.u64()? != HEAD_MAGIC {

@@ -11,7 +11,7 @@ use crate::state_machine::{Entry, EntryPayload, StorageError};
 /// The location of a record on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Location {
-    /// Sequence of the segment.
+    /// The sequence number of the segment, which is one file of the log that all groups share.
     pub(super) segment: u64,
     /// Offset of the record's length field in the file.
     pub(super) offset: u32,
@@ -19,12 +19,13 @@ pub(super) struct Location {
     pub(super) length: u32,
 }
 
-/// Byte counts by segment sequence.
+/// Bytes of entries on disk, by segment sequence number. Methods that drop entries return the bytes freed.
 pub(super) type BytesBySegment = BTreeMap<u64, u64>;
 
 /// One entry.
 struct Slot {
     term: u64,
+    /// Bytes of the entry's record.
     length: u32,
     /// `None` until it has been synced.
     location: Option<Location>,
@@ -48,11 +49,11 @@ pub(super) struct GroupIndex {
     slots: VecDeque<Slot>,
     /// Bytes of all entries.
     bytes: u64,
-    /// Bytes of the payloads in memory.
+    /// Total `length` of the slots whose payload is in memory.
     cached_bytes: usize,
     /// No payload below this index is in memory.
     cached_from: u64,
-    /// openraft's test suite begins logs in the middle.
+    /// Lets the first append start at any index, as openraft's test suite requires.
     #[cfg(test)]
     pub(super) begin_anywhere: bool,
 }

@@ -1,4 +1,4 @@
-//! The manifest: the range of segments that must exist.
+//! The manifest: the range of segments (the files of the Raft log) that must exist.
 //!
 //! It is written and synced before a new segment starts, alternating between two copies. It lets recovery
 //! detect a missing first or last segment; other gaps show in the sequence numbers.
@@ -20,6 +20,7 @@ const COPY_BYTES: usize = 4096;
 const MAGIC: u64 = 0x504f_4e54_4d41_4e31;
 /// Format version.
 pub(super) const VERSION: u32 = 1;
+/// Magic, version and padding, then the seven fields of [`Manifest`].
 const CHECKSUMMED_BYTES: usize = 16 + 7 * 8;
 
 /// The contents of the manifest.
@@ -31,9 +32,9 @@ pub(super) struct Manifest {
     pub(super) nonce: u64,
     /// Counts the writes of the manifest.
     pub(super) generation: u64,
-    /// The first segment that is needed.
+    /// The sequence number of the first segment that is needed.
     pub(super) oldest: u64,
-    /// The last segment begun, or about to be.
+    /// The sequence number of the last segment, whose header may not be written yet.
     pub(super) highest: u64,
     /// The number in the name of the last segment's file. Files are recycled, so it differs from `highest`.
     pub(super) slot: u64,
@@ -105,6 +106,7 @@ impl Manifest {
         })
     }
 
+    /// Parses one copy. The inner error is the version of an intact copy in an unsupported format.
     fn parse(copy: &[u8]) -> Result<Result<Self, u32>, Malformed> {
         let covered = copy.get(..CHECKSUMMED_BYTES).ok_or(Malformed)?;
         let whole = copy.get(..CHECKSUMMED_BYTES + 4).ok_or(Malformed)?;

@@ -8,9 +8,10 @@
 //! ```
 //! Modules: `engine` (traits), `wal` (the log and its thread), `shared` (queue and groups), `index`
 //! (per-group index), `store` (write path), `recover` (recovery), `record`, `frame` and `manifest` (formats),
-//! `disk` (file system trait, implemented by `file` and `sim_disk`).
+//! `spares` (unused segment files), `disk` (file system trait, implemented by `file` and `sim_disk`),
+//! `direct` (direct I/O).
 //!
-//! Why not a database: `docs/internals/raft-log.md`.
+//! `docs/internals/raft-log.md` explains why the log is not kept in an embedded key-value store.
 
 mod direct;
 mod disk;

@@ -1,5 +1,8 @@
-//! The log against a naive model: random operations, kills and losses of power; then damage to
-//! every part of every file.
+//! The log against a naive model: random operations, process kills (`kill`) and power failures (`crash`);
+//! then damage to every part of every file. Further tests cover space reclamation, a full disk, format
+//! version 1, group removal and inline writes.
+//!
+//! The log has no thread here: `pump` writes the queued changes in its place.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +42,7 @@ struct Model {
     /// The position of the expected snapshot.
     expected: Option<LogPosition>,
     purged: Option<LogPosition>,
+    /// The term and command of each entry, by index.
     entries: BTreeMap<u64, (u64, Bytes)>,
 }
 
@@ -245,7 +249,8 @@ impl Run {
             let later = &self.history[upto..];
             found.iter().enumerate().all(|(group, found)| {
                 let mut expected = self.history[upto][group].clone();
-                // A new segment may name votes and purges whose own records were lost.
+                // A new segment starts with each group's in-memory metadata, which may include later
+                // operations whose own records were lost.
                 let meta_matches = later.iter().any(|state| state[group].vote == found.vote)
                     && later
                         .iter()
@@ -345,14 +350,14 @@ fn a_panic_while_the_log_writes_fails_later_calls() {
     assert!(answer.try_recv().unwrap().is_err());
 }
 
-/// A log with several segments whose every record is acknowledged, its files, and its contents.
+/// Writes a log of several segments whose every record is acknowledged; returns its disk and contents.
 fn finished_log(seed: u64) -> (SimDisk, Vec<Model>) {
     let mut run = Run::new(seed);
     while run.log.stats().segments < 3 {
         run.step();
         run.log.pump();
     }
-    // The last operation is acknowledged too, and the mark behind it is written.
+    // A final vote makes all earlier operations durable; `pump` then writes the end-of-log marker.
     let vote = Vote {
         term: run.term,
         ..Vote::default()
@@ -364,7 +369,7 @@ fn finished_log(seed: u64) -> (SimDisk, Vec<Model>) {
     (run.disk.clone(), run.models)
 }
 
-/// Opens a corrupted copy: it must be rejected or intact.
+/// Opens a corrupted copy: it must be rejected or intact. Returns whether it is rejected.
 fn assert_refused_or_whole(disk: &SimDisk, contents: &[Model], what: &str) -> bool {
     match open(disk) {
         Err(_) => true,
@@ -518,7 +523,7 @@ fn a_shrink_frees_padding_and_purged_entries_without_an_append() {
 }
 
 #[test]
-fn a_full_disk_and_a_failed_write_are_reported_and_stop_the_log() {
+fn a_full_disk_that_allows_no_retry_fails_the_write_and_stops_the_log() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();
     disk.limit_space(40_000);
@@ -570,6 +575,7 @@ fn a_version_1_log_is_read_and_continued_in_version_2() {
         let entry = Entry { position, payload };
         logs[0].append(vec![entry], Box::new(|written| written.unwrap()));
     };
+    // Byte 11 of a segment is the low byte of its format version.
     let version = |name: &str| disk.contents(name).unwrap()[11];
     let (log, logs) = open_with(&disk, with(16)).unwrap();
     append(&logs, 1);

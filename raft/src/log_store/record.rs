@@ -1,10 +1,11 @@
 //! The format of log records: entries, votes and other changes to a group's log.
 //!
 //! ```text
-//! record = length u32 | crc32c u32 | kind u8 | group u64 | payload        (length: kind and on)
+//! record = length u32 | crc32c u32 | kind u8 | group u64 | payload
 //! ```
-//! The checksum protects a record that is read on its own to serve an entry from disk. Recovery relies on the
-//! checksum of the whole frame ([`super::frame`]).
+//! The length and the checksum cover the bytes from `kind` on. The checksum protects a record that is read on
+//! its own to serve an entry from disk. Recovery finds torn writes by the checksum of the frame, the batch of
+//! records that is written at once ([`super::frame`]).
 
 use bytes::{BufMut, Bytes};
 
@@ -15,17 +16,20 @@ use crate::transport::Vote;
 
 /// Bytes before `kind`.
 pub(super) const PREFIX: usize = 8;
-/// Bytes of an entry record besides its payload.
+/// Bytes of an entry record besides its command or membership: prefix, kind, group, and 17 for term, index
+/// and payload kind.
 const ENTRY_OVERHEAD: usize = PREFIX + 1 + 8 + 17;
 
+// Record kinds.
 const ENTRY: u8 = 1;
 const VOTE: u8 = 2;
 const TRUNCATE: u8 = 3;
 const PURGE: u8 = 4;
-const EXPECT: u8 = 5;
+const EXPECT_SNAPSHOT: u8 = 5;
 const GROUP: u8 = 6;
 const REMOVE: u8 = 7;
 
+// Payload kinds of an entry.
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
@@ -41,11 +45,11 @@ pub(super) enum Record {
     Truncate(u64),
     /// Removes the entries up to this position.
     Purge(LogPosition),
-    /// The state machine may contain a snapshot up to this position.
+    /// A snapshot may put the state machine ahead of the log, up to this position.
     ExpectSnapshot(LogPosition),
-    /// The group's complete metadata.
+    /// The group's complete metadata, written when its log is created and at the start of every segment.
     Group(GroupMeta),
-    /// The group is gone.
+    /// Removes the group and its whole log from this store.
     Remove,
 }
 
@@ -74,7 +78,7 @@ pub(super) fn put(buffer: &mut Vec<u8>, group: GroupId, record: &Record) -> usiz
         Record::Purge(position) => put_record(buffer, PURGE, group, |buffer| {
             put_position(buffer, position)
         }),
-        Record::ExpectSnapshot(position) => put_record(buffer, EXPECT, group, |buffer| {
+        Record::ExpectSnapshot(position) => put_record(buffer, EXPECT_SNAPSHOT, group, |buffer| {
             put_position(buffer, position)
         }),
         Record::Group(meta) => put_record(buffer, GROUP, group, |buffer| {
@@ -182,7 +186,7 @@ fn parse(body: Bytes) -> Result<(GroupId, Record), Malformed> {
         VOTE => Record::Vote(read_vote(&mut reader)?),
         TRUNCATE => Record::Truncate(reader.u64()?),
         PURGE => Record::Purge(read_position(&mut reader)?),
-        EXPECT => Record::ExpectSnapshot(read_position(&mut reader)?),
+        EXPECT_SNAPSHOT => Record::ExpectSnapshot(read_position(&mut reader)?),
         GROUP => Record::Group(GroupMeta {
             replica: ReplicaId(reader.u64()?),
             vote: read_option(&mut reader, read_vote)?,

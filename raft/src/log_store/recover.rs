@@ -4,7 +4,8 @@
 //! the log sequence numbers (LSNs) of their records. Only the tail of the last segment may be invalid, with
 //! no valid frame after it: that is a torn write, which was never acknowledged. Anything else is corruption.
 //!
-//! A *slot* is the number in the name of a segment file. Files are recycled, so slots are not in log order.
+//! A *slot* is the number in the name of a segment file. Files are recycled, so slots are not in log order. A
+//! *frame* is a checksummed batch of records that is written at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -44,7 +45,7 @@ pub(super) struct RecoveredSegment {
     pub(super) length: u64,
     /// Its frames begin at multiples of this.
     pub(super) block: usize,
-    /// Bytes of the entries in it, live or dead.
+    /// Bytes of the entries in it, including those that were purged, truncated or rewritten since.
     pub(super) entry_bytes: u64,
 }
 
@@ -52,10 +53,11 @@ pub(super) struct RecoveredSegment {
 pub(super) struct Recovered {
     pub(super) manifest: Manifest,
     pub(super) manifest_file: Arc<dyn DiskFile>,
+    /// By sequence number.
     pub(super) segments: BTreeMap<u64, RecoveredSegment>,
     /// Unused segment files: slot, file and length.
     pub(super) free: Vec<(u64, Arc<dyn DiskFile>, u64)>,
-    /// The next file's number.
+    /// The slot for the next new file.
     pub(super) next_slot: u64,
     pub(super) groups: BTreeMap<GroupId, RecoveredGroup>,
     /// The offset of the next write in the last segment.
@@ -73,6 +75,7 @@ struct SegmentFile {
 
 struct Recovery<'a> {
     disk: &'a dyn Disk,
+    /// The id of the store that the log must belong to.
     store: u64,
     slots: BTreeMap<u64, SegmentFile>,
 }
@@ -101,6 +104,7 @@ pub(super) fn recover(disk: &dyn Disk, store: u64) -> Result<Option<Recovered>, 
         if let Some(slot) = slot_of(name) {
             recovery.read_slot(slot, name)?;
         } else if name.ends_with(".new") {
+            // A file whose creation was interrupted.
             disk.remove(name).map_err(io_error(disk, "remove", name))?;
         }
     }
@@ -205,11 +209,11 @@ impl Recovery<'_> {
         let mut tail = SEGMENT_HEAD_BYTES;
         let mut buffer = Vec::new();
         for (position, (sequence, slot_number)) in sequences.iter().enumerate() {
-            let last = position + 1 == sequences.len();
+            let is_last = position + 1 == sequences.len();
             let Some(slot) = self.slots.get(slot_number) else {
                 continue;
             };
-            tail = self.read_segment(&mut replay, *slot_number, slot, last, &mut buffer)?;
+            tail = self.read_segment(&mut replay, *slot_number, slot, is_last, &mut buffer)?;
             let segment = RecoveredSegment {
                 slot: *slot_number,
                 file: Arc::clone(&slot.file),
@@ -278,9 +282,9 @@ impl Recovery<'_> {
                 nonce: manifest.nonce,
                 sequence,
             };
-            // Valid frames behind an invalid header count as corruption.
+            // A header is synced before any frame, so valid frames behind an invalid one prove corruption.
             for (number, slot) in &self.slots {
-                if slot.head.is_err() && self.any_frame(*number, slot, checksum_seed)? {
+                if slot.head.is_err() && self.has_valid_frame(*number, slot, checksum_seed)? {
                     let name = segment_file_name(*number);
                     return Err(self.damaged(&name, 0, "the head of the segment is damaged"));
                 }
@@ -325,7 +329,7 @@ impl Recovery<'_> {
         Ok(Bytes::from(bytes))
     }
 
-    fn any_frame(
+    fn has_valid_frame(
         &self,
         number: u64,
         slot: &SegmentFile,
@@ -341,13 +345,13 @@ impl Recovery<'_> {
         .is_some())
     }
 
-    /// Replays a segment; returns where its valid part ends.
+    /// Replays the segment in slot `number`; returns where its valid part ends. `is_last`: it ends the log.
     fn read_segment(
         &self,
         replay: &mut Replay,
         number: u64,
         slot: &SegmentFile,
-        last: bool,
+        is_last: bool,
         buffer: &mut Vec<u8>,
     ) -> Result<usize, LogOpenError> {
         let name = segment_file_name(number);
@@ -385,7 +389,7 @@ impl Recovery<'_> {
             at += frame.length.next_multiple_of(head.block);
         }
         replay.lsn = Some(lsn);
-        if last && let Some(found) = later_frame(&bytes, at + BLOCK_MIN, head.checksum_seed, lsn) {
+        if is_last && let Some(found) = later_frame(&bytes, at + BLOCK_MIN, head.checksum_seed, lsn) {
             let reason = format!("record {lsn} is damaged, records after it are at offset {found}");
             return Err(self.damaged(&name, at, reason));
         }
@@ -412,12 +416,14 @@ fn later_frame(bytes: &Bytes, from: usize, checksum_seed: ChecksumSeed, lsn: u64
 /// The groups as the records read so far describe them.
 struct Replay {
     groups: BTreeMap<GroupId, RecoveredGroup>,
+    /// The LSN with which the next segment must begin; `None` before the first one.
     lsn: Option<u64>,
     /// Bytes of the entries of the segment that is being read.
     entry_bytes: u64,
 }
 
 impl Replay {
+    /// Replays a frame whose body is at offset `start` of the segment with sequence number `segment`.
     fn frame(&mut self, frame: &frame::Frame, segment: u64, start: usize) -> Result<(), String> {
         let mut body = frame.body.clone();
         let mut count = 0;

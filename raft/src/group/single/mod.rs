@@ -3,8 +3,8 @@
 //! Without peers, an entry is committed once it is durable locally. While the disk is fast, a proposer
 //! queues, writes and applies its entry in its own task; otherwise the log thread writes it and the apply
 //! task applies it. There are no timers or messages. Before a second member is added,
-//! [`GroupInner::switch_to_openraft`](crate::group::GroupInner::switch_to_openraft) ends this mode and starts openraft on the
-//! same log.
+//! [`switch_to_openraft`](crate::group::GroupInner::switch_to_openraft) ends this mode and starts openraft on
+//! the same log.
 //!
 //! ```text
 //!  propose --queue, write, sync--> log --synced--> proposer, or task: applies, answers
@@ -56,9 +56,11 @@ const BYTES_KEPT: u64 = 8 << 20;
 /// A replica running in single-replica mode. Dropping it stops the replica.
 pub(crate) struct SingleReplica {
     shared: Arc<Shared>,
+    /// The apply task; `None` once it has been joined.
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
+/// The state that the proposers, the log's callbacks and the apply task share.
 struct Shared {
     term: u64,
     log: Arc<dyn GroupLog>,
@@ -340,7 +342,8 @@ impl SingleReplica {
     }
 
     /// Purges entries that are durable in the state machine, except the newest `kept_entries`, `kept_bytes`
-    /// or [`BYTES_KEPT`], whichever is least.
+    /// or [`BYTES_KEPT`], whichever is least. A limit may be exceeded by a quarter, so that entries are
+    /// purged in batches.
     pub(crate) async fn compact(&self, kept_entries: u64, kept_bytes: u64) {
         let log = &self.shared.log;
         // The supervisor handles a panicked state machine in its next round.
@@ -358,8 +361,8 @@ impl SingleReplica {
         let purged = state.purged.map_or(0, |position| position.index);
         let last = state.last.map_or(0, |position| position.index);
         let kept_bytes = kept_bytes.min(BYTES_KEPT);
-        // A joining replica must start from a snapshot, so the first entry is purged as soon as it is durable
-        // in the state machine.
+        // The first entry is purged as soon as it is durable in the state machine, so that a joining replica
+        // is sent a snapshot. It needs one, since the log does not contain the group's initial state.
         let mut upto = u64::from(purged == 0);
         if last - purged > kept_entries + kept_entries / 4 {
             upto = upto.max(last - kept_entries);
@@ -504,7 +507,7 @@ impl Shared {
 
     async fn apply_all(&self, replay_upto: u64) -> Result<(), io::Error> {
         let mut from = self.applier.applied().map_or(0, |applied| applied.index) + 1;
-        while from <= replay_upto && !self.stops() {
+        while from <= replay_upto && !self.is_stopping() {
             let mut entries = self.log.entries(from, replay_upto + 1, BATCH_BYTES_MAX)?;
             let Some(last) = entries.last() else {
                 return Err(io::Error::other("the raft log has a hole"));
@@ -576,7 +579,7 @@ impl Shared {
     }
 
     /// Whether the replica is stopping or has failed; false while it drains.
-    fn stops(&self) -> bool {
+    fn is_stopping(&self) -> bool {
         matches!(
             self.queue.lock().end,
             Some(StopReason::Stopping | StopReason::Failed(_))

@@ -37,7 +37,7 @@ struct Contents {
     commands: Vec<Bytes>,
 }
 
-/// The visible and the durable contents of a state machine.
+/// The contents of a state machine, as (visible, durable). A power failure resets the first to the second.
 #[derive(Clone, Default)]
 pub(super) struct Data(Arc<Mutex<(Contents, Contents)>>);
 
@@ -103,13 +103,14 @@ impl StateMachine for Recorder {
     }
 }
 
-/// One run of a replica, with its log and leader cell.
+/// A replica from one start to the next stop, with its log and its leadership state (`cell`).
 struct Instance {
     engine: Arc<RaftLog>,
     cell: Arc<LeaderCell>,
     single: Arc<SingleReplica>,
 }
 
+/// Opens the log on `disk` and starts the replica, as at the start of a process.
 async fn begin(disk: &SimDisk, data: &Data, fault: Fault) -> Result<Instance, String> {
     let options = LogOptions {
         segment_bytes: 64 << 10,

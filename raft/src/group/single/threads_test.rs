@@ -1,5 +1,5 @@
-//! Proposers on several threads, over an in-memory log that is written inline or by its own thread. Every
-//! proposal must complete and be applied once, in order.
+//! Single-replica mode with proposers on several threads, over an in-memory log that a proposer or the log's
+//! thread writes. Every proposal must complete and be applied once, in order.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -74,7 +74,7 @@ impl GroupLog for QuickLog {
 
     fn write_inline(&self) {
         match self.writer.try_lock() {
-            // Now and then the disk is slow.
+            // Every seventh write is left to the log's thread, as on a slow disk.
             Some(mut writer) if *writer % 7 != 3 => self.write(&mut writer),
             _ => {
                 let _ = self.thread.lock().send(());
