@@ -17,21 +17,22 @@ const TABLES_SHOWN: usize = 10;
 pub(crate) struct Diagnosis {
     /// The node that made the diagnosis.
     pub(crate) node: NodeId,
-    /// The last list of nodes from the coordinator, with liveness as this node has measured it.
+    /// The last list of nodes from the coordinator (the raft leader of range 1), with liveness as this node
+    /// has measured it.
     pub(crate) view: View,
     /// The unresponsive nodes, each with the Unix time at which it was last seen.
     pub(crate) silent: BTreeMap<NodeId, i64>,
-    /// The ranges without a quorum of responsive voters.
+    /// The id and span of each range without a quorum of responsive voters.
     pub(crate) unavailable: Vec<(u64, Span)>,
-    /// The tables with keys in them, as far as the node can name them.
+    /// The tables with keys in the unavailable ranges, as far as the node can name them.
     pub(crate) tables: Vec<String>,
-    /// Number of the other ranges that have a voter on a silent node.
+    /// Number of ranges that have a quorum, but also a voter on a silent node.
     pub(crate) degraded: usize,
     /// Whether this node is receiving views from a coordinator.
     pub(crate) has_coordinator: bool,
     /// The nodes whose disks are full.
     pub(crate) full: BTreeSet<NodeId>,
-    /// Some ranges refuse writes because of them.
+    /// Some ranges refuse writes because of the full disks.
     pub(crate) refuses_writes: bool,
 }
 
@@ -67,7 +68,7 @@ impl Diagnosis {
         self.silent.is_empty() && self.full.is_empty()
     }
 
-    /// Whether timestamps or the catalog are unavailable, which every statement needs.
+    /// Whether the range that issues timestamps or that of the catalog is unavailable: statements need both.
     pub(crate) fn stops_everything(&self) -> bool {
         let needed = [keys::system_span().start, keys::catalog_prefix().into()];
         let mut spans = self.unavailable.iter().map(|(_, span)| span);
@@ -108,6 +109,7 @@ impl Diagnosis {
         }
     }
 
+    /// The clause that describes the effect of the silent nodes on ranges and tables.
     fn consequence(&self) -> String {
         let ranges = |count: usize| match count {
             1 => "1 range has".to_owned(),
@@ -214,6 +216,7 @@ pub(crate) mod tests {
 
     use super::*;
 
+    /// A view of the nodes n1, n2, ...; `revision` is the coordinator's term and a counter within it.
     pub(crate) fn view(revision: (u64, u64), alive: &[bool]) -> View {
         let status = |(number, alive): (u64, &bool)| {
             let mut row = NodeRow::default();
@@ -234,7 +237,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// Of five nodes these are silent; range 1 is on the first three, range 7 on `configs`.
+    /// The sentence, less "not answered since ...", for five nodes of which `silent` are silent. Range 1 is
+    /// on the first three; range 7 has the voter sets `configs` (two in a joint configuration).
     fn sentence(silent: &[u64], configs: &[&[u64]]) -> String {
         let nodes = |numbers: &[u64]| numbers.iter().map(|number| NodeId(*number)).collect();
         let table = Span {

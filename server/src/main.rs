@@ -1,8 +1,9 @@
-//! The binary `pontoon`: parses the command line and runs a node.
+//! The binary `pontoon`: runs a node, or an operator's command against a running cluster.
 //!
-//! [`cli`] builds the node's configuration from arguments and file, [`node`] opens and shuts down the data
-//! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, and [`health`]
-//! diagnoses the cluster. Every startup error tells the operator what to do.
+//! [`cli`] runs the commands and builds the node's configuration, [`node`] opens and shuts down the data
+//! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
+//! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster. Every startup error tells
+//! the operator what to do.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

@@ -1,4 +1,4 @@
-//! Counters of the node, and their Prometheus text.
+//! The counters of a node's SQL front end, its disk and memory gauges, and their Prometheus text.
 
 use std::fmt::Write;
 use std::time::Instant;
@@ -35,7 +35,7 @@ pub(crate) struct Gauges {
     pub(crate) column_cache_bytes: u64,
 }
 
-/// All counters of a node.
+/// The counters of a node's SQL connections and statements.
 pub(crate) struct Metrics {
     started: Instant,
     /// Connections accepted.

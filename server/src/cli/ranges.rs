@@ -1,8 +1,9 @@
 //! `pontoon range`: inspects and changes the ranges of a cluster over RPC.
 //!
-//! The range list comes from the coordinator. Table and index names come from the SQL layer of the contacted
-//! node and are omitted if it is unavailable. The coordinator applies a change only if the range's membership
-//! is still the one that the command read.
+//! The range list comes from the coordinator (the raft leader of range 1), to which the leaders report their
+//! ranges. Table and index names come from the SQL layer of the contacted node and are omitted if it is
+//! unavailable. Splits and unsplits run there as SQL. The coordinator applies any other change, and only if
+//! the range's membership is still the one that the command read.
 
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
     }
 }
 
-/// Builds a split or unsplit statement.
+/// Builds `ALTER TABLE` or `ALTER INDEX` with the clause `what`; each of `at` is one row of its `VALUES`.
 fn statement(of: &Splittable, what: &str, at: &[String]) -> String {
     let (kind, name) = match (&of.table, &of.index) {
         (Some(table), _) => ("TABLE", table.as_str()),
@@ -132,7 +133,7 @@ impl Contact {
         let spans = overview.ranges.iter();
         let spans = spans.map(|range| range.descriptor.span.clone());
         let (mut named, naming_error) = self.names(spans.chain(gaps).collect()).await;
-        let missing = named.split_off(overview.ranges.len());
+        let leaderless = named.split_off(overview.ranges.len());
         match (table, &naming_error) {
             (Some(_), Some(reason)) => {
                 let message = format!("the node does not say where tables are: {reason}");
@@ -148,15 +149,15 @@ impl Contact {
         };
         let shown = overview.ranges.iter().zip(&named);
         let shown: Vec<_> = shown.filter(|(_, named)| wanted(named)).collect();
-        let missing: Vec<_> = missing.iter().filter(|named| wanted(named)).collect();
-        if let (Some(table), true) = (table, shown.is_empty() && missing.is_empty()) {
+        let leaderless: Vec<_> = leaderless.iter().filter(|named| wanted(named)).collect();
+        if let (Some(table), true) = (table, shown.is_empty() && leaderless.is_empty()) {
             return Err(Failure::Usage(format!(
                 "there is no table {table:?}; `pontoon range ls` shows the tables that ranges hold \
                  (with their schemas, but for public)"
             )));
         }
         print_flushed(&ranges::list(&overview, &shown));
-        for NamedSpan { start, end, .. } in missing {
+        for NamedSpan { start, end, .. } in leaderless {
             print_flushed(&format!(
                 "\nno node leads the keys from {start} to {end}: too few of their replicas are \
                  there\n"

@@ -1,4 +1,4 @@
-//! From the command line to a running node, and to the exit code.
+//! Dispatches the subcommand and maps its result to the exit code. `start` and `demo` run their nodes here.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -66,6 +66,8 @@ fn execute(command: Command) -> Result<(), Failure> {
     done
 }
 
+/// Starts the nodes of this process and runs them until shutdown. `demo_nodes` is the number of nodes for
+/// `pontoon demo`, and `None` for `pontoon start`, which runs one.
 async fn serve(
     mut config: NodeConfig,
     data_dir: &Path,

@@ -39,6 +39,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// The number (`None` unless it is a `u64`) and the letters of the unit after it.
 fn split(text: &str) -> (Option<u64>, &str) {
     let text = text.trim();
     let number = text.trim_end_matches(char::is_alphabetic);

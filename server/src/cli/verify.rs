@@ -1,4 +1,5 @@
-//! `pontoon verify`: runs concurrent transactions and checks their history for isolation anomalies.
+//! `pontoon verify`: runs concurrent transactions and checks their history for isolation anomalies. A checker
+//! is one workload with its own tables and its own check of the results.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use super::contact::print_flushed;
 use crate::node::Failure;
 
 /// How often the progress is printed.
-const INTERVAL: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -58,7 +59,7 @@ fn address(host: &str) -> Result<Address, Failure> {
     })
 }
 
-fn failed(error: WireError) -> Failure {
+fn connection_failure(error: WireError) -> Failure {
     Failure::Usage(format!(
         "cannot work on the database: {error}\n\
          Give the --listen-sql of nodes that run: --host HOST:PORT"
@@ -89,20 +90,20 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
     ));
     let verdicts = verify::run(&options, |committed| {
         while let Some(left) = time.checked_sub(began.elapsed()).filter(|l| !l.is_zero()) {
-            std::thread::sleep(left.min(INTERVAL));
+            std::thread::sleep(left.min(PROGRESS_INTERVAL));
             let secs = began.elapsed().as_secs();
             print_flushed(&format!("{secs:>5} s  {} committed\n", committed()));
         }
         print_flushed("judging\n");
     });
-    let verdicts = verdicts.map_err(failed)?;
+    let verdicts = verdicts.map_err(connection_failure)?;
     for verdict in &verdicts {
         print_flushed(&format!("{verdict}\n"));
     }
-    let wrong = |verdict: &&Verdict| !verdict.anomalies.is_empty();
+    let has_anomalies = |verdict: &&Verdict| !verdict.anomalies.is_empty();
     match verdicts
         .iter()
-        .filter(wrong)
+        .filter(has_anomalies)
         .map(|verdict| verdict.about)
         .next()
     {

@@ -1,4 +1,6 @@
-//! `pontoon watch`: prints the cluster's metadata, then streams changes until interrupted.
+//! `pontoon watch`: prints the cluster's metadata, then streams changes until interrupted. The metadata
+//! consists of rows, grouped into topics such as `nodes`. A revision is a timestamp in their history; a
+//! broken stream resumes after the last one received.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -58,6 +60,7 @@ enum End {
     Broken(Status),
 }
 
+/// Prints the stream of events, and reconnects while the node is briefly unavailable.
 async fn follow(command: &WatchCommand) -> Result<(), Failure> {
     let keyring = keyring(&command.contact)?;
     let credentials = keyring.map_or(Credentials::Insecure, Credentials::Member);
@@ -84,6 +87,7 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
     }
 }
 
+/// Prints one stream until it ends, advancing `since` to the revision of each response.
 async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &mut u64) -> End {
     let request = Request {
         topics: command.topics.clone(),
@@ -116,7 +120,8 @@ async fn follow_once(command: &WatchCommand, credentials: &Credentials, since: &
     }
 }
 
-/// One JSON line per event, then one with the revision to resume from.
+/// One JSON line per event, then one with the revision to resume from. A `compacted` line comes first if the
+/// requested revision is no longer available, so that the events are a full snapshot.
 fn as_json(page: &Response) -> String {
     let row = |text: &str| serde_json::from_str(text).unwrap_or(Value::Null);
     let event = |event: &Event| {
@@ -146,7 +151,7 @@ fn as_text(page: &Response) -> String {
         format!("{revision} what changed since is not known any more, this is what there is:\n")
     });
     let line = |event: &Event| format!("{} {}\n", event.revision, describe_event(event));
-    // Decommissioned nodes keep their rows only so that they can be refused.
+    // A snapshot omits decommissioned nodes: their rows remain only so that the cluster can refuse them.
     let is_decommissioned = |event: &&Event| {
         let row: Value = serde_json::from_str(&event.value).unwrap_or_default();
         page.kind != WatchedKind::Changes && row.get("state") == Some(&json!("gone"))
@@ -195,7 +200,7 @@ fn fields(value: &Value) -> String {
     fields.collect::<Vec<_>>().join(", ")
 }
 
-/// Formats a value without quotes: members as node ids, lists element by element.
+/// Formats a value without quotes: a replica as its node (`n1`), a list element by element.
 fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),

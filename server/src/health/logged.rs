@@ -1,8 +1,10 @@
-//! [`LogDebouncer`]: decides which changes of the diagnosis are logged.
+//! [`LogDebouncer`]: decides which changes of the cluster's health are logged. The health monitor passes it
+//! one diagnosis per round, about once a second.
 //!
-//! Unresponsive nodes, lost quorums and the first full disk are logged at once. Under-replication and disk
-//! state flap during rebalancing and compaction, so other changes must persist for several rounds. Full
-//! disks with the same effect on writes are logged at most once a minute: disks of one size fill up in turn.
+//! Unresponsive ("silent") nodes, lost quorums and the first full disk are logged at once. Under-replication
+//! and disk state flap during rebalancing and compaction, so other changes must persist for several rounds.
+//! Full disks with the same effect on writes are logged at most once a minute, since nodes with equal disks
+//! fill up one shortly after another, and each would get a line.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +17,14 @@ const ROUNDS_MIN: u32 = 5;
 /// Rounds after which a line about full disks may come again: a minute.
 const REPEATED_AFTER_ROUNDS: u32 = 60;
 
+/// The parts of a diagnosis whose change deserves a log line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct HealthSummary {
     silent: BTreeSet<NodeId>,
     lacks_majority: bool,
+    /// Some range has a quorum, but also a voter on a silent node.
     is_degraded: bool,
+    /// The nodes whose disks are full.
     full: BTreeSet<NodeId>,
     refuses_writes: bool,
 }
@@ -41,7 +46,7 @@ impl LogDebouncer {
     }
 
     /// Takes the diagnosis of a round; true if it is to be logged.
-    pub(super) fn is_change(&mut self, diagnosis: &Diagnosis) -> bool {
+    pub(super) fn should_log(&mut self, diagnosis: &Diagnosis) -> bool {
         let summary = HealthSummary {
             silent: diagnosis.silent.keys().copied().collect(),
             lacks_majority: !diagnosis.unavailable.is_empty(),
@@ -68,15 +73,15 @@ impl LogDebouncer {
                 .recent
                 .iter()
                 .any(|(refused, _)| *refused == summary.refuses_writes);
-        let is_change = is_urgent || (summary != *last_logged && is_due && !repeats);
-        if is_change {
+        let should_log = is_urgent || (summary != *last_logged && is_due && !repeats);
+        if should_log {
             self.last_logged = summary.clone();
             if !summary.full.is_empty() {
                 self.recent.push((summary.refuses_writes, 0));
             }
         }
         self.latest = (summary, rounds);
-        is_change
+        should_log
     }
 }
 
@@ -84,7 +89,8 @@ impl LogDebouncer {
 mod tests {
     use super::*;
 
-    /// A letter for each round: `f` and `g` a full disk, `s` a silent node. Returns `!` for each line.
+    /// A character for each round: `f` and `g` a full disk on two different nodes, `s` a silent node, `.`
+    /// healthy. Returns `!` for each round that is logged and a space for the others.
     fn lines(rounds: &str) -> String {
         let mut logged = LogDebouncer::default();
         let round = |state: char| {
@@ -94,7 +100,7 @@ mod tests {
             diagnosis
                 .silent
                 .extend((state == 's').then_some((NodeId(2), 0)));
-            if logged.is_change(&diagnosis) {
+            if logged.should_log(&diagnosis) {
                 '!'
             } else {
                 ' '

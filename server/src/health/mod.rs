@@ -1,8 +1,10 @@
-//! A node's local diagnosis of the cluster, made without a quorum or a coordinator.
+//! A node's local diagnosis of the cluster's health. It works without a quorum, and without the coordinator
+//! (the raft leader of range 1, which tracks liveness for the cluster).
 //!
 //! [`silence`] detects unresponsive nodes, [`crate::diagnosis`] derives and describes the effect on ranges,
 //! and [`monitor`] runs both once a second. The CLI, the admin pages, the metrics and the log all show the
-//! monitor's diagnosis. It has no influence on leases or replica placement.
+//! monitor's diagnosis. It has no influence on leases or replica placement. [`logged`] debounces the log
+//! lines.
 
 mod logged;
 mod monitor;

@@ -1,7 +1,8 @@
 //! [`Monitor`]: refreshes the node's diagnosis once a second and logs changes.
 //!
-//! It also detects that this node has been removed from the cluster and, on the coordinator, removes
-//! long-unresponsive nodes that are not members of any range.
+//! It also detects that this node has been removed from the cluster and, on the coordinator (the raft leader
+//! of range 1), removes ("forgets") nodes that have long been unresponsive ("silent") and are not members of
+//! any range. A view is the coordinator's list of nodes with their liveness.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -38,7 +39,8 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    /// Watches the other nodes, if there is a network, until shutdown.
+    /// Watches the other nodes, if there is a network, until shutdown. A node that has been silent for
+    /// `forget_after` may be removed from the cluster.
     pub(crate) fn start(
         db: &Db,
         network: Option<Network>,
@@ -76,7 +78,7 @@ impl Monitor {
         monitor
     }
 
-    /// The store that it watches.
+    /// This node's key-value store.
     pub(crate) fn db(&self) -> &Db {
         &self.db
     }
@@ -137,7 +139,7 @@ impl MonitorTask {
         }
     }
 
-    /// Pings the suspected nodes. Returns false if this node has been removed.
+    /// Pings the nodes whose liveness is in doubt. Returns false if this node has been removed.
     async fn ask_suspects(&mut self) -> bool {
         let node = self.monitor.db.node();
         let (me, view) = (node.id(), node.router.view());
@@ -167,6 +169,7 @@ impl MonitorTask {
         true
     }
 
+    /// `silent` holds how long each node has been silent; `before` is the previous round's diagnosis.
     async fn diagnose(&self, silent: &BTreeMap<NodeId, Duration>, before: &Diagnosis) -> Diagnosis {
         let node = self.monitor.db.node();
         let since = |(node, time): (&NodeId, &Duration)| {
@@ -210,7 +213,7 @@ impl MonitorTask {
 
     fn log_changes(&mut self, diagnosis: &Diagnosis) {
         let was_full = self.debouncer.names_full_disk();
-        if self.debouncer.is_change(diagnosis) {
+        if self.debouncer.should_log(diagnosis) {
             match diagnosis.advice() {
                 Some(advice) => tracing::warn!("{}. {advice}", diagnosis.sentence()),
                 None if was_full => tracing::info!("no disk is full now; {}", diagnosis.sentence()),
@@ -243,7 +246,8 @@ impl MonitorTask {
     }
 }
 
-/// Removes a silent node, unless it is a member of a range or some ranges are unreported.
+/// Removes a silent node, unless the coordinator still gets its heartbeats, it is a member of a range, or
+/// some range has no report from its leader and so might have it as a member.
 async fn forget(db: Db, node: NodeId) {
     let Ok(overview) = db.node().coordinator.overview().await else {
         return;

@@ -1,8 +1,9 @@
 //! The failure detector: which nodes are unresponsive ("silent"), and since when.
 //!
-//! A node that a fresh coordinator view reports alive is not pinged. Every other node is a suspect and is
-//! pinged directly. A new coordinator initially reports all nodes alive, so only a response clears a suspect.
-//! This module takes time as an argument and does no I/O.
+//! The coordinator (the raft leader of range 1) answers each heartbeat with a view: the nodes and their
+//! liveness. A node that a fresh view reports alive does not become a suspect. Every other node does, and is
+//! pinged directly. A new coordinator initially reports all nodes alive, so its first view makes all of them
+//! suspects, and only a response clears a suspect. This module takes time as an argument and does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +16,10 @@ const SILENT_AFTER: Duration = Duration::from_secs(4);
 /// A view is stale after this long without an update.
 const STALE_AFTER: Duration = Duration::from_millis(1_500);
 
-/// The suspects of one node. Times count from the start of its monitor.
+/// The nodes that this node suspects. All times count from the start of this node's health monitor.
 #[derive(Debug, Default)]
 pub(super) struct SuspectNodes {
-    /// The revision of the last view (the coordinator's term comes first), and when it was first seen.
+    /// The last view's revision (the coordinator's term, a counter within it), and when it was first seen.
     view_seen: Option<((u64, u64), Duration)>,
     /// The coordinator's term when suspects were chosen last.
     term: Option<u64>,
@@ -53,7 +54,7 @@ impl SuspectNodes {
         self.suspects.keys().copied().collect()
     }
 
-    /// Returns when this view was first seen.
+    /// Records `view` as the latest, and returns the time at which its revision was first seen.
     pub(super) fn note_view(&mut self, view: &View, now: Duration) -> Duration {
         let view_seen = match self.view_seen {
             Some((revision, at)) if revision == view.revision => at,
@@ -99,38 +100,38 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_costs_no_messages() {
-        let mut silent_nodes = SuspectNodes::default();
+        let mut detector = SuspectNodes::default();
         for second in 0..10 {
             let view = view((1, second), &[true; 3]);
-            assert_eq!(silent_nodes.suspects(ME, &view, at(second)), []);
+            assert_eq!(detector.suspects(ME, &view, at(second)), []);
         }
     }
 
     #[test]
     fn a_new_coordinator_does_not_end_a_silence() {
-        let mut silent_nodes = SuspectNodes::default();
-        let to_ping = silent_nodes.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
+        let mut detector = SuspectNodes::default();
+        let to_ping = detector.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
         assert_eq!(to_ping, [NodeId(2)]);
-        assert_eq!(silent_nodes.silent(at(10)), [(NodeId(2), at(4))].into());
-        silent_nodes.suspects(ME, &view((2, 1), &[true; 3]), at(11));
-        silent_nodes.note_answer(NodeId(3), at(11));
-        silent_nodes.suspects(ME, &view((2, 2), &[true; 3]), at(12));
-        assert_eq!(silent_nodes.silent(at(12)), [(NodeId(2), at(6))].into());
-        silent_nodes.note_answer(NodeId(2), at(12));
-        assert!(silent_nodes.silent(at(12)).is_empty());
+        assert_eq!(detector.silent(at(10)), [(NodeId(2), at(4))].into());
+        detector.suspects(ME, &view((2, 1), &[true; 3]), at(11));
+        detector.note_answer(NodeId(3), at(11));
+        detector.suspects(ME, &view((2, 2), &[true; 3]), at(12));
+        assert_eq!(detector.silent(at(12)), [(NodeId(2), at(6))].into());
+        detector.note_answer(NodeId(2), at(12));
+        assert!(detector.silent(at(12)).is_empty());
     }
 
     #[test]
     fn without_views_a_node_is_silent_since_its_last_answer() {
-        let (mut silent_nodes, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
+        let (mut detector, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
         for second in 10..30 {
-            let to_ping = silent_nodes.suspects(ME, &view, at(second));
+            let to_ping = detector.suspects(ME, &view, at(second));
             if to_ping.contains(&NodeId(3)) && second <= 20 {
-                silent_nodes.note_answer(NodeId(3), at(second));
+                detector.note_answer(NodeId(3), at(second));
             }
         }
-        assert!(!silent_nodes.has_coordinator(at(29)));
+        assert!(!detector.has_coordinator(at(29)));
         let silent = [(NodeId(2), at(19)), (NodeId(3), at(9))];
-        assert_eq!(silent_nodes.silent(at(29)), silent.into());
+        assert_eq!(detector.silent(at(29)), silent.into());
     }
 }

@@ -87,12 +87,13 @@ pub(super) fn address(listener: &TcpListener) -> Result<SocketAddr, Failure> {
         .map_err(|e| Failure::Usage(format!("cannot tell the own address: {e}")))
 }
 
-async fn listen(wanted: &str, flag: &str, or_free: bool) -> Result<TcpListener, Failure> {
+/// Binds `wanted` or, with `port_fallback`, a free port if it is in use. Errors name the option `flag`.
+async fn listen(wanted: &str, flag: &str, port_fallback: bool) -> Result<TcpListener, Failure> {
     let error = match TcpListener::bind(wanted).await {
         Ok(listener) => return Ok(listener),
         Err(e) => e,
     };
-    if or_free
+    if port_fallback
         && error.kind() == std::io::ErrorKind::AddrInUse
         && let Some((host, _)) = wanted.rsplit_once(':')
         && let Ok(listener) = TcpListener::bind(format!("{host}:0")).await

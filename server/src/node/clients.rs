@@ -73,8 +73,9 @@ impl Clients {
 
     /// Ends all sessions. Shutdown must have been signalled.
     pub(super) async fn end(&mut self) {
-        // A session cancels its own statement, unless the statement blocks its task. Cancel repeatedly, since
-        // a multi-statement query may continue with the next.
+        // A session that sees the shutdown signal cancels its own statement, but cannot see it while the
+        // statement computes without yielding. Cancel repeatedly, since a multi-statement query may continue
+        // with its next statement.
         loop {
             self.sql_listener.cancels.cancel_all();
             let ended = tokio::time::timeout(CANCEL_RETRY_DELAY, self.sessions.recv());

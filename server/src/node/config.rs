@@ -23,9 +23,9 @@ pub(crate) enum PeerMode {
 /// The resolved configuration of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeConfig {
-    /// The data directory.
+    /// The data directory; `None` if the user gave none, which only `pontoon demo` accepts.
     pub(crate) data_dir: Option<PathBuf>,
-    /// The node's roles.
+    /// Whether the node holds replicas, serves SQL clients, or both.
     pub(crate) roles: Roles,
     /// Address for SQL clients, and whether the user chose it; `None` if the node serves no SQL.
     pub(crate) listen_sql: Option<(String, bool)>,
@@ -33,9 +33,9 @@ pub(crate) struct NodeConfig {
     pub(crate) listen_rpc: (String, bool),
     /// The RPC address advertised to other nodes, if it differs from the listen address.
     pub(crate) advertise_rpc: Option<String>,
-    /// Nodes of the cluster that a new node joins.
+    /// RPC addresses of nodes of the cluster that a new node joins.
     pub(crate) join: Vec<String>,
-    /// The node's locality tiers, widest first; `None` keeps those of the last start.
+    /// The node's locality tiers as (key, value), widest first; `None` keeps those of the last start.
     pub(crate) locality: Option<Vec<(String, String)>>,
     /// Address of the admin pages, and whether the user chose it.
     pub(crate) listen_admin: (String, bool),
@@ -45,7 +45,7 @@ pub(crate) struct NodeConfig {
     pub(crate) peers: PeerMode,
     /// The token with which a new node joins.
     pub(crate) join_token: Option<JoinToken>,
-    /// Certificate and key.
+    /// The certificate file and the key file for TLS with SQL clients.
     pub(crate) tls: Option<(PathBuf, PathBuf)>,
     /// The requested limit on concurrent sessions.
     pub(crate) sessions_wanted: SessionLimit,
@@ -53,15 +53,15 @@ pub(crate) struct NodeConfig {
     pub(crate) files: FileShares,
     /// Bytes of the disk that writes leave free; `None`: by the size of the file system.
     pub(crate) disk_reserve_bytes: Option<u64>,
-    /// The size of the column cache; `None`: the default.
+    /// Memory for columnar copies of table data; `None`: the default.
     pub(crate) column_cache_bytes: Option<usize>,
     /// Memory for queries; `None`: the default.
     pub(crate) query_memory_bytes: Option<usize>,
     /// The node's memory limit, above which large allocations are refused; `None`: the default.
     pub(crate) memory_bytes: Option<usize>,
-    /// Disk for queries; `None`: the default.
+    /// Disk space for the spill files of queries; `None`: the default.
     pub(crate) query_disk_bytes: Option<u64>,
-    /// The coordinator removes a node that has been unresponsive for this long.
+    /// A node that has been unresponsive for this long is removed from the cluster, once it has no replicas.
     pub(crate) forget_dead_after: Duration,
     /// The log format.
     pub(crate) log_format: LogFormat,

@@ -42,13 +42,14 @@ impl JoinClient for InsecureJoin {
     }
 }
 
-/// Joins by sending a token's secret to the cluster that the token pins, and receives a certificate.
+/// Joins by sending a token's secret, and receives a certificate. The token also holds ("pins") the
+/// fingerprint of the cluster's CA, which authenticates the cluster before the secret is sent.
 pub(super) struct TokenJoin {
     /// The token.
     pub(super) token: JoinToken,
     /// Where key and certificate are kept.
     pub(super) directory: CertDir,
-    /// Where the certificate is used.
+    /// Receives the issued certificate, for this node's later RPC connections.
     pub(super) keyring: Arc<Keyring>,
 }
 
@@ -104,7 +105,8 @@ impl JoinClient for TokenJoin {
     }
 }
 
-/// Persists the key before any request is sent, so that a retry uses the same key.
+/// Returns a TLS configuration that trusts only the token's CA, and the certificate signing request. Persists
+/// the node's private key before any request is sent, so that a retry uses the same key.
 fn prepare(token: &JoinToken, directory: &CertDir) -> Result<(Arc<Pin>, Bytes), String> {
     let key = directory.key()?;
     let request = SigningRequest::write(&key, token.secret())?;

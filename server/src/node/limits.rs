@@ -8,17 +8,17 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// SSTable files that a store keeps open at most.
 const STORE_FILES_MAX: usize = 900;
-/// Fewer make every read open a file.
+/// The store's smallest share: with fewer open SSTables, nearly every read would have to open a file.
 const STORE_FILES_MIN: usize = 64;
 /// Log segments, journals, spilled rows, connections to other nodes, listeners, certificates.
 const OTHER_FILES: usize = 128;
-/// Each thread that serves sessions has a reactor, and each reads and writes a file now and then.
+/// For the session thread of each processor: its I/O reactor, and the files that it opens briefly.
 const FILES_PER_PROCESSOR: usize = 4;
 /// Connections that have not started a session yet.
 const CONNECTING_MAX: usize = 1_000;
 /// Under a low limit, the store gets the limit divided by this.
 const STORE_DIVISOR: usize = 4;
-/// The same divisor for connections that have not started a session.
+/// Under a low limit, connections that have not started a session get the limit divided by this.
 const CONNECTING_DIVISOR: usize = 16;
 
 /// The file descriptor budget of one node.

@@ -14,8 +14,8 @@ const VALUES_BYTES: usize = 2 << 30;
 /// The least headroom, even on a small machine.
 const VALUES_BYTES_MIN: usize = 256 << 20;
 
-/// The limit where the user has set none: what the caches and queries may have and room for values, capped at
-/// three quarters of the machine as far as that leaves [`VALUES_BYTES_MIN`] for values.
+/// The limit if the user has set none: the column cache and the memory for queries, plus [`VALUES_BYTES`]. It
+/// is capped at three quarters of the machine's memory, but always leaves [`VALUES_BYTES_MIN`] of headroom.
 pub(super) fn default_limit(engine: &EngineConfig) -> usize {
     let budgeted_bytes = engine.columns_bytes.saturating_add(engine.memory_bytes);
     let machine = machine_bytes().unwrap_or(usize::MAX);
@@ -25,13 +25,13 @@ pub(super) fn default_limit(engine: &EngineConfig) -> usize {
         .max(budgeted_bytes.saturating_add(VALUES_BYTES_MIN))
 }
 
-/// Runs for as long as the node lives. Frees the store's memory once after each period of work.
+/// Frees the store's memtables and caches each time the node becomes idle. Runs until the node is dropped.
 pub(super) async fn release_when_idle(node: Weak<Node>) {
     const SAMPLE_EVERY: Duration = Duration::from_secs(10);
     /// Processor time between two samples at or above which the node is busy.
     const BUSY: Duration = Duration::from_millis(500);
-    /// The node is idle after so many samples with less. The work that follows a release starts with cold
-    /// caches, so a short pause does not count.
+    /// The node is idle after this many consecutive samples below `BUSY`. The work that follows a release
+    /// starts with cold caches, so a short pause does not count.
     const IDLE_SAMPLES: u32 = 6;
 
     let (mut before, mut idle_samples) = (Duration::ZERO, 0_u32);

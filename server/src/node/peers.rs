@@ -33,6 +33,7 @@ pub(super) struct Peers {
     listener: TcpListener,
     identity: Arc<Identity>,
     network: Network,
+    /// The last known list of the cluster's nodes, with their addresses.
     view_cache: Arc<ViewCache>,
     /// This node's entry in the cluster's metadata: addresses, locality and roles.
     row: NodeRow,
@@ -41,12 +42,13 @@ pub(super) struct Peers {
     /// The addresses of `--join`.
     join: Vec<String>,
     certificates: Option<Certificates>,
+    /// Sends this node's join request.
     joining: Arc<dyn JoinClient>,
-    /// The node already has an id but joins again to obtain a certificate.
+    /// Whether to join even if the node already has an id, in order to obtain a certificate.
     rejoin: bool,
 }
 
-/// The certificate directory and keyring of a secure node.
+/// A secure node's certificate on disk (`directory`) and as loaded for TLS (`keyring`).
 struct Certificates {
     directory: CertDir,
     keyring: Arc<Keyring>,
@@ -276,7 +278,8 @@ struct RpcDispatcher {
 }
 
 impl RpcDispatcher {
-    /// Admits a node that presents a join token's secret, and signs a certificate for it.
+    /// Admits a node that presents a join token's secret, and signs a certificate for it. `request` is its
+    /// certificate signing request.
     async fn admit_node(
         db: Db,
         candidate: JoinRequest,
@@ -284,7 +287,7 @@ impl RpcDispatcher {
         request: &[u8],
     ) -> Result<Answer, CallRefusal> {
         let node = db.node();
-        // Verify the proof of possession before the token is consumed.
+        // Verify that the node holds the private key of its request before the token is consumed.
         let Some(key) = SigningRequest::check(request, secret) else {
             return Ok(Answer::Denied(Denial::Token));
         };
@@ -293,7 +296,7 @@ impl RpcDispatcher {
             Answer::Joined(joined) => joined,
             other => return Ok(other),
         };
-        // If this fails, the node retries and gets the same id.
+        // If signing fails, the joining node retries and gets the same id.
         let unavailable = |message| CallRefusal::Error(Error::Unavailable { message });
         let stored = node.coordinator.authority().await?;
         let stored = stored.ok_or_else(|| unavailable("the cluster has no authority".into()))?;

@@ -124,7 +124,7 @@ impl Node {
         self.monitor.db().node().id()
     }
 
-    /// For sessions within the process.
+    /// The SQL engine, for opening a session without a connection, as the demo does.
     pub(crate) fn engine(&self) -> &Arc<Engine> {
         &self.engine
     }
@@ -144,8 +144,9 @@ impl Node {
         self.rpc_address
     }
 
-    /// Serves until SIGTERM, SIGINT or its removal from the cluster, then shuts down, together with
-    /// `others` in this process.
+    /// Serves until SIGTERM or SIGINT, then shuts down together with `others`, the other nodes in this
+    /// process. Without others, removal from the cluster also ends it. A further signal abandons the
+    /// shutdown.
     pub(crate) async fn run_until_signal(self, others: Vec<Self>) -> Result<(), Failure> {
         let no_signals = |e| Failure::Usage(format!("cannot wait for signals: {e}"));
         let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
@@ -237,7 +238,7 @@ async fn open(
     Ok((monitor, engine))
 }
 
-/// The store has a directory of its own, which it locks and checks by itself.
+/// Opens the store in the subdirectory `store`, which has its own lock and format check.
 async fn open_store(
     config: &NodeConfig,
     data_dir: &Path,

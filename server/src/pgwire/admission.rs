@@ -84,7 +84,7 @@ impl Admission {
     }
 
     /// Acquires a startup slot. If none is free, evicts the oldest starting connection after its grace
-    /// period.
+    /// period. `None` only if the semaphore is closed.
     pub(crate) async fn startup_slot(self: &Arc<Self>) -> Option<StartupSlot> {
         let permit = match Arc::clone(&self.starting).try_acquire_owned() {
             Ok(permit) => permit,

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use pontoon_kv::NodeId;
 use pontoon_sql::session::CancelHandle;
 
-/// Backend PIDs per node. Those of n3 start at 3,000,001, so that no two nodes share one.
+/// Backend PIDs per node. Those of node 3 start at 3,000,001, so that no two nodes share one.
 pub(crate) const PIDS_PER_NODE: u32 = 1_000_000;
 /// Node ids wrap around at this value, so that PIDs fit into an `int4`.
 const NODES_MAX: u64 = 2_000;
@@ -70,6 +70,7 @@ impl CancelRegistry {
     pub(crate) fn cancel(&self, pid: i32, secret: &[u8]) {
         let sessions = self.sessions.lock();
         if let Some(entry) = sessions.get(&pid) {
+            // Compare in constant time, so that timing does not reveal the secret.
             let differing = entry
                 .secret
                 .iter()

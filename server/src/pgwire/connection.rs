@@ -1,8 +1,8 @@
 //! The message loop of one session.
 //!
-//! All complete frames in the input buffer are processed in one pass. That future is boxed, so an idle
-//! connection costs only its two small buffers and its session. A panic in it ends just this session, with
-//! `XX000`.
+//! All complete frames in the input buffer are processed in one pass. The large future of a pass is boxed and
+//! freed afterwards, so an idle connection costs only its two small buffers and its session. A panic during a
+//! pass ends just this session, with `XX000`.
 //!
 //! `Invariant:` after an error in the extended protocol every frame up to the next Sync is dropped;
 //! ReadyForQuery follows each Query and each Sync exactly once.
@@ -28,11 +28,13 @@ use crate::metrics::Metrics;
 /// How often an idle session checks that it still holds its advisory locks.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A longer statement is slow to parse and bind, so the session leaves its shared thread first.
+/// A longer statement is slow to parse and bind, so the session first moves from the thread that it shares
+/// with other sessions to the thread pool for long statements.
 const LONG_STATEMENT_BYTES: usize = 4 << 10;
-/// The same threshold for other frames, such as parameters.
+/// The corresponding threshold for other frames, such as Bind with its parameters.
 const LONG_FRAME_BYTES: usize = 16 << 10;
-/// Frames per statement (Bind, Describe, Execute, Sync). The clock is read once per this many frames.
+/// Frames per statement (Bind, Describe, Execute, Sync). A pass checks once per this many frames whether it
+/// has run for too long, since the check reads the clock.
 const STATEMENT_FRAMES: usize = 4;
 
 /// The execution state of a portal; the session holds its statement and parameters.
@@ -41,7 +43,7 @@ pub(crate) enum Portal {
     Bound(Vec<Format>),
     /// Some rows were sent, more are to come.
     Suspended(Box<ResultStream>),
-    /// Completed. Holds the zero-row command tag for a repeated Execute, if one is allowed.
+    /// Completed. Holds the verb with which another Execute is answered (`SELECT 0`); `None` if that fails.
     Finished(Option<&'static str>),
 }
 
@@ -55,7 +57,7 @@ pub(crate) struct ResultStream {
     pub(crate) tag: RowsTag,
     /// A batch and how many of its rows were sent.
     pub(crate) pending: Option<(RowBatch, usize)>,
-    /// The statement fingerprint under which the rows are counted.
+    /// The query id in `pg_stat_statements` to which the rows of a resumed portal are added.
     pub(crate) fingerprint: Option<i64>,
 }
 
@@ -229,7 +231,7 @@ impl<S: Stream> Connection<S> {
                     return Next::Close;
                 }
             };
-            // A long pipeline of short statements.
+            // A long pipeline of short statements must not block the thread's other sessions.
             if frame_count.is_multiple_of(STATEMENT_FRAMES) || frame.kind == b'Q' {
                 scheduling::yield_if_long().await;
             }
@@ -323,7 +325,7 @@ impl<S: Stream> Connection<S> {
         self.drop_portals();
     }
 
-    /// An error in the extended protocol.
+    /// Reports an error in the extended protocol, and starts dropping frames up to the next Sync.
     fn fail_batch(&mut self, error: SqlError) {
         self.report(error);
         self.skipping = true;

@@ -118,7 +118,8 @@ impl<S: Stream> Connection<S> {
                 self.note_end(began, done.as_ref().ok().copied());
                 done.map(drop)
             }
-            // After an error and ROLLBACK TO, only the session knows the portal.
+            // An error drops the connection's state of all portals, but the session may still have this one
+            // after ROLLBACK TO.
             None => {
                 let formats = self
                     .session
@@ -131,7 +132,8 @@ impl<S: Stream> Connection<S> {
         }
     }
 
-    /// Runs a portal; returns the number of rows sent or changed.
+    /// Runs a portal; returns the number of rows sent or changed. In a cluster, first passes the Binds that
+    /// wait in the input to the session, which may prefetch their rows.
     async fn start(
         &mut self,
         name: &str,
@@ -189,6 +191,7 @@ impl<S: Stream> Connection<S> {
         self.complete(&tag).await.map(|()| rows_in(&tag))
     }
 
+    /// Sends at most `rows_max` rows, then suspends or completes the portal; returns the number sent.
     async fn resume_portal(
         &mut self,
         name: &str,

@@ -33,7 +33,7 @@ pub(crate) enum Frontend<'a> {
         sql: &'a str,
         types: Vec<Oid>,
     },
-    /// Make a portal.
+    /// Make a portal; `formats` are those of the result columns.
     Bind {
         portal: &'a str,
         statement: &'a str,
@@ -71,8 +71,9 @@ pub(crate) struct Frame {
     pub(crate) body: Bytes,
 }
 
-/// Limits of the pipeline lookahead: statements, and bytes per frame.
+/// The most frames that [`pipelined_binds`] returns.
 const LOOKAHEAD_BINDS_MAX: usize = 128;
+/// [`pipelined_binds`] stops at a longer frame.
 const LOOKAHEAD_FRAME_BYTES_MAX: usize = 4 << 10;
 
 fn violation(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {

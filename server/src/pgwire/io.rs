@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::shutdown::Shutdown;
 
-/// Output buffers that have grown larger are not kept.
+/// An output buffer that has grown beyond this is freed after a flush.
 const OUT_BYTES_KEPT: usize = 1 << 20;
 /// Output over this is written even before Sync.
 pub(crate) const FLUSH_BYTES: usize = 64 << 10;
@@ -141,7 +141,7 @@ impl<S: Stream> Io<S> {
         work: F,
     ) -> F::Output {
         let mut work = pin!(work);
-        // The usual case: the work needs no waiting, and neither socket nor clock is touched.
+        // The usual case: the work completes at once, without a poll of the socket or the shutdown signal.
         if let std::task::Poll::Ready(done) = futures::poll!(work.as_mut()) {
             return done;
         }

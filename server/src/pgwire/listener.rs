@@ -41,7 +41,8 @@ pub(crate) struct SqlListener {
     pub(crate) shutdown: watch::Receiver<bool>,
 }
 
-/// Starts the accept loop on a session thread, since long statements may occupy all pool threads.
+/// Starts the accept loop on a session thread, which stays responsive because long statements move to a
+/// separate thread pool. See [`serve`] for `alive`.
 pub(crate) fn start(
     listener: TcpListener,
     sql_listener: Arc<SqlListener>,

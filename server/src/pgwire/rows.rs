@@ -57,7 +57,7 @@ pub(crate) struct RowEncoder {
     context: Arc<dyn EvalContext>,
 }
 
-/// An Arrow column with its type known.
+/// An Arrow column, downcast once for all its rows; `Other` if its type has no fast path.
 enum Typed<'a> {
     Bool(&'a BooleanArray),
     I16(&'a Int16Array),
@@ -258,7 +258,8 @@ fn sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), SqlE
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
     write(out);
-    // Reserve space for another value of this length.
+    // `write` grows the buffer without checking the memory limit. So once the buffer is large, check the
+    // limit and reserve ahead for the next value, assuming that it is as long as this one.
     if at >= memory_limit::LARGE {
         reserve(out, out.len() - at)?;
     }

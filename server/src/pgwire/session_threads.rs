@@ -1,8 +1,9 @@
 //! Session threads, and the migration of sessions to and from them.
 //!
-//! Each session thread has its own reactor, with which a session's socket stays registered. A session runs
-//! short statements on that thread and migrates to a separate pool for long ones ([`pontoon_sql::scheduling`],
-//! [`pontoon_sql::threads`]). `docs/internals/sessions.md` has the rationale.
+//! There is one session thread per processor, shared by many sessions. Each has its own reactor, with which a
+//! session's socket stays registered. A session runs short statements on that thread, which saves a handoff
+//! between cores. For long ones it migrates to a separate pool, so that it does not block the thread's other
+//! sessions ([`pontoon_sql::scheduling`], [`pontoon_sql::threads`], `docs/internals/sessions.md`).
 
 use std::future::Future;
 use std::io;
@@ -97,8 +98,9 @@ impl SessionThreads {
         .run();
     }
 
-    /// Takes a slot on the thread for the CPU that received the socket's packets: they are in its cache, and
-    /// a local client runs there. Falls back to the least loaded thread if that one has too many sessions.
+    /// Takes a slot on the thread whose index matches `processor`, the CPU that received the socket's
+    /// packets, so that connections from one CPU share a thread. Falls back to the least loaded thread if
+    /// that one has too many sessions.
     fn slot(self: &Arc<Self>, processor: Option<usize>) -> ThreadSlot {
         let sessions = |thread: &SessionThread| thread.sessions.load(Ordering::Relaxed);
         let counts: Vec<_> = self.session_threads.iter().map(sessions).collect();
@@ -135,7 +137,7 @@ fn incoming_cpu(_: &TcpStream) -> Option<usize> {
     None
 }
 
-/// Chooses the thread for a new session.
+/// The index of the thread for a new session, given each thread's session count and the incoming CPU.
 fn choose(sessions: &[usize], processor: Option<usize>) -> usize {
     let least = sessions.iter().copied().min().unwrap_or(0);
     let preferred = processor.map(|processor| processor % sessions.len().max(1));

@@ -1,7 +1,8 @@
 //! A connection's view of the node's shutdown signal.
 //!
-//! A connection checks the signal for each frame and awaits it between statements. Using the channel directly
-//! would write to memory shared by all connections, so each registers as a waiter only once.
+//! A connection checks the signal for each frame and awaits it between statements. Borrowing the channel's
+//! value or starting a wait takes a lock that all connections share. So a check first reads only the
+//! channel's version, and each connection registers as a waiter only once.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,9 +13,9 @@ use tokio::sync::watch;
 
 /// The shutdown signal of one connection.
 pub(super) struct Shutdown {
-    /// It never marks a value as seen.
+    /// Its value is never marked as seen, so `has_changed` stays true once shutdown is signalled.
     channel: watch::Receiver<bool>,
-    /// One future, which the set polls only when it was woken.
+    /// The one future that waits for the signal. `FuturesUnordered` polls it again only after a wake-up.
     waiter: FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>,
 }
 

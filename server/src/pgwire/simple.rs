@@ -1,4 +1,5 @@
-//! The simple protocol: a string of statements in, all their results out.
+//! The simple protocol: a string of statements in, all their results out. The extended protocol shares the
+//! functions that send rows and build command tags.
 //!
 //! Outside a transaction block, the string is one implicit transaction. It ends after the rows of the last
 //! statement and before its CommandComplete, so that a failed commit is never announced as success.

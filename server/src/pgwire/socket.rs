@@ -1,8 +1,8 @@
 //! A client's socket, and disconnect detection for CPU-bound statements.
 //!
-//! A CPU-bound session does not read its socket, so it would miss a disconnect. The reactor of its session
-//! thread records the event in the socket's readiness, which [`DisconnectProbe`] reads from any thread without a system
-//! call and without consuming input.
+//! A CPU-bound session does not read its socket, so it would miss a disconnect. But the socket's tokio
+//! reactor runs on another thread meanwhile and records the event in the socket's readiness, which
+//! [`DisconnectProbe`] reads from any thread without a system call and without consuming input.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,7 +19,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 /// A client's socket.
 pub(crate) struct Socket {
     reader: OwnedReadHalf,
-    /// Contended only by a [`DisconnectProbe`], and only while the session computes.
+    /// Shared with the [`DisconnectProbe`], since either half reports the readiness of the whole socket. The
+    /// probe locks it only while the session computes.
     writer: Arc<Mutex<OwnedWriteHalf>>,
 }
 

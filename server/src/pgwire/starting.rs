@@ -20,7 +20,8 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum clients being refused concurrently.
 const REFUSALS_MAX: usize = 32;
 
-/// Refuses every client until the future is dropped. Only local clients get `detail`, unless `insecure`.
+/// Refuses every client until the future is dropped. `detail` gives the error's DETAIL: what the node waits
+/// for. Only loopback clients get it, unless the node runs with `--insecure`.
 pub(crate) async fn refuse_all(
     listener: &TcpListener,
     tls: Option<&TlsAcceptor>,

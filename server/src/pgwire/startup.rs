@@ -67,7 +67,7 @@ pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &
     }
 }
 
-/// Reads a connection's start-up packet and answers it with an error.
+/// Reads a connection's start-up packet and answers it with an error. `None` if the answer was not sent.
 pub(super) async fn refuse(
     mut socket: Socket,
     tls: Option<&TlsAcceptor>,
@@ -87,7 +87,7 @@ pub(super) async fn refuse(
     }
 }
 
-/// Runs a start-up step; `None` on timeout or if the connection is evicted.
+/// Runs a start-up step; `None` if it fails or times out, or if a newer connection takes the start-up slot.
 async fn with_startup_timeout<T>(
     slot: &StartupSlot,
     step: impl Future<Output = Option<T>>,
@@ -133,6 +133,7 @@ async fn negotiate(
     input: &mut BytesMut,
     has_tls: bool,
 ) -> Option<ConnectionOpening> {
+    // At most a GSSENCRequest, an SSLRequest and the start-up packet.
     for _ in 0..3 {
         let packet = packet(socket, input).await?;
         match packet.code {
@@ -154,7 +155,7 @@ async fn negotiate(
     None
 }
 
-/// The next start-up packet, `None` when there is none.
+/// The next start-up packet; `None` if the connection closes or the input is not such a packet.
 async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packet> {
     loop {
         if input.first() == Some(&TLS_HANDSHAKE) {
@@ -198,7 +199,8 @@ struct Startup {
     settings: Vec<(String, String)>,
 }
 
-/// Handles a cancel request, or opens a session and serves it to its end.
+/// Handles a cancel request, or opens a session and serves it to its end. A client of protocol 2 gets no
+/// response.
 async fn session<S: Stream>(
     socket: S,
     input: BytesMut,
@@ -252,7 +254,8 @@ async fn session<S: Stream>(
     }
 }
 
-/// Authorizes the client, opens the session and writes the start-up response.
+/// Authorizes the client, opens the session and appends the start-up response to `answer`. The returned bytes
+/// are the secret for cancel requests.
 async fn open(
     startup: Startup,
     pid: i32,

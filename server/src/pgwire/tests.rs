@@ -1,4 +1,4 @@
-//! Our frames against those of the pgwire crate, read and written independently of ours.
+//! Tests this module's codec against that of the pgwire crate: each decodes what the other encodes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use pgwire::messages::data::{ParameterDescription, RowDescription};
@@ -13,6 +13,7 @@ use pontoon_sql::{SqlError, SqlState};
 use super::frames::{self, Frontend, Target};
 use super::out;
 
+/// Encodes `message` with the pgwire crate and cuts its frame off the input; a Sync after it must remain.
 fn read(message: &impl Message) -> frames::Frame {
     let mut bytes = BytesMut::new();
     message.encode(&mut bytes).unwrap();

@@ -1,4 +1,4 @@
-//! Message classes, each with its own connections and counters.
+//! The traffic classes of RPC between nodes, each with its own connections and counters.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use pontoon_raft::transport::{Envelope, Request};
 pub(crate) enum Class {
     /// Small and urgent: votes, transfers of leadership, heartbeats.
     Control,
-    /// Log entries.
+    /// Raft log entries.
     Log,
     /// Requests of the key-value layer.
     Data,

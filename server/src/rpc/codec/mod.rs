@@ -1,4 +1,5 @@
-//! Frames as the messages of a gRPC stream, written to and read from its HTTP/2 bodies.
+//! Writes frames to the HTTP/2 bodies of a gRPC stream and reads them back. A frame is a batch of messages
+//! between two nodes, and travels as one gRPC message; it is not an HTTP/2 frame.
 //!
 //! tonic's codec is not used here: its buffers keep the size of the longest frame for as long as the stream
 //! lives.
@@ -66,7 +67,8 @@ pub(super) fn request(
     request
 }
 
-/// The response that accepts a stream and sends `frames`. Their first error ends it, as its status.
+/// The response that accepts a stream and sends `frames`. The first error among them ends the stream and
+/// becomes its gRPC status.
 pub(super) fn response(
     mut frames: impl Stream<Item = Result<Frame, Status>> + Send + Unpin + 'static,
 ) -> http::Response<Body> {
