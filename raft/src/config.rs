@@ -9,8 +9,8 @@ use crate::membership::Place;
 /// Timers of all groups of a cluster. They must be equal on all nodes: a leader's lease relies on how long
 /// the others refuse to vote.
 ///
-/// A heartbeat's round trip must fit within the heartbeat interval, and then within the lease. The defaults
-/// allow a round-trip time of 400 ms.
+/// A heartbeat's round trip must fit within the heartbeat interval, and the interval plus the round trip
+/// within the lease. The defaults allow a round-trip time of 400 ms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// The heartbeat interval. openraft also uses it as the heartbeat timeout.
@@ -72,15 +72,16 @@ pub struct HostConfig {
     pub timing: Timing,
     /// The longest command that may be proposed.
     pub command_bytes_max: usize,
-    /// Entries kept in a log below the newest purge point, so that a peer that lags needs no
-    /// snapshot.
+    /// Entries that a log retains although they are already durable in the state machine, so that a peer that
+    /// lags needs no snapshot.
     pub log_entries_kept: u64,
     /// Byte limit on the retained log of a group: older entries are purged once durable in the state machine.
-    /// A peer that lags further needs a snapshot. A single replica retains a few MiB at most.
+    /// A peer that lags further needs a snapshot. A group with one member has no peer to catch up, and
+    /// retains a few MiB at most.
     pub log_bytes_kept: u64,
     /// The interval between rounds of the supervisor, which reopens failed replicas and compacts logs.
     pub supervise_ms: u64,
-    /// A group that is idle for this long becomes quiescent; 0 disables quiescence.
+    /// A group that is idle for this long becomes quiescent (its timers stop); 0 disables quiescence.
     pub quiesce_after_ms: u64,
 }
 
@@ -120,10 +121,11 @@ impl HostConfig {
             purge_batch_size: (self.log_entries_kept / 10).clamp(1, 1_024),
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false),
+            // Each replica enables elections once no leader's lease can depend on it.
             enable_elect: false,
             // Reset the progress of a peer that has lost acknowledged entries: see `group::acknowledged`.
             allow_log_reversion: Some(true),
-            // openraft allocates these statistics for each group, also when it is built without them.
+            // openraft allocates a buffer of log stage statistics per group, even if built without them.
             log_stage_capacity: Some(1),
             ..Config::default()
         }

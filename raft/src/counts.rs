@@ -1,4 +1,4 @@
-//! [`HostCounts`]: event counters for the groups of a host.
+//! [`HostCounts`]: event counters of a host, which runs the Raft replicas of one store.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

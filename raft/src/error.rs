@@ -72,10 +72,10 @@ pub enum MembershipError {
     /// Another change is in progress: wait for it, then re-read the membership.
     #[error("a membership change is in progress")]
     InProgress,
-    /// The change is invalid for the current membership.
+    /// The change is invalid for the current membership, or the target of a transfer does not respond.
     #[error("membership change refused: {reason}")]
     Refused {
-        /// Why the change is invalid.
+        /// Why the change is refused.
         reason: String,
     },
     /// The change was proposed and its outcome is unknown: re-read the membership.
@@ -93,7 +93,7 @@ impl MembershipError {
         }
     }
 
-    pub(crate) fn no_voter(replica: ReplicaId) -> Self {
+    pub(crate) fn not_a_voter(replica: ReplicaId) -> Self {
         Self::Refused {
             reason: format!("{replica} is not a voter"),
         }
@@ -125,8 +125,8 @@ pub enum OpenError {
         /// The replica id in the log on disk.
         found: ReplicaId,
     },
-    /// The data is ahead of the log: synced log records are gone, so votes and acknowledgements
-    /// may be forgotten. The replica must not run; replace it under a new replica id.
+    /// The state machine's data is ahead of the log: synced log records are gone, so votes and
+    /// acknowledgements may be forgotten. The replica must not run; replace it under a new replica id.
     #[error(
         "group {group}: data has applied {applied} but the log ends at {last}; \
          the raft log has lost records, so this store must not serve: \

@@ -2,9 +2,10 @@
 //! savepoints, locks and the commit.
 //!
 //! A transaction's start timestamp is its id and its first read timestamp. Reads go to the range leader, see
-//! the commits up to that timestamp, and are recorded as spans. Writes are buffered on the gateway. The
-//! commit sends both sets to the range, which checks in one round, under latches, that no other transaction
-//! has written those keys since. A multi-range commit writes intents first ([`multi_range`]).
+//! the commits up to that timestamp, and are recorded as spans. Writes are buffered on the gateway, the
+//! client's node. The commit sends the read and write sets to the range, which checks in one round, under
+//! latches, that no other transaction has written those keys since the read timestamp. A multi-range commit
+//! writes intents first ([`multi_range`]).
 //!
 //! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED advances its read
 //! timestamp with every statement. Every level detects write conflicts and changes to dependencies that the

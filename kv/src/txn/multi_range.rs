@@ -1,5 +1,7 @@
 //! Multi-range commits: two-phase commit with intents and one transaction record.
 //!
+//! The *primary key* is, as in Percolator, the written key at which that record is stored.
+//!
 //! ```text
 //!  1 prewrite   intents in all written ranges, in parallel, each naming the primary key
 //!  2 timestamp  take the commit timestamp c once all intents are written
@@ -56,8 +58,8 @@ pub(super) enum WriteSet {
 }
 
 impl WriteSet {
-    /// The primary key: the first key short enough for a record. For spilled writes it must be the very first
-    /// key.
+    /// The primary key: the first key short enough to derive a transaction record's key from it. For spilled
+    /// writes it must be the very first key, because the first batch must write the primary intent.
     ///
     /// # Errors
     /// [`Error::KeyTooLong`] when there is none.
@@ -128,7 +130,7 @@ pub(super) struct Commit {
 }
 
 /// Commits a transaction whose reads and writes span several ranges, or whose writes have spilled, and
-/// returns its commit timestamp.
+/// returns its commit timestamp. `start` is its start timestamp.
 ///
 /// # Errors
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
@@ -237,6 +239,7 @@ impl Commit {
         }
     }
 
+    /// Keeps `outcome` for the cleanup on drop; returns the commit timestamp, or a conflict for a rollback.
     fn end(&mut self, outcome: Outcome) -> Result<Timestamp, Error> {
         self.known_outcome = Some(outcome);
         match outcome {
@@ -259,6 +262,7 @@ impl Commit {
         self.prewrite_all(writes, &by).await.map(Outcome::Committed)
     }
 
+    /// Steps 1 to 4 of a commit that its record decides. The `planted` faults are bugs that tests inject.
     async fn prewrite_and_decide(
         &self,
         written: &WriteSet,
@@ -373,6 +377,8 @@ impl Commit {
         self.spans.lock().values().cloned().collect()
     }
 
+    /// Writes the intents of one range, waiting for older transactions and rolling back younger ones. For an
+    /// async commit, returns the timestamp that the range took.
     pub(super) async fn prewrite(
         &self,
         part: &RangeWrites,

@@ -63,12 +63,13 @@ async fn leave_intent_of(
     }
 }
 
-/// The same for a plain two-phase commit.
+/// [`leave_intent_of`] for a commit that its transaction record decides.
 async fn leave_intent(db: &Db, start: Timestamp, primary: &str, name: &str) -> Result<(), Error> {
     let left = leave_intent_of(db, start, primary, name, DecidedBy::Record);
     left.await.map(|_| ())
 }
 
+/// Tries to write a commit record for the transaction that started at `start`; returns its outcome.
 async fn decide(db: &Db, start: Timestamp, primary: &str) -> Outcome {
     let commit = db.now().await.unwrap();
     let primary = key(primary);
@@ -117,7 +118,7 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
     };
     let found: Vec<String> = found.into_iter().map(text).collect();
     assert_eq!(found, expected);
-    // They count as read.
+    // The keys are in the read set, so a write to one of them fails the commit.
     put(&db, "i", "new").await;
     assert!(matches!(reader.commit().await, Err(Error::Conflict { .. })));
 }
@@ -128,21 +129,21 @@ async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
     change_catalog(&db, "1").await;
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
     let entries = || replica.state().applied().position.map_or(0, |at| at.index);
-    for (name, changes, writes) in [("x", false, 1), ("y", true, 2)] {
+    for (name, is_change_attempted, log_entries) in [("x", false, 1), ("y", true, 2)] {
         let (txn, other) = (begin(&db).await, begin(&db).await);
-        // A catalog change that is announced but fails costs only the extra round.
+        // The oracle also reports a catalog change that fails. That costs `txn` a round, but no conflict.
         other.put(keys::CATALOG_VERSION.into(), "2".into()).unwrap();
         other.get(&key("a")).await.unwrap();
         txn.require_catalog();
         txn.put(key(name), "new".into()).unwrap();
-        if changes {
+        if is_change_attempted {
             put(&db, "a", "new").await;
             assert!(other.commit().await.is_err());
         }
         let before = entries();
         txn.commit().await.unwrap();
         assert_eq!(get(&begin(&db).await, name).await.as_deref(), Some("new"));
-        assert_eq!(entries() - before, writes, "{name}");
+        assert_eq!(entries() - before, log_entries, "{name}");
         await_cleanup(&db).await;
     }
     let writer = begin(&db).await;
@@ -345,7 +346,7 @@ async fn a_cancelled_commit_is_atomic() {
 }
 
 /// An async commit that writes "a", its primary key, and "x".
-fn async_writes() -> DecidedBy {
+fn async_commit() -> DecidedBy {
     DecidedBy::AllIntents {
         others: Arc::from([key("x")]),
         catalog_at: None,
@@ -358,7 +359,7 @@ async fn an_abandoned_async_commit_with_all_intents_is_committed() {
     let start = db.now().await.unwrap();
     let mut last = Timestamp::ZERO;
     for name in ["a", "x"] {
-        let left = leave_intent_of(&db, start, "a", name, async_writes());
+        let left = leave_intent_of(&db, start, "a", name, async_commit());
         last = left.await.unwrap();
     }
     let reader = begin(&db).await;
@@ -379,7 +380,7 @@ async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gatewa
         let start = db.now().await.unwrap();
         let mut last = Timestamp::ZERO;
         for name in ["a", "x"] {
-            let left = leave_intent_of(&db, start, "a", name, async_writes());
+            let left = leave_intent_of(&db, start, "a", name, async_commit());
             last = left.await.unwrap();
         }
         if decided {
@@ -403,26 +404,26 @@ async fn an_async_commit_with_a_missing_intent_is_rolled_back() {
     let db = split_at(&["h"]).await;
     for (present, missing) in [("a", "x"), ("x", "a")] {
         let start = db.now().await.unwrap();
-        let left = leave_intent_of(&db, start, "a", present, async_writes());
+        let left = leave_intent_of(&db, start, "a", present, async_commit());
         left.await.unwrap();
         assert_eq!(get(&begin(&db).await, present).await, None);
-        let late = leave_intent_of(&db, start, "a", missing, async_writes()).await;
+        let late = leave_intent_of(&db, start, "a", missing, async_commit()).await;
         assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
         assert_eq!(get(&begin(&db).await, missing).await, None);
     }
     // Only the rollback record at the missing key blocks the late intent.
     let start = db.now().await.unwrap();
-    let left = leave_intent_of(&db, start, "a", "a", async_writes());
+    let left = leave_intent_of(&db, start, "a", "a", async_commit());
     left.await.unwrap();
     assert_eq!(get(&begin(&db).await, "a").await, None);
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
     replica.state().planted.plant(Fault::IntentAfterRollback);
-    let late = leave_intent_of(&db, start, "a", "x", async_writes()).await;
+    let late = leave_intent_of(&db, start, "a", "x", async_commit()).await;
     assert!(late.is_ok(), "{late:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_transaction_blocks_only_users_of_its_keys() {
+async fn a_large_transaction_blocks_readers_only_after_its_prewrites_finish() {
     let db = split_at(&["h"]).await;
     put(&db, "x", "old").await;
     let start = db.now().await.unwrap();
@@ -454,7 +455,7 @@ async fn a_large_transaction_blocks_only_users_of_its_keys() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_commit_is_batched_only_with_concurrent_small_commits() {
+async fn a_large_commit_is_split_into_batches_only_if_small_commits_run_concurrently() {
     const ROWS: u64 = 20;
     let db = split_at(&[]).await;
     let replica = db.node().router.ranges.at(&key("a")).unwrap();

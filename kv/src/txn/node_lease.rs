@@ -1,5 +1,5 @@
-//! Node leases: the session locks of a node's clients expire when its heartbeats stop, and other
-//! nodes may then acquire them.
+//! Node leases: the session locks (advisory locks) of a node's clients expire when its heartbeats stop, and
+//! other nodes may then acquire them. Heartbeats go to the *coordinator*, the leader of range 1.
 //!
 //! ```text
 //!  node          sends an accepted heartbeat       HOLDER_LEASE: its clients have lost their locks
@@ -63,8 +63,8 @@ impl Gateway {
         self.lease.lock().renew_lease(sent_at);
     }
 
-    /// The epoch of this node's lease, or `None` while the lease is expired. The locks of lock-only
-    /// transactions are valid while the epoch stays the same.
+    /// The epoch of this node's lease, or `None` while the lease is expired. A session lock is valid while
+    /// the epoch stays the same. A node without peers needs no lease: its epoch is always 0.
     pub fn valid_lease(&self) -> Option<u64> {
         if self.router.peers.is_none() {
             return Some(0);
@@ -94,8 +94,8 @@ impl Gateway {
         }
     }
 
-    /// Returns the transactions among `owners` that may still be open. A transaction has ended if
-    /// its node reports so, or if that node's lease has expired.
+    /// Returns the ids (start timestamps) of the transactions among `owners` that may still be open. A
+    /// transaction has ended if its node reports so, or does not respond and has an expired lease.
     pub(crate) async fn filter_open(
         &self,
         owners: impl Iterator<Item = Owner>,
@@ -116,7 +116,7 @@ impl Gateway {
                 .await
             {
                 Some(Answer::OpenTxns(open)) => all.extend(open),
-                _ if self.is_gone(node).await => {}
+                _ if self.is_peer_lease_expired(node).await => {}
                 _ => all.extend(txns),
             }
         }
@@ -124,7 +124,7 @@ impl Gateway {
     }
 
     /// Whether the coordinator confirms that another node's lease has expired.
-    async fn is_gone(&self, node: NodeId) -> bool {
+    async fn is_peer_lease_expired(&self, node: NodeId) -> bool {
         if self.router.planted.has(Fault::EarlyLockTakeover) {
             return true;
         }

@@ -1,8 +1,9 @@
 //! Row ids for tables without a primary key: unique in the cluster and never reused.
 //!
-//! They are oracle timestamps, so they are unique regardless of clocks, nodes and restarts, and increase in
-//! request order. The first row of the first statement uses the transaction's start timestamp; most
-//! transactions insert no more. With a remote oracle, ids are reserved in blocks.
+//! They are timestamps from the cluster's timestamp oracle, so they are unique regardless of clocks, nodes
+//! and restarts, and increase in request order. The first row of the first statement uses the transaction's
+//! start timestamp, which saves a single-row insert the request. With a remote oracle, ids are reserved in
+//! blocks.
 
 use std::iter::Flatten;
 use std::ops::Range;
@@ -39,6 +40,7 @@ impl Numbers {
         self.start = None;
     }
 
+    /// Takes up to `count` consecutive ids; empty if none is left.
     fn take(&mut self, count: u32) -> Range<u64> {
         if count == 0 {
             return 0..0;

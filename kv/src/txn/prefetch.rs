@@ -41,7 +41,8 @@ impl Prefetched {
         known.then(|| self.values.get(key).cloned()).flatten()
     }
 
-    /// Consumes a prefetched lock and, if it is at least `strength`, returns the row's last commit timestamp.
+    /// Consumes a prefetched lock and returns the row's last commit timestamp: `Some(None)` if the row has no
+    /// version, `None` if there is no prefetched lock of at least `strength`.
     pub(super) fn take_lock(
         &mut self,
         key: &Key,
@@ -51,6 +52,7 @@ impl Prefetched {
         (held >= strength).then_some(written)
     }
 
+    /// Caches `rows`, read at `read`. `weakest` is the weakest lock strength in the request, if it had locks.
     fn note(&mut self, read: Timestamp, weakest: Option<LockStrength>, rows: Vec<PrefetchedRow>) {
         if self.read != read || self.values.len() > ROWS_MAX {
             self.values.clear();
@@ -76,8 +78,8 @@ impl Txn {
         &self,
         rows: impl IntoIterator<Item = PrefetchRow>,
     ) -> Option<BoxFuture<'_, ()>> {
-        // Historical reads use follower reads instead.
-        if self.gateway().router.peers.is_none() || self.inner.reads_past {
+        // Without peers every leader is local, and a follower read does not go to the leader.
+        if self.gateway().router.peers.is_none() || self.inner.allows_follower_reads {
             return None;
         }
         let mut rows = rows.into_iter();
@@ -95,6 +97,7 @@ impl Txn {
         Some(self.send_prefetch(route, request).boxed())
     }
 
+    /// Whether `key` has a buffered write or a cached value, so that reading it needs no request.
     fn is_known(&self, key: &Key) -> bool {
         let state = self.inner.state.lock();
         !matches!(self.own_write(&state, key), Ok(None)) || state.known(key).is_some()
@@ -107,7 +110,7 @@ impl Txn {
         first: PrefetchRow,
         next: Vec<PrefetchRow>,
     ) -> PrefetchRequest {
-        // Later statements then read at a newer timestamp, so only their locks are useful.
+        // At READ COMMITTED later statements read at a newer timestamp, so only their locks are useful.
         let is_read_committed = self.inner.options.isolation == IsolationLevel::ReadCommitted;
         let state = self.inner.state.lock();
         let mut seen = BTreeSet::from([first.key.clone()]);

@@ -18,7 +18,7 @@ use crate::txn::transaction::Txn;
 
 /// The first id of a private table.
 pub const PRIVATE_TABLES: u32 = 1 << 31;
-/// Bytes of one caller's private rows in memory before the largest index moves to a file.
+/// Bytes of one session's private rows in memory before the largest index moves to a file.
 const MEMORY_BYTES_MAX: usize = if cfg!(test) { 4_096 } else { 32 << 20 };
 
 /// The ids of a table and of one of its indexes.

@@ -1,4 +1,5 @@
-//! The reads of a transaction, and their tracking for validation.
+//! The reads of a transaction, their tracking for validation, and their request statistics. Also finds the
+//! nodes to read a span from, and the keys written since a span was cached ([`Txn::watch`]).
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -17,7 +18,7 @@ use crate::txn::scan::Scan;
 use crate::txn::state::KnownValue;
 use crate::txn::transaction::Txn;
 
-/// Maximum buffered writes in a span that a transaction reads through a [`Watch`].
+/// Maximum buffered writes in a span that [`Txn::changes`] lists; with more it returns `None`.
 const OWN_CHANGES_MAX: usize = 8_192;
 
 impl Txn {
@@ -70,14 +71,14 @@ impl Txn {
         value
     }
 
-    /// Prepares a follower read if this is a historical transaction.
+    /// Prepares a follower read if this transaction reads at a fixed timestamp that is old enough for one.
     pub(super) async fn prepare_follower_read(
         &self,
         route: &Route,
         at: Timestamp,
         deadline: &Deadline,
     ) {
-        if self.inner.reads_past {
+        if self.inner.allows_follower_reads {
             self.inner
                 .gateway
                 .router
@@ -126,17 +127,17 @@ impl Txn {
         }
     }
 
-    /// The node to read a range from: its leader or, for historical reads, this node if it has a replica.
+    /// The node to read a range from: its leader or, for follower reads, this node if it has a replica.
     fn preferred_node(&self, route: &Route) -> Option<NodeId> {
         let gateway = &self.inner.gateway;
-        match self.inner.reads_past && route.local_replica().is_some() {
+        match self.inner.allows_follower_reads && route.local_replica().is_some() {
             true => Some(gateway.router.id()),
             false => gateway.router.led_by(route),
         }
     }
 
-    /// Takes the read set, for [`Self::note_reads`] of the transaction that this one reads for.
-    /// A large set is coalesced into spans.
+    /// Takes the read set of a transaction that does part of another's work, to pass it to that one's
+    /// [`Self::note_reads`]. A large set is coalesced into spans.
     pub fn take_reads(&self) -> Vec<ReadEntry> {
         self.inner.state.lock().reads.take()
     }
@@ -179,7 +180,8 @@ impl Txn {
         Ok((state.read, own, known))
     }
 
-    /// Adds keys to the read set, except written ones, which the write conflict check covers.
+    /// Adds keys to the read set, except those flagged in `own`: they have a buffered write, so the write
+    /// conflict check covers them.
     pub(super) fn note_gets(&self, keys: &[Key], own: &[bool], read: Timestamp) {
         if !self.notes_reads() {
             return;

@@ -21,7 +21,7 @@ pub(crate) struct ReadSet {
     is_sole_statement: bool,
 }
 
-fn first(entry: &ReadEntry) -> &Bytes {
+fn start_key(entry: &ReadEntry) -> &Bytes {
     match &entry.span {
         ReadSpan::Point(key) => key,
         ReadSpan::Range(span) => &span.start,
@@ -76,7 +76,7 @@ impl ReadSet {
         self.bound();
     }
 
-    /// Adds reads made by another transaction.
+    /// Adds reads that another transaction made on behalf of the current statement.
     pub(crate) fn add(&mut self, mut entries: Vec<ReadEntry>) {
         self.statement.append(&mut entries);
         self.bound();
@@ -104,24 +104,24 @@ impl ReadSet {
     /// Makes the reads of the current statement permanent.
     pub(crate) fn end_statement(&mut self) {
         self.earlier.append(&mut self.statement);
-        self.bound_before();
+        self.bound_earlier();
     }
 
     /// Notes reads that stay when the current statement is run again.
     pub(crate) fn keep(&mut self, mut entries: Vec<ReadEntry>) {
         self.earlier.append(&mut entries);
-        self.bound_before();
+        self.bound_earlier();
     }
 
     /// Coalesces the reads of earlier statements if they are too many.
-    fn bound_before(&mut self) {
+    fn bound_earlier(&mut self) {
         if self.earlier.len() >= ENTRIES_MAX {
             join_neighbours(&mut self.earlier);
         }
     }
 
-    /// Takes the reads of earlier statements and discards those of the current one. Takes all if they cannot
-    /// be distinguished.
+    /// Takes the reads to validate before the read timestamp advances: those of earlier statements. Those of
+    /// the current one are discarded, since it is rerun, unless they are mixed with a concurrent statement's.
     pub(crate) fn take_for_refresh(&mut self) -> Vec<ReadEntry> {
         if !self.is_sole_statement {
             self.end_statement();
@@ -157,15 +157,15 @@ impl ReadSet {
 /// Joins entries two by two, in key order. Entries of different indexes stay apart while there are few
 /// indexes: a span between them would cover tables that were never read.
 fn join_neighbours(entries: &mut Vec<ReadEntry>) {
-    entries.sort_by(|a, b| first(a).cmp(first(b)));
-    let index = |entry: &ReadEntry| decode_table_prefix(&mut first(entry).as_ref()).ok();
+    entries.sort_by(|a, b| start_key(a).cmp(start_key(b)));
+    let index = |entry: &ReadEntry| decode_table_prefix(&mut start_key(entry).as_ref()).ok();
     let are_many = entries.chunk_by(|a, b| index(a) == index(b)).count() > ENTRIES_MAX / 4;
     let groups = entries.chunk_by(|a, b| are_many || index(a) == index(b));
     let pairs = groups.flat_map(|group| group.chunks(2));
     let joined = pairs.map(|pair| match pair {
         [a, b] => {
             let span = Span {
-                start: first(a).clone(),
+                start: start_key(a).clone(),
                 end: end(a).max(end(b)),
             };
             ReadEntry {

@@ -11,13 +11,14 @@
 //! ```
 //!
 //! A *marker* is the deletion of a key that never has a value: validation sees it, scans do not, and garbage
-//! collection removes it. With markers, updates of the parent and children of other parents are no conflict.
+//! collection removes it. Validating markers instead of rows avoids false conflicts with updates of the
+//! parent and with children of other parents.
 //!
 //! Invariant: of two such transactions, the one with the larger commit timestamp has either read the
 //! other's writes or fails its validation. A transaction that writes the parent's row needs neither marker
 //! nor validation for its children, since the removal writes that row too.
 //!
-//! Row locks make the later one wait instead of fail. Correctness does not depend on them.
+//! Row locks make the second transaction wait instead of fail. Correctness does not depend on them.
 
 use std::sync::Arc;
 
@@ -45,14 +46,16 @@ pub struct Relationship {
     pub row_prefix: Option<Key>,
     /// Prefix of the markers of removed parents.
     pub removals: Key,
-    /// Prefix of the markers of new children; `None` where the children of a parent have a span of their own.
+    /// Prefix of the markers of new children; `None` if an index on the foreign key keeps the children of
+    /// each parent in one span, which is validated instead.
     pub additions: Option<Key>,
 }
 
 /// The result of [`Txn::reference_parents`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ParentLookup {
-    /// The keys at these positions do not exist. The others do until the commit, or the commit fails.
+    /// The keys at these positions of `parents` do not exist; empty if all do. The others exist until the
+    /// commit, or the commit fails.
     Missing(Vec<usize>),
     /// A parent was removed after the read timestamp. [`Txn::advance`] moves past that.
     Outdated,
@@ -81,7 +84,8 @@ impl SpanGuard {
     }
 }
 
-/// The key of a marker. Preserves key order, so that coalesced read spans stay narrow.
+/// The key of a marker. Preserves the order of the first [`MARKER_KEY_BYTES`] bytes, so that coalesced read
+/// spans stay narrow.
 fn marker(prefix: &[u8], key: &[u8]) -> Vec<u8> {
     match key.split_at_checked(MARKER_KEY_BYTES) {
         Some((head, rest)) => [prefix, head, &xxh3_128(rest).to_be_bytes()].concat(),
@@ -190,7 +194,7 @@ impl Txn {
 
     /// Records that this transaction removes parents, and guards against new children. `children` are the
     /// spans of their children, for a relationship without markers of additions. The caller then reads the
-    /// children, deals with them, and keeps the guard.
+    /// children, applies the referential action, and calls [`SpanGuard::keep`].
     ///
     /// # Errors
     /// Those of [`Self::guard`].
@@ -213,8 +217,8 @@ impl Txn {
         self.guard(&markers.collect::<Vec<_>>()).await
     }
 
-    /// Moves the read timestamp to now if the spans have newer versions. What the current statement has
-    /// read so far stays validated, as with [`Self::advance`].
+    /// Returns a guard for `spans`, first moving the read timestamp to now if they have newer versions. What
+    /// the current statement has read so far stays validated, as with [`Self::advance`].
     ///
     /// # Errors
     /// Those of [`Self::advance`].
@@ -234,7 +238,8 @@ impl Txn {
         Ok(SpanGuard { txn, spans })
     }
 
-    /// Moves the read timestamp to now for the rest of a statement that does not run again.
+    /// Moves the read timestamp to now in the middle of a statement. The statement is not rerun, so its reads
+    /// so far stay in the read set.
     ///
     /// # Errors
     /// [`Error::Conflict`] when the isolation level forbids it, or something that was read has changed.

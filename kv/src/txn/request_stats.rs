@@ -1,6 +1,6 @@
 //! [`RequestStats`]: per-range request statistics of a transaction.
 //!
-//! Collection is off by default, when it costs a read one flag check.
+//! Collection is off by default; a read then pays only for checking a flag.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +31,7 @@ pub struct RequestStats {
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounters {
     is_enabled: AtomicBool,
+    /// By range id and presumed leader.
     ranges: Mutex<BTreeMap<(u64, Option<NodeId>), RequestStats>>,
 }
 
@@ -65,15 +66,15 @@ impl RequestCounters {
         if !known && ranges.len() >= RANGES_MAX {
             return;
         }
-        let asked = ranges.entry((range, leader)).or_insert(RequestStats {
+        let stats = ranges.entry((range, leader)).or_insert(RequestStats {
             range,
             leader,
             ..RequestStats::default()
         });
-        asked.requests += 1;
+        stats.requests += 1;
         for (key, value) in received {
-            asked.rows_received += 1;
-            asked.bytes_received += (key.len() + value.len()) as u64;
+            stats.rows_received += 1;
+            stats.bytes_received += (key.len() + value.len()) as u64;
         }
     }
 }
@@ -84,14 +85,14 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_range_and_leader() {
-        let asked = RequestCounters::default();
-        assert!(!asked.is_enabled());
-        asked.begin();
-        assert!(asked.is_enabled());
+        let counters = RequestCounters::default();
+        assert!(!counters.is_enabled());
+        counters.begin();
+        assert!(counters.is_enabled());
         let value = Bytes::from_static(b"value");
-        asked.note(2, Some(NodeId(3)), [(&b"key"[..], &value)]);
-        asked.note(2, Some(NodeId(3)), []);
-        asked.note(1, None, []);
+        counters.note(2, Some(NodeId(3)), [(&b"key"[..], &value)]);
+        counters.note(2, Some(NodeId(3)), []);
+        counters.note(1, None, []);
         let one = RequestStats {
             range: 1,
             requests: 1,
@@ -104,8 +105,8 @@ mod tests {
             rows_received: 1,
             bytes_received: 8,
         };
-        assert_eq!(asked.take(), [one, two]);
-        assert!(!asked.is_enabled());
-        assert_eq!(asked.take(), []);
+        assert_eq!(counters.take(), [one, two]);
+        assert!(!counters.is_enabled());
+        assert_eq!(counters.take(), []);
     }
 }

@@ -30,7 +30,9 @@ const WRITE_BUFFER_BYTES: usize = 1 << 20;
 const FILTER_BITS: usize = 10;
 const FILTER_HASHES: u64 = 6;
 
+/// Flag: the write is a deletion.
 const TOMBSTONE: u8 = 1;
+/// Flag: the transaction saw that the key had no version, not even a tombstone.
 const NEW_KEY: u8 = 2;
 
 type Entry = (Bytes, WriteEntry);
@@ -44,12 +46,12 @@ impl Filter {
         Self(vec![0; (keys * FILTER_BITS).div_ceil(64).max(1)])
     }
 
-    /// The words and bits of a key.
+    /// The filter bits of a key, each as a word index and a mask.
     fn bit_positions(&self, key: &[u8]) -> impl Iterator<Item = (usize, u64)> + use<> {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         let (hash, bits) = (hasher.finish(), self.0.len() as u64 * 64);
-        // Two halves make as many hashes as wanted (Kirsch and Mitzenmacher, 2006).
+        // Double hashing with the two halves of one hash (Kirsch and Mitzenmacher, 2006).
         let step = hash.rotate_left(32) | 1;
         (0..FILTER_HASHES).map(move |n| {
             let bit = hash.wrapping_add(n.wrapping_mul(step)) % bits;
@@ -84,8 +86,8 @@ pub(super) struct Run {
     file: Box<dyn ScratchFile>,
     blocks: Vec<Block>,
     filter: Filter,
-    /// Caches the last block read, for sequential access.
-    read: Mutex<Option<(usize, Arc<[Entry]>)>>,
+    /// The number and entries of the last block read, cached for sequential access.
+    cached_block: Mutex<Option<(usize, Arc<[Entry]>)>>,
 }
 
 impl std::fmt::Debug for Run {
@@ -94,7 +96,7 @@ impl std::fmt::Debug for Run {
     }
 }
 
-fn failed(error: &io::Error) -> Error {
+fn spill_error(error: &io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::DiskFull,
         _ => Error::Storage {
@@ -104,15 +106,17 @@ fn failed(error: &io::Error) -> Error {
 }
 
 fn damaged() -> Error {
-    failed(&io::Error::new(io::ErrorKind::InvalidData, "damaged"))
+    spill_error(&io::Error::new(io::ErrorKind::InvalidData, "damaged"))
 }
 
 struct Writer {
     run: Run,
     block: Vec<u8>,
+    /// The first key of `block`, the block being filled.
     first: Option<Bytes>,
     /// Whole blocks that are yet to be written.
     pending_blocks: Vec<u8>,
+    /// The file offset at which `block` will start.
     end: u64,
 }
 
@@ -161,7 +165,7 @@ impl Writer {
     fn flush_blocks(&mut self) -> Result<(), Error> {
         let written = self.run.file.append(&self.pending_blocks);
         self.pending_blocks.clear();
-        written.map_err(|error| failed(&error))
+        written.map_err(|error| spill_error(&error))
     }
 }
 
@@ -169,13 +173,13 @@ impl Run {
     /// Writes layers of writes, given from old to new, to a new file. Blocks on the disk.
     pub(super) fn write(scratch: &dyn Scratch, layers: &[Arc<Writes>]) -> Result<Self, Error> {
         let keys = layers.iter().map(|layer| layer.len()).sum();
-        let file = scratch.create().map_err(|error| failed(&error))?;
+        let file = scratch.create().map_err(|error| spill_error(&error))?;
         let mut writer = Writer {
             run: Self {
                 file,
                 blocks: Vec::new(),
                 filter: Filter::of(keys),
-                read: Mutex::default(),
+                cached_block: Mutex::default(),
             },
             block: Vec::new(),
             first: None,
@@ -193,13 +197,13 @@ impl Run {
     }
 
     fn block(&self, number: usize) -> Result<Arc<[Entry]>, Error> {
-        if let Some((read, entries)) = &*self.read.lock()
+        if let Some((read, entries)) = &*self.cached_block.lock()
             && *read == number
         {
             return Ok(Arc::clone(entries));
         }
         let entries: Arc<[Entry]> = self.read_block(number)?.into();
-        *self.read.lock() = Some((number, Arc::clone(&entries)));
+        *self.cached_block.lock() = Some((number, Arc::clone(&entries)));
         Ok(entries)
     }
 
@@ -208,7 +212,7 @@ impl Run {
             return Ok(Vec::new());
         };
         let read = self.file.read(block.at, block.length);
-        let mut left = read.map_err(|error| failed(&error))?;
+        let mut left = read.map_err(|error| spill_error(&error))?;
         let sum = left.try_get_u32().map_err(|_| damaged())?;
         if crc32c::crc32c(&left) != sum {
             return Err(damaged());
@@ -237,7 +241,8 @@ impl Run {
         Ok(entry.map(|(_, write)| write.clone()))
     }
 
-    /// The first write (the last, for `reverse`) between two keys.
+    /// The first write (the last, for `reverse`) between two keys. `None` also if the bound at which the
+    /// search starts is `Unbounded`.
     pub(super) fn next(
         &self,
         from: Bound<&Bytes>,
@@ -291,6 +296,7 @@ impl Run {
     }
 }
 
+/// Decodes the entry at the front of `from`; `None` if it is truncated.
 fn entry(from: &mut Bytes) -> Option<Entry> {
     let bytes = |from: &mut Bytes| {
         let length = from.try_get_u32().ok()? as usize;
@@ -310,6 +316,7 @@ fn entry(from: &mut Bytes) -> Option<Entry> {
 /// The writes of a [`Run`] in order.
 pub(super) struct Entries {
     run: Arc<Run>,
+    /// The number of the next block to read.
     next: usize,
     block: std::vec::IntoIter<Entry>,
 }

@@ -29,13 +29,15 @@ pub struct Scan {
     /// The remaining span in the other ranges.
     rest: Span,
     reverse: bool,
-    left: u64,
+    /// Rows until the scan's limit is reached.
+    rows_left: u64,
     batch_rows: usize,
+    /// The open scan of the stored rows of `part`.
     rows: Option<ScannedRows>,
     /// The transaction's writes, when there are some in the span.
     own: Option<WriteView>,
     /// A stored row that sorts after the next buffered write.
-    held: Option<(Bytes, Bytes)>,
+    peeked: Option<(Bytes, Bytes)>,
     saw_newer_version: bool,
     done: bool,
     /// The span holds rows that only this session sees, such as those of a temporary table.
@@ -62,11 +64,11 @@ impl Scan {
             is_private: private_index(&span.start).is_some(),
             rest: span,
             reverse: options.reverse,
-            left: options.limit.unwrap_or(u64::MAX),
+            rows_left: options.limit.unwrap_or(u64::MAX),
             batch_rows: options.batch_rows.max(1),
             rows: None,
             own,
-            held: None,
+            peeked: None,
             saw_newer_version: false,
             done,
         }
@@ -82,7 +84,7 @@ impl Scan {
         if self.is_private {
             return self.private_batch();
         }
-        while !self.done && self.left > 0 {
+        while !self.done && self.rows_left > 0 {
             let rows = match self.rows.take() {
                 Some(rows) => rows,
                 None => self.open_part().boxed().await?,
@@ -99,7 +101,7 @@ impl Scan {
     fn private_batch(&mut self) -> Result<Option<KvBatch>, Error> {
         let mut batch = KvBatch::default();
         while let Some(own) = &self.own
-            && self.left > 0
+            && self.rows_left > 0
             && batch.len() < self.batch_rows
             && batch.bytes() < BATCH_BYTES_MAX
         {
@@ -112,7 +114,7 @@ impl Scan {
             };
             if let Some(value) = value {
                 batch.push(&key, &value);
-                self.left -= 1;
+                self.rows_left -= 1;
             }
             match self.reverse {
                 true => self.rest.end = key,
@@ -137,7 +139,7 @@ impl Scan {
 
     /// The next rows of the range that is being scanned.
     fn batch(&mut self, mut rows: ScannedRows) -> Result<KvBatch, Error> {
-        let rows_max = usize::try_from(self.left)
+        let rows_max = usize::try_from(self.rows_left)
             .unwrap_or(usize::MAX)
             .min(self.batch_rows);
         let mut batch = KvBatch::default();
@@ -150,20 +152,21 @@ impl Scan {
             }
         };
         self.saw_newer_version |= rows.saw_newer_version();
-        self.left -= u64::try_from(batch.len())
+        self.rows_left -= u64::try_from(batch.len())
             .unwrap_or(u64::MAX)
-            .min(self.left);
+            .min(self.rows_left);
         self.note(&batch, more)?;
         if more {
             self.rows = Some(rows);
         } else {
-            debug_assert!(self.held.is_none(), "a row of the range was left behind");
+            debug_assert!(self.peeked.is_none(), "a row of the range was left behind");
             self.done = self.rest.start >= self.rest.end;
         }
         Ok(batch)
     }
 
-    /// Adds the span that this batch covered to the read set.
+    /// Adds the span that this batch covered to the read set. With `more` rows to come in this range, also
+    /// removes that span from `part`.
     fn note(&mut self, batch: &KvBatch, more: bool) -> Result<(), Error> {
         let Span { start, end } = self.part.clone();
         let passed = if !more {
@@ -198,7 +201,7 @@ impl Scan {
             if batch.len() >= rows_max || batch.bytes() >= BATCH_BYTES_MAX {
                 return Ok(true);
             }
-            let stored = match self.held.take() {
+            let stored = match self.peeked.take() {
                 Some(row) => Some(row),
                 None => rows.next()?,
             };
@@ -223,7 +226,7 @@ impl Scan {
                 continue;
             }
             // A buffered write shadows the stored row with the same key.
-            self.held = stored.filter(|(stored, _)| stored != key);
+            self.peeked = stored.filter(|(stored, _)| stored != key);
             if let Some(value) = value {
                 batch.push(key, value);
             }
@@ -233,6 +236,7 @@ impl Scan {
     }
 }
 
+/// Fills `batch` from the store alone; returns whether there may be more.
 fn fill(rows: &mut ScannedRows, batch: &mut KvBatch, rows_max: usize) -> Result<bool, Error> {
     rows.for_each(&mut |key, value| {
         batch.push(key, value);

@@ -1,10 +1,11 @@
-//! [`SessionLock`]: a named advisory lock, held until it is released or its node is lost. Row locks may be
-//! lost because every commit is validated, but nothing validates what a client does under a session lock.
+//! [`SessionLock`]: a named advisory lock, held until it is released or its node is lost. A row lock alone
+//! would not do: a leader change can lose it, which commit validation makes harmless for transactions, but
+//! nothing validates what a client does under a session lock.
 //!
-//! It has two parts:
-//! * A row lock on its name, held by a dedicated transaction. This provides a fair queue, timeouts and
-//!   deadlock detection. A leader change can lose it.
-//! * An entry in the row of its name with the holder's node and transaction. The entry is authoritative, and
+//! The lock's name maps to the key of a row, and the lock has two parts:
+//! * A row lock on that key, held by a dedicated transaction. This provides a fair queue, timeouts and
+//!   deadlock detection.
+//! * An entry in that row's value with the holder's node and transaction. The entry is authoritative, and
 //!   valid while that transaction is open.
 //!
 //! Invariant: of two conflicting entries, the later one is written only after the earlier one's transaction
@@ -41,7 +42,7 @@ const ATTEMPTS_MAX: u32 = 100;
 /// Timeout of the unlock request to the row's leader.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before stale entries are removed in one batch.
-const REMOVED_AFTER: Duration = Duration::from_secs(1);
+const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 /// Maximum entries queued for removal; others stay until a conflicting request or a restart.
 const QUEUED_REMOVALS_MAX: usize = 10_000;
 
@@ -72,7 +73,7 @@ pub struct SessionLock {
     txn: Txn,
     key: Key,
     held: Mutex<Option<HeldMode>>,
-    /// An entry may have been made.
+    /// A holder entry may have been written, so dropping the lock queues its removal.
     may_have_entry: AtomicBool,
 }
 
@@ -202,7 +203,7 @@ fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
     }
 }
 
-/// Writes a holder entry, or returns the conflicting holders.
+/// Writes a holder entry and returns an empty list, or returns the conflicting holders.
 async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
     let mut attempt = 0;
     loop {
@@ -251,7 +252,7 @@ impl Gateway {
         if is_first {
             let (gateway, runtime) = (Weak::clone(&self.weak_self), self.runtime.clone());
             self.runtime.spawn(async move {
-                runtime.sleep(REMOVED_AFTER).await;
+                runtime.sleep(REMOVAL_DELAY).await;
                 if let Some(gateway) = gateway.upgrade() {
                     gateway.remove_queued_lock_entries().await;
                 }

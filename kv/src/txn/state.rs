@@ -1,4 +1,4 @@
-//! The internal state of a transaction.
+//! The internal state of a transaction, and the release of its locks when it ends ([`HeldLocks`]).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,17 +35,19 @@ pub(super) struct SavepointState {
     pub(super) locks: usize,
 }
 
+/// The mutable state of a transaction.
 pub(super) struct State {
     /// The read timestamp.
     pub(super) read: Timestamp,
-    /// The last catalog change as of the read timestamp.
+    /// The last catalog change as of the read timestamp; [`Timestamp::MAX`] if unknown.
     pub(super) catalog_changed_at: Timestamp,
-    /// Its catalog dependencies.
+    /// The catalog rows whose change fails the commit; `None` until the transaction depends on the catalog.
     pub(super) dependencies: Option<CatalogDependencies>,
     pub(super) writes: WriteBuffer,
     /// The rows of the session's temporary tables.
     pub(super) private: PrivateBuffers,
-    /// Size of `writes`, in units of `BYTES_PER_CHECK`, at the last [`Txn::spill_if_full`](super::Txn::spill_if_full).
+    /// Size of `writes`, in units of `BYTES_PER_CHECK`, at the last `Txn::spill_if_full`, which checks the
+    /// compaction backlog whenever this number grows.
     pub(super) checked_size: usize,
     pub(super) savepoints: Vec<SavepointState>,
     pub(super) next_savepoint: u64,
@@ -143,14 +145,14 @@ pub(super) struct Inner {
     pub(super) start: Timestamp,
     /// The owner id of its locks: `start` or, in a retry, that of the first attempt.
     pub(super) holder: Timestamp,
-    /// The timestamp registered among the node's active transactions.
+    /// The timestamp registered among the node's open transactions, until this is dropped.
     pub(super) registered_at: Timestamp,
-    /// Whether reads are noted for validation.
+    /// Whether all reads are recorded for validation: the transaction is SERIALIZABLE and may write.
     pub(super) validates: bool,
     /// Whether reads are temporarily validated regardless of the isolation level.
     pub(super) validates_now: AtomicBool,
     /// The read timestamp is old enough for follower reads.
-    pub(super) reads_past: bool,
+    pub(super) allows_follower_reads: bool,
     pub(super) request_stats: RequestCounters,
     pub(super) wait_observer: OnceLock<Arc<dyn WaitObserver>>,
     pub(super) state: Mutex<State>,
@@ -165,7 +167,7 @@ impl Inner {
         self.options.read_only || self.options.as_of.is_some()
     }
 
-    /// Releases all locks.
+    /// Releases all locks, given as [`State::locks`], [`State::has_compressed_locks`] and [`State::remote`].
     pub(super) fn release_all(&self, keys: &[Bytes], has_compressed: bool, remote: &[Route]) {
         if has_compressed {
             self.release_compressed();

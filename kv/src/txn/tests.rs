@@ -1,4 +1,5 @@
-//! Transactions over a whole node in memory: isolation, savepoints, locks, scans.
+//! Transactions over a whole node in memory: isolation, catalog dependencies, savepoints, locks, spilling,
+//! scans.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +134,7 @@ async fn write_skew_is_prevented_when_serializable_only() {
 }
 
 #[tokio::test]
-async fn without_validation_write_skew_is_found() {
+async fn without_validation_write_skew_occurs() {
     // Injects the bug, to show that the previous test can detect it.
     let db = Db::in_memory();
     db.node().router.replicas()[1]
@@ -260,16 +261,16 @@ async fn a_catalog_read_is_cached_until_a_change() {
     assert!(reader.commit().await.is_ok());
 
     // A failed change also invalidates the cache, but causes no conflict.
-    let (loser, rest) = (begin(&db).await, begin(&db).await);
-    cache_entry.note(&rest, Arc::new("2".to_owned()));
+    let (loser, bystander) = (begin(&db).await, begin(&db).await);
+    cache_entry.note(&bystander, Arc::new("2".to_owned()));
     loser.put(keys::CATALOG_VERSION.into(), "3".into()).unwrap();
     loser.put(key("row"), "z".into()).unwrap();
     loser.get(&key("other")).await.unwrap();
     put(&db, "other", "x").await;
     assert!(is_conflict(loser.commit().await));
     assert_eq!(cached_value(&db, &cache_entry).await, None);
-    rest.put(key("row"), "y".into()).unwrap();
-    assert!(rest.commit().await.is_ok());
+    bystander.put(key("row"), "y".into()).unwrap();
+    assert!(bystander.commit().await.is_ok());
 }
 
 #[tokio::test]
@@ -399,11 +400,11 @@ async fn locks_queue_skip_refuse_and_time_out() {
 #[tokio::test]
 async fn a_deadlock_has_a_victim() {
     for db in [Db::in_memory(), split_at(["b"])] {
-        has_a_victim(&db).await;
+        assert_deadlock_has_a_victim(&db).await;
     }
 }
 
-async fn has_a_victim(db: &Db) {
+async fn assert_deadlock_has_a_victim(db: &Db) {
     let (one, two) = (begin(db).await, begin(db).await);
     let wait = LockWait::Wait(None);
     one.lock(&[key("a")], LockStrength::Update, wait)
@@ -509,7 +510,7 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
     assert!(matches!(refused, Err(Error::TooLarge { limit: 2_000, .. })));
     let saved = txn.savepoint();
     txn.spill_if_full().await.unwrap();
-    let then = txn.with_current_writes();
+    let earlier_view = txn.with_current_writes();
     for name in ["d", "b"] {
         txn.put(key(name), vec![2; 500].into()).unwrap();
     }
@@ -525,9 +526,9 @@ async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
         }
         found
     };
-    assert_eq!(all(then.clone()).await, "a1 b1 c1 ");
+    assert_eq!(all(earlier_view.clone()).await, "a1 b1 c1 ");
     assert_eq!(all(txn.clone()).await, "b2 c1 d2 ");
-    assert_eq!(then.get(&key("d")).await.unwrap(), None);
+    assert_eq!(earlier_view.get(&key("d")).await.unwrap(), None);
     assert_eq!(txn.get(&key("b")).await.unwrap().unwrap()[0], 2);
     txn.undo_writes(saved).unwrap();
     assert_eq!(all(txn.clone()).await, "a1 b1 c1 ");
@@ -669,7 +670,7 @@ proptest! {
     }
 }
 
-/// The layer above runs these on a runtime of several threads.
+/// The SQL layer runs these futures on a multi-threaded runtime.
 #[expect(dead_code, reason = "compiling it is the test")]
 fn everything_can_move_between_threads(db: Db, txn: Txn, mut scan: Scan) {
     fn check<T: Send>(_: T) {}

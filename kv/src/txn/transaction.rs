@@ -1,5 +1,5 @@
-//! [`Txn`]: begin, statements, writes and savepoints. Reads, locks and the commit are in [`super::read`],
-//! [`super::lock`] and [`super::commit`].
+//! [`Txn`]: begin, statements, catalog dependencies, writes and their spilling, and savepoints. Reads, locks
+//! and the commit are in [`super::read`], [`super::lock`] and [`super::commit`].
 //!
 //! *Private* keys and rows are those of the session's temporary tables. They never reach a range.
 
@@ -42,7 +42,7 @@ pub struct Txn {
     pub(super) inner: Arc<Inner>,
     /// The buffered writes that this handle sees; `None` for all.
     pub(super) visible_writes: Option<Arc<(WriteView, PrivateRows)>>,
-    /// Reads through this handle are validated, where those of the transaction are.
+    /// False exempts reads through this handle from validation; true leaves that to the transaction.
     pub(super) is_validated: bool,
 }
 
@@ -82,7 +82,8 @@ impl Txn {
         };
         let txn = Self::begun(gateway, options, reading, false);
         if let Some(at) = txn.inner.options.snapshot {
-            // After the last await: only the transaction removes this registration.
+            // Registered after the last await, so that cancellation cannot leak it: dropping `txn` removes
+            // it. `Timestamp::MAX` means that the last catalog change is unknown.
             gateway.active.enter(|| Some(at));
             let mut state = txn.inner.state.lock();
             (state.read, state.catalog_changed_at) = (at, Timestamp::MAX);
@@ -136,7 +137,7 @@ impl Txn {
         gateway: &Arc<Gateway>,
         options: TxnOptions,
         reading: OracleReading,
-        reads_past: bool,
+        allows_follower_reads: bool,
     ) -> Self {
         let (start, catalog_changed_at) = (reading.at, reading.catalog_changed_at);
         if catalog_changed_at < Timestamp::MAX
@@ -175,7 +176,7 @@ impl Txn {
             registered_at: start,
             validates,
             validates_now: AtomicBool::new(false),
-            reads_past,
+            allows_follower_reads,
             request_stats: RequestCounters::default(),
             wait_observer: OnceLock::new(),
             state: Mutex::new(state),
@@ -199,7 +200,8 @@ impl Txn {
         }
     }
 
-    /// The buffered write of a key, as this handle sees it. A private key always has one.
+    /// The buffered write of a key, as this handle sees it. An unwritten private key yields a deletion, so
+    /// that the caller does not look for it in a range.
     pub(super) fn own_write(&self, state: &State, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
         let private = match (private_index(key), self.visible_writes.as_deref()) {
             (None, Some((visible, _))) => return visible.get(key),
@@ -491,7 +493,7 @@ impl Txn {
     }
 
     /// Undoes all writes since the savepoint, which stays usable, and releases the locks taken since.
-    /// Compressed locks and locks at remote leaders stay until the transaction ends.
+    /// Compressed (bulk) row locks and locks at remote leaders stay until the transaction ends.
     pub fn rollback_to(&self, savepoint: Savepoint) -> Result<(), Error> {
         let mut guard = self.inner.state.lock();
         let state = &mut *guard;

@@ -3,7 +3,7 @@
 //! A peer whose store was restored from an old copy lacks entries that it has acknowledged, and has
 //! forgotten its votes. openraft would replicate to it as before. The leader detects such a peer by an
 //! answer: the peer lacks an entry that it has acknowledged in the same term. From then on the leader
-//! sends it no entries, only [`crate::transport::LogLost`], on which its host stops.
+//! sends it no entries, only [`crate::transport::LogLost`], on which the peer's host stops.
 //!
 //! Invariant: within a term only the leader changes the log of its peers, and it never removes an entry
 //! that a peer has acknowledged. So a peer that lacks one has lost it.
@@ -57,7 +57,7 @@ impl Acknowledged {
     }
 
     /// A peer answers the leader of `term` that it lacks the entry at `missing`; returns whether it had
-    /// acknowledged that entry.
+    /// acknowledged that entry, and if so marks the peer for [`Self::lost_by`].
     pub(super) fn contradicts(&self, term: u64, peer: ReplicaId, missing: LogPosition) -> bool {
         let mut state = self.state.lock();
         if state.term != term {
@@ -71,7 +71,7 @@ impl Acknowledged {
         true
     }
 
-    /// The last entry that a peer has acknowledged, if it lacks one of those.
+    /// The last entry that a peer has acknowledged in `term`, if it is known to have lost entries up to it.
     pub(super) fn lost_by(&self, term: u64, peer: ReplicaId) -> Option<LogPosition> {
         let state = self.state.lock();
         let known = state.peers.get(&peer).filter(|_| state.term == term)?;

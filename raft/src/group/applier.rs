@@ -1,8 +1,8 @@
 //! [`Applier`]: applies entries to a replica's state machine and tracks the applied position and membership.
 //!
-//! Used both under openraft ([`super::machine`]) and in single-replica mode ([`super::single`]). A batch that
-//! the state machine declares non-blocking is applied inline; any other runs on the blocking pool, so that it
-//! does not stall the caller's task.
+//! Used both under openraft ([`super::machine`]) and by a group with one member, which runs without it
+//! ([`super::single`]). A batch that the state machine declares non-blocking is applied inline; any other
+//! runs on the blocking pool, so that it does not stall the caller's task.
 
 use std::collections::VecDeque;
 use std::io;

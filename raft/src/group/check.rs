@@ -14,7 +14,8 @@ fn progress(running: &Running) -> (&dyn GroupLog, Option<LogPosition>) {
 }
 
 impl Group {
-    /// Verifies this replica's log against its state machine. Exact only on a single-threaded runtime.
+    /// Verifies this replica's log against its state machine. The two are not read atomically, so a
+    /// multi-threaded runtime can cause a false violation.
     pub fn check(&self) -> Result<(), Violation> {
         let Some(running) = self.inner.running() else {
             return Ok(());

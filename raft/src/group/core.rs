@@ -1,4 +1,5 @@
-//! [`Core`]: proposals, read barriers and membership changes of a replica that runs under openraft.
+//! [`Core`]: proposals, read barriers, membership changes, leadership transfer, status and failure detection
+//! of a replica that runs under openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -42,8 +43,10 @@ pub(crate) struct Core {
     pub(crate) applier: Applier,
     /// The snapshot that this replica is receiving or installing.
     pub(crate) staging: Mutex<Staging>,
-    /// Until this instant the replica neither grants votes nor campaigns.
+    /// Until this instant the replica neither grants votes nor campaigns: a leader's lease may rely on an
+    /// acknowledgement that it sent before its restart.
     pub(crate) vote_guard: Option<Instant>,
+    /// Tracks whether the group is idle, so that its timers can stop.
     pub(crate) quiescence: Quiescence,
     /// When the last message from a leader arrived, or when the core started.
     pub(crate) last_contact: Mutex<Instant>,
@@ -183,7 +186,7 @@ impl Core {
     /// Whether this replica leads `term` and a quorum has acknowledged it within the lease duration.
     pub(super) fn holds_lease(&self, group: &GroupInner, term: u64) -> bool {
         let lease = group.host_context.config.timing.lease();
-        // Acknowledgements from before the last detected suspension do not count for the lease.
+        // The clock stops while the machine is suspended, so earlier acknowledgements do not count.
         let suspended = group.host_context.suspensions.last_detected();
         let metrics = self.metrics.borrow_watched();
         metrics.last_quorum_acked.is_some_and(|acked| {
@@ -266,13 +269,14 @@ impl Core {
         }
     }
 
+    /// With `only_if`, the change is refused unless the newest membership entry is at that position.
     pub(super) async fn change_members(
         &self,
         change: MemberChange,
         only_if: Option<LogPosition>,
     ) -> Result<(), MembershipError> {
         let ids = |replicas: BTreeSet<ReplicaId>| replicas.into_iter().map(|r| r.0).collect();
-        let (change, retain) = match change {
+        let (change, retain_as_learners) = match change {
             MemberChange::AddLearner(peer) => {
                 let node = BTreeMap::from([(peer.replica.0, peer.place)]);
                 (ChangeMembers::AddNodes(node), true)
@@ -285,7 +289,7 @@ impl Core {
         let conditions = only_if.map(|position| Precondition::LastMembershipLogId {
             last_membership_log_id: Some(convert::log_id(position)),
         });
-        let changed = self.raft.change_membership_if(change, retain, conditions);
+        let changed = self.raft.change_membership_if(change, retain_as_learners, conditions);
         changed.await.map(|_| ()).map_err(membership_error)
     }
 
@@ -302,7 +306,7 @@ impl Core {
         group: &GroupInner,
         to: ReplicaId,
     ) -> Result<(), MembershipError> {
-        let successor = self.voter(to).ok_or(MembershipError::no_voter(to))?;
+        let successor = self.voter(to).ok_or(MembershipError::not_a_voter(to))?;
         // The group has no leader until the successor takes over, so check first that it is reachable.
         if !group.is_responsive(successor).await {
             return Err(MembershipError::no_answer(to));

@@ -1,4 +1,5 @@
-//! [`Group`]: the public handle to a replica.
+//! [`Group`]: the public handle to a replica. Also the state behind it ([`GroupInner`]) and the state that it
+//! shares with the other replicas of its *host*, which runs the replicas of one store ([`HostContext`]).
 //!
 //! The handle outlives the [`Running`] instance behind it: when that fails, the host reopens the replica from
 //! disk and the handle stays valid. In between, calls return `Stopped`.
@@ -95,6 +96,7 @@ pub(crate) struct HostContext {
     pub(crate) raft_config: Arc<openraft::Config>,
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) transport: Arc<dyn Transport>,
+    /// Seeds openraft's random numbers, so that a simulation is repeatable.
     pub(crate) seed: u64,
     pub(crate) seeds_issued: AtomicU64,
     /// The id of the next outgoing snapshot transfer.
@@ -135,13 +137,14 @@ pub(crate) enum Running {
     SingleReplica(Arc<SingleReplica>),
 }
 
-/// The state of a replica that survives restarts and mode switches.
+/// The state of a replica that survives a reopen and a switch between the variants of [`Running`].
 pub(crate) struct GroupInner {
     pub(crate) id: GroupId,
     pub(crate) me: Peer,
     pub(crate) host_context: Arc<HostContext>,
-    /// The led term and the applied position, readable without a lock.
+    /// The term that this replica leads and its applied position, readable without a lock.
     pub(crate) cell: Arc<LeaderCell>,
+    /// Opens the state machine.
     pub(crate) factory: MachineFactory,
     /// Set if the replica joins an existing group: it starts from a snapshot that this callback accepts, not
     /// from the log.
@@ -161,7 +164,7 @@ pub(crate) struct GroupInner {
     pub(crate) starting: tokio::sync::Mutex<bool>,
     /// Consecutive failures to reopen the group.
     pub(crate) reopen_failures: AtomicU32,
-    /// Rounds of the supervisor until the next attempt.
+    /// Rounds of the host's periodic supervisor task until the next attempt to reopen.
     pub(crate) reopen_wait_rounds: AtomicU32,
     /// The last panics of the state machine.
     pub(crate) panics: Mutex<Panics>,
@@ -238,8 +241,9 @@ impl Group {
         self.inner.me.replica
     }
 
-    /// Sets the initial members of a new group. One member suffices: the others learn the membership from the
-    /// leader. Several may call it with the same `members`; a replica that is initialized already refuses.
+    /// Sets the initial members of a new group. A call on one member suffices: the others learn the
+    /// membership from the leader. Several may call it with the same `members`; an initialized replica
+    /// refuses.
     pub async fn initialize(&self, members: Vec<Peer>) -> Result<(), MembershipError> {
         match self.inner.running() {
             None => Err(MembershipError::Stopped),
@@ -330,7 +334,7 @@ impl Group {
                 self.inner.note_use_and_wake(&core);
                 core.confirm(&self.inner).await
             }
-            // A single replica leads as soon as its log is applied.
+            // A group's only member leads as soon as its log is applied.
             Running::SingleReplica(single) => {
                 let ready = single.wait(|| self.leadership().is_some());
                 let _ = tokio::time::timeout(self.lease(), ready).await;
@@ -339,7 +343,7 @@ impl Group {
         }
     }
 
-    /// The current term as far as this replica knows.
+    /// The current term as far as this replica knows; 0 while it is down.
     pub fn term(&self) -> u64 {
         match &*self.inner.running.read() {
             None => 0,
@@ -382,11 +386,11 @@ impl Group {
     }
 
     async fn wait(&self, condition: impl Fn() -> bool) -> Result<(), BarrierError> {
-        let condition = match self.inner.running().ok_or(BarrierError::Stopped)? {
+        let is_met = match self.inner.running().ok_or(BarrierError::Stopped)? {
             Running::Core(core) => core.wait(condition).await,
             Running::SingleReplica(single) => single.wait(condition).await,
         };
-        condition.then_some(()).ok_or(BarrierError::Stopped)
+        is_met.then_some(()).ok_or(BarrierError::Stopped)
     }
 
     /// Changes the membership, in one or two log entries, and returns when the change is committed. With
@@ -425,7 +429,7 @@ impl Group {
                 self.inner.note_use_and_wake(&core);
                 core.transfer_leader(&self.inner, to).await
             }
-            Running::SingleReplica(_) => Err(MembershipError::no_voter(to)),
+            Running::SingleReplica(_) => Err(MembershipError::not_a_voter(to)),
         }
     }
 
@@ -439,10 +443,11 @@ impl Group {
                 if core.vote_guard_holds() {
                     return Ok(());
                 }
+                // `true`: with a pre-vote.
                 let elected = core.raft.trigger().elect(true).await;
                 elected.map_err(|_| BarrierError::Stopped)
             }
-            // A single replica is always the leader.
+            // A group's only member is always the leader.
             Running::SingleReplica(_) => Ok(()),
         }
     }

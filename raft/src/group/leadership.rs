@@ -1,18 +1,18 @@
 //! The hot-path check of whether this replica may serve reads.
 //!
-//! [`LeaderCell`] is written by the log adapter, which sees votes and memberships before they take effect,
-//! and by the state machine adapter. [`super::Group::leadership`] reads it without a lock.
+//! [`LeaderCell`] is written when votes and memberships go to the log, before they take effect, and when
+//! entries are applied. [`super::Group::leadership`] reads it without a lock.
 //!
 //! Why a read is safe when the check passes:
 //! * `led_term` is T: a quorum elected this replica in term T, and it has not voted for another candidate
 //!   since (the cell is cleared before such a vote is persisted, and thus before the response).
 //! * The last applied entry is of term T, so all entries committed before T are applied. So are all entries
 //!   that this leader has acknowledged, since it acknowledges after applying, except for
-//!   [`super::Group::propose_unapplied`].
+//!   [`super::Group::propose_unapplied`], whose caller blocks the affected reads itself.
 //! * No other leader can have been elected since. Either this replica is the only voter, which only an entry
 //!   in its own log can change; or a quorum has acknowledged a message sent within the lease duration and
 //!   refuses other candidates until the lease expires (a restarted replica refuses for a whole lease). A
-//!   leadership transfer bypasses that refusal, so it clears the cell first.
+//!   leadership transfer bypasses that refusal, so it sets `leaving` first.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -1,4 +1,5 @@
-//! Replica lifecycle: start, restart, stop, and switching between single-replica mode and openraft.
+//! Replica lifecycle: start, restart, stop, and switching between openraft (a [`Core`]) and single-replica
+//! mode, in which the only member of a group runs without openraft.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -73,7 +74,8 @@ impl GroupInner {
         Ok(())
     }
 
-    /// Restarts a failed replica. `Ok(false)`: no restart is needed, or it is not due yet.
+    /// Restarts a failed replica. The supervisor, a periodic task, calls this once per round; attempts back
+    /// off exponentially, up to `rounds_max` rounds. `Ok(false)`: no restart is needed, or it is not due yet.
     pub(crate) async fn restart(&self, rounds_max: u32) -> Result<bool, OpenError> {
         // Invariant: never two cores of one replica.
         let started = self.starting.lock().await;
@@ -242,20 +244,22 @@ impl GroupInner {
         }
     }
 
-    /// Starts openraft. The [`LeaderCell`] must already hold the applied position.
+    /// Starts openraft. The [`LeaderCell`] must already hold the applied position. A replica with a stored
+    /// vote may have acknowledged a leader's lease before its restart, so it neither votes nor campaigns
+    /// until that lease is over (`vote_guard`).
     async fn start_core(
         &self,
         log: Arc<dyn GroupLog>,
         applier: Applier,
     ) -> Result<Arc<Core>, StorageError> {
         let voted = log.state().vote.is_some();
-        let running = Arc::new(AtomicBool::new(false));
+        let has_started = Arc::new(AtomicBool::new(false));
         let unsynced = Arc::new(Unsynced::default());
         let machine = Machine::new(
             applier.clone(),
             Arc::clone(&log),
             Arc::clone(&unsynced),
-            Arc::clone(&running),
+            Arc::clone(&has_started),
         );
         let pacer = Arc::new(AppendPacer::new(applier.membership()));
         let network = Network {
@@ -286,7 +290,7 @@ impl GroupInner {
         let raft = spawn_as_one_task(&panicked, seeded(self.host_context.next_seed(), new))
             .await
             .map_err(|error| fatal(error.to_string()))?;
-        running.store(true, Ordering::Release);
+        has_started.store(true, Ordering::Release);
 
         let me = self.me.replica.0;
         let is_sole_voter = raft
