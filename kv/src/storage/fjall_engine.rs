@@ -80,6 +80,7 @@ pub struct FjallEngine {
     synced: SyncedMark,
     path: PathBuf,
     journal: JournalSpace,
+    /// Blocks writers while the disk has no space for a flush.
     flushes: FlushSpace,
     /// Journal syncs in progress, which block writes.
     syncs: AtomicUsize,
@@ -120,17 +121,18 @@ const COMPACTION_MEMTABLES: u64 = 16;
 const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
 /// Large enough for a large transaction's short-lived intents to stay in the [`Space::Meta`] memtable.
 const META_MEMTABLE_BYTES: u64 = 16 << 20;
-/// A memtable with less left counts as full: other writes may be under way.
+/// A memtable this many bytes short of its limit already counts as full: other writes may be under way.
 const MEMTABLE_SLACK: u64 = 256 << 10;
 /// An idle node does not flush less than this: each flush adds a table to compact.
 const RELEASED_BYTES_MIN: u64 = 4 << 20;
 /// The number of level-0 tables at which fjall compacts a keyspace.
 const L0_TABLES_COMPACTED: usize = 4;
 
-/// fjall recomputes its oldest open snapshot after this many have been closed.
+/// fjall recomputes its *watermark*, the sequence number up to which it may drop overwritten entries, each
+/// time this many snapshots have been closed.
 const SNAPSHOTS_PER_WATERMARK: usize = 10_000;
 
-/// A span with less in files is measured by reading it: the estimate is too coarse.
+/// A span with fewer bytes in tables is measured by reading it: the estimate is too coarse.
 const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
 
 /// Level-0 tables at which writes may stall: fjall throttles writers at 20, and each flush adds one.
@@ -157,7 +159,8 @@ impl Spaces {
     }
 }
 
-/// The options of every keyspace. fjall stores them when it creates one, and reads no others later.
+/// The options of every keyspace. fjall stores them when it creates the keyspace, so a change here does not
+/// affect existing stores. A policy has one element per level; its last applies to all deeper levels.
 fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     // A compaction finishes its last table under a lock that all reads and writes of the keyspace
     // take. An unpartitioned filter is built only then, from millions of keys; partitions are built
@@ -167,6 +170,7 @@ fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
 }
 
+/// The options of the keyspaces of row versions, [`Space::Kv`] and [`Space::History`].
 fn rows_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     keyspace_options(memtable_bytes)
         .data_block_size_policy(BlockSizePolicy::all(8 << 10))
@@ -336,15 +340,16 @@ impl FjallEngine {
         }
     }
 
-    /// A sequence number below which no open or future snapshot reads.
+    /// Makes fjall recompute its watermark, and returns a sequence number below which no open or future
+    /// snapshot reads.
     fn oldest_snapshot(&self) -> u64 {
-        // fjall updates its watermark when it seals a memtable, which needs disk space, or after a
-        // fixed number of snapshots. Only fjall can take the lock that excludes a snapshot being
-        // opened.
+        // fjall updates its watermark when it seals a memtable, which needs disk space, or after a fixed
+        // number of snapshots. Computing it here would race with a snapshot being opened, and the lock
+        // against that is private to fjall. So this opens and closes that many snapshots.
         for _ in 0..SNAPSHOTS_PER_WATERMARK {
             drop(self.database.snapshot());
         }
-        // The watermark is one less.
+        // The watermark is one below the sequence number of the oldest snapshot.
         let snapshots = &self.database.supervisor.snapshot_tracker;
         snapshots.get_seqno_safe_to_gc() + 1
     }
@@ -402,7 +407,7 @@ impl Engine for FjallEngine {
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), Error> {
-        // Invariant: fjall panics on a longer key.
+        // Rejects keys longer than `ENGINE_KEY_BYTES_MAX`, on which fjall panics.
         batch.check()?;
         let length = |(_, key, value): &(Space, Bytes, Option<Bytes>)| {
             let value = value.as_ref().map_or(0, Bytes::len);
@@ -474,8 +479,8 @@ impl Engine for FjallEngine {
     fn stale_bytes(&self) -> u64 {
         let Spaces { kv, history, meta } = &self.spaces;
         let stale = |space: &Keyspace| {
-            // Former versions of a tree hold its flushed memtables. fjall's sum counts a memtable once
-            // for each version that has it.
+            // A version of a tree is its set of memtables and tables at one time. Former versions keep
+            // flushed memtables in memory. fjall's sum counts a memtable once for each version that has it.
             let versions = space.tree.get_version_history_lock();
             let active = versions.latest_version().active_memtable.size();
             versions.memtable_size_sum().saturating_sub(active)
@@ -488,7 +493,7 @@ impl Engine for FjallEngine {
         let has_former = |space: &&Keyspace| space.tree.version_free_list_len() > 0;
         for space in [kv, history, meta].into_iter().filter(has_former) {
             let oldest = self.oldest_snapshot();
-            // It keeps the version that a snapshot at `oldest` reads, and all later ones.
+            // `maintenance` keeps the tree version that a snapshot at `oldest` reads, and all later ones.
             let mut versions = space.tree.get_version_history_lock();
             let dropped = versions.maintenance(space.path(), oldest);
             dropped.map_err(|error| storage_error(&self.path, "clean", &error.into()))?;
@@ -504,7 +509,8 @@ impl Engine for FjallEngine {
         if !self.flush_fits() {
             return Ok(false);
         }
-        // The flush drops entries below the watermark, and may start before fjall has renewed that.
+        // Called to advance the watermark: the flush drops overwritten entries only below it, and may start
+        // before fjall has advanced it itself.
         self.oldest_snapshot();
         let sealed = rows.rotate_memtable();
         sealed.map_err(|error| storage_error(&self.path, "flush", &error))
@@ -523,7 +529,7 @@ impl Engine for FjallEngine {
 
     fn drop_tables(&self, space: Space, start: &[u8], end: &[u8]) -> Result<(), Error> {
         if self.flushes.is_lacking() {
-            // The list of the remaining tables is written first.
+            // Dropping needs space too: fjall first writes the list of the remaining tables.
             self.flushes.wait_for(MEMTABLE_SLACK);
         }
         let tree = &self.spaces.of(space).tree;
@@ -541,7 +547,7 @@ impl Engine for FjallEngine {
         // compaction.
         for space in [history, meta, kv] {
             let bytes = space.disk_space();
-            // Each table may have the tombstone of `delete_unused_files`.
+            // Up to one tombstone per table may be the dummy write of `delete_unused_files`.
             let has_removed = space.tree.tombstone_count() > space.table_count() as u64;
             if has_removed && bytes <= spare_bytes {
                 self.rewritten_bytes.store(bytes, Ordering::Release);
@@ -622,7 +628,7 @@ impl EngineSnapshot for Snapshot {
 }
 
 struct FjallCursor {
-    /// Never locked: it makes the cursor shareable, which fjall's iterator is not.
+    /// Never locked: it makes the cursor `Sync`, which fjall's iterator is not.
     rows: Mutex<fjall::Iter>,
     reverse: bool,
 }

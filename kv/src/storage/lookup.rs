@@ -10,18 +10,20 @@ use crate::storage::engine::{Cursor, Engine, Space};
 
 /// The minimum number of keys for a scan; opening a cursor costs several point lookups.
 const SCAN_KEYS_MIN: usize = if cfg!(test) { 2 } else { 16 };
-/// The initial budget of rows to skip; each key adds `SKIPS_PER_KEY`.
+/// The initial budget of unrequested rows that the scan may step over before it is abandoned; each
+/// requested key adds `SKIPS_PER_KEY`.
 const SKIPS_INITIAL: usize = if cfg!(test) { 2 } else { 16 };
 const SKIPS_PER_KEY: usize = if cfg!(test) { 1 } else { 4 };
 
-/// The newest values of keys of one keyspace, as of its creation or later.
+/// The newest values of keys of one keyspace, as of the lookup's creation or later.
 ///
 /// Invariant: the keys are not written during the lookup.
 pub struct Lookup<'a> {
     engine: &'a dyn Engine,
     space: Space,
-    /// The number of keys still expected; `last` is the greatest.
+    /// The number of keys still expected; set to 0 when the scan is abandoned, so that no other starts.
     left: usize,
+    /// The greatest key expected.
     last: &'a [u8],
     pass: Option<Pass>,
 }

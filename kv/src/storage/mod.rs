@@ -1,5 +1,6 @@
-//! The storage layer: an [`Engine`] of a few ordered keyspaces with atomic batches and snapshots,
-//! on disk ([`FjallEngine`]) or in memory ([`MemoryEngine`]), with a [`RowCache`] in front.
+//! The storage layer: an [`Engine`] of a few ordered keyspaces with atomic batches and snapshots, on disk
+//! ([`FjallEngine`]) or in memory ([`MemoryEngine`]), with a [`RowCache`] in front. [`DiskBudget`] rejects
+//! commits before the disk is full.
 //!
 //! ```text
 //! keyspace   key                                    value
@@ -8,8 +9,8 @@
 //! meta       crate::keys::meta                      the store's own metadata
 //! ```
 //!
-//! This module knows nothing of versions or ranges. Except for [`Engine::get`] and short scans,
-//! call it only from threads that may block for long.
+//! This module knows nothing of versions or ranges. Except for [`Engine::get`] and short scans, call an
+//! engine only from threads that may block for long.
 
 mod block_cache;
 mod disk_budget;

@@ -36,6 +36,7 @@ const BATCH_MAX: usize = if cfg!(test) { 8 } else { 1_024 };
 struct LargeBatches(AtomicU64);
 
 impl LargeBatches {
+    /// One started batch: the unit of the high 32 bits.
     const BEGUN: u64 = 1 << 32;
 
     /// The cache epoch, which changes with each large batch.
@@ -43,10 +44,12 @@ impl LargeBatches {
         self.0.load(Ordering::SeqCst)
     }
 
+    /// Whether no large batch was in progress when `epoch` was read.
     fn is_idle(epoch: u64) -> bool {
         epoch.is_multiple_of(Self::BEGUN)
     }
 
+    /// Runs `write` as a large batch, which invalidates all cached rows.
     fn write<T>(&self, write: impl FnOnce() -> T) -> T {
         self.0.fetch_add(Self::BEGUN + 1, Ordering::SeqCst);
         let written = write();
@@ -66,7 +69,8 @@ struct Row {
 impl Row {
     fn new(key: &[u8], value: &[u8], epoch: u64) -> Option<Self> {
         let fits = key.len() + value.len() <= ROW_BYTES_MAX;
-        // Copied: the value may be a small part of a block or of a command.
+        // Copied: the value may be a slice of an SSTable block or a Raft entry, and would keep all of it in
+        // memory.
         fits.then(|| Self {
             bytes: [key, value].concat().into(),
             key_len: key.len(),
@@ -109,7 +113,8 @@ pub struct RowCache {
     large: LargeBatches,
 }
 
-/// A write to a key that is under way.
+/// A write to a key that is under way. `stamp` is the slot's as the write began, and `row` is cached on
+/// drop.
 struct PendingWrite<'a> {
     slot: &'a Mutex<Slot>,
     stamp: u64,
@@ -131,6 +136,7 @@ impl RowCache {
         self.slots.get(crc32c::crc32c(key) as usize % SLOTS)
     }
 
+    /// Evicts the keys of `batch`. Their slots cannot be filled until the result is dropped.
     fn begin<'a>(&'a self, batch: &WriteBatch) -> Vec<PendingWrite<'a>> {
         let epoch = self.large.epoch();
         let rows = batch.changes.iter();

@@ -1,8 +1,9 @@
 //! [`ShadowedVersions`]: how many overwritten entries of a memtable the scans have skipped.
 //!
 //! fjall keeps each write of a key in the memtable, and a scan steps over all of them: 100 rows that were
-//! updated 100,000 times take as long as 100,000 rows. A flush drops those that no snapshot reads. fjall does
-//! not report what a scan has skipped, so a sample of the scans counts it.
+//! updated 100,000 times take as long as 100,000 rows. A flush drops those that no snapshot reads. fjall
+//! does not report what a scan has skipped, so a sample of the scans counts it, and the engine flushes
+//! early when the count is high.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::storage::engine::{Cursor, bounds};
 
 /// One in this many scans is sampled.
 const SAMPLE_EVERY: u64 = 16;
-/// A scan that skips fewer entries is fast enough.
+/// A scan that skips fewer entries is fast enough, and is not counted.
 const SKIPPED_MIN: u64 = 512;
 /// Skipping this many entries takes about a second, which is more than a flush costs.
 const SKIPPED_PER_FLUSH: u64 = 2_000_000;

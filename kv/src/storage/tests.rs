@@ -1,4 +1,5 @@
-//! Differential tests of the engines, and tests of crash recovery.
+//! Tests of the engines (snapshots, key limits, flushes, crash recovery, agreement with each other) and of
+//! [`Lookup`].
 
 #![allow(
     clippy::disallowed_methods,
@@ -143,13 +144,13 @@ fn open_with_a_hole(directory: &Path, synced: bool) -> Result<FjallEngine, Error
     put(&engine, b"before", b"1");
     engine.persist()?;
     let mut noise = 1_u64;
-    let mut wide = || {
+    let mut random_byte = || {
         noise = noise
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
         noise.to_be_bytes()[0]
     };
-    let wide: Vec<u8> = std::iter::repeat_with(&mut wide).take(64 << 10).collect();
+    let wide: Vec<u8> = std::iter::repeat_with(&mut random_byte).take(64 << 10).collect();
     put(&engine, b"a", &wide);
     put(&engine, b"after", b"2");
     if synced {
@@ -357,12 +358,12 @@ proptest! {
                 prop_assert_eq!(&fjall.get(Space::Kv, &[key]).unwrap(), &found);
             }
         }
-        let mut ours = memory.snapshot().scan(Space::Kv, &[from], &[to], reverse);
-        let mut theirs = fjall.snapshot().scan(Space::Kv, &[from], &[to], reverse);
+        let mut in_memory = memory.snapshot().scan(Space::Kv, &[from], &[to], reverse);
+        let mut on_disk = fjall.snapshot().scan(Space::Kv, &[from], &[to], reverse);
         loop {
             let (mut a, mut b) = (Vec::new(), Vec::new());
-            let more = ours.for_each(&mut |k, v| { a.push((k.to_vec(), v.to_vec())); a.len() < stop });
-            theirs.for_each(&mut |k, v| { b.push((k.to_vec(), v.to_vec())); b.len() < stop }).unwrap();
+            let more = in_memory.for_each(&mut |k, v| { a.push((k.to_vec(), v.to_vec())); a.len() < stop });
+            on_disk.for_each(&mut |k, v| { b.push((k.to_vec(), v.to_vec())); b.len() < stop }).unwrap();
             prop_assert_eq!(a, b);
             if !more.unwrap() { break; }
         }

@@ -1,6 +1,7 @@
 //! Executes changes of a range's membership, leader and bounds on its leader.
 //!
-//! Invariant: a change of members or a merge applies only to the membership that it names, if it names one.
+//! Invariant: a change of members or a merge with an expected membership (`only_if`, the log position of
+//! its entry) is refused if the range has another by then.
 //! Invariant: a new replica's id has never been used before, in any range.
 
 use std::collections::BTreeSet;
@@ -80,8 +81,8 @@ impl Store {
         Ok(())
     }
 
-    /// Asks the nodes of removed members to close their replicas. If a request is lost, the
-    /// coordinator repeats it later.
+    /// Asks the nodes of removed members to close their replicas. If a request is lost, the coordinator,
+    /// the node that plans replica placement, repeats it later.
     fn close_removed(&self, before: &Membership, group: &Group) {
         let status = group.status();
         if !status.membership_committed {
@@ -108,8 +109,8 @@ impl Store {
     async fn prepare_member(&self, replica: &Replica, node: NodeId) -> Result<Peer, Refusal> {
         let status = replica.group().status();
         if status.purged.is_none() {
-            // The replica would get the log from its first entry instead of a snapshot, and so miss
-            // the range's initial data.
+            // The replica would get the log from its first entry instead of a snapshot, and so miss the
+            // range's initial data, such as the rows inherited in a split, which are in no entry.
             return Err(refuse("the log of the range is not truncated yet"));
         }
         let place = self
@@ -120,7 +121,8 @@ impl Store {
         if !self.router.view_cache.holds_data(node) {
             return Err(refuse(format!("{node} does not have the role data")));
         }
-        // The lowest ids belong to the bootstrap replicas, whose nodes are all known.
+        // Bootstrap replicas do not take their ids from the counter: each has the id of its node. So the
+        // counter starts above every id that such a node can have.
         let first = 1 + self
             .router
             .view_cache
@@ -156,5 +158,5 @@ impl Store {
     }
 }
 
-/// The maximum number of members at cluster bootstrap.
+/// Replica ids up to this one are reserved for the replicas created at cluster bootstrap.
 const INITIAL_MEMBERS_MAX: u64 = 100;

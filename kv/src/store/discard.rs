@@ -1,4 +1,6 @@
-//! Erases a node's versions of a span that is no longer read; [`crate::Db::discard`] drives the steps.
+//! A node's steps of [`crate::Db::discard`], which erases all versions of a span that is no longer read,
+//! such as a dropped table. The node reports which ranges have no old intents, whose resolution could need
+//! those versions; raises the span's safe point, so that older reads fail; and schedules the erasure.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Samples free disk space a few times a second, so that commits are rejected before the disk is full.
 //!
 //! The *floor* is the space that commits leave free. The *ballast* is a preallocated file that is deleted
-//! when the disk is full.
+//! when the disk is full, to make space for writes that cannot be rejected.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::store::Store;
 
 /// The sampling interval.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// The sampling interval while there is too much free space to fill in that time.
+/// The sampling interval while there is more free space than writes can fill between two samples.
 const SLOW_SAMPLE_INTERVAL: Duration = Duration::from_millis(1_000);
 /// The free space above the floor at which the longer interval applies.
 const SLOW_SAMPLING_FREE_BYTES: u64 = 8 << 30;
@@ -42,7 +42,8 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
 }
 
 impl Store {
-    /// Samples the disk, then adjusts the ballast file, log truncation and full-disk notices.
+    /// Samples the disk, and deletes or restores the ballast. If space is short, has the Raft logs
+    /// truncated early and notifies the other nodes.
     pub(crate) async fn sample_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (disk_budget, log) = (Arc::clone(&self.disk_budget), Arc::clone(&self.log));
@@ -73,6 +74,7 @@ impl Store {
     }
 }
 
+/// Deletes or recreates the ballast file.
 fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastMove) {
     let bytes = match what {
         BallastMove::Keep => return,
@@ -84,7 +86,7 @@ fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastMove
             tracing::warn!("the disk is full: the node uses the last of its reserve")
         }
         Ok(()) => tracing::debug!(bytes, "made the ballast file"),
-        // Without the ballast, commits leave that much more free; the next sample retries.
+        // Without the ballast, the floor is higher by its size; the next sample retries.
         Err(error) => tracing::debug!(%error, bytes, "could not change the ballast file"),
     }
 }

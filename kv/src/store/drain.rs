@@ -54,12 +54,12 @@ impl Store {
         replica: &Arc<Replica>,
         to: ReplicaId,
     ) -> Result<(), MembershipError> {
-        let (group, table) = (replica.group(), &replica.state().locks);
+        let (group, lock_table) = (replica.group(), &replica.state().locks);
         let place = group.status().membership.members.get(&to).copied();
-        let Some(place) = place.filter(|_| !table.is_empty()) else {
+        let Some(place) = place.filter(|_| !lock_table.is_empty()) else {
             return group.transfer_leader(to).await;
         };
-        let (range, locks) = (replica.state().range, table.all());
+        let (range, locks) = (replica.state().range, lock_table.all());
         let sent_owners = locks.owners();
         let inherited = self
             .router
@@ -68,7 +68,7 @@ impl Store {
             tracing::debug!(node = %place.node, "does not take row locks over");
         }
         group.transfer_leader(to).await?;
-        for txn in sent_owners.difference(&table.all().owners()) {
+        for txn in sent_owners.difference(&lock_table.all().owners()) {
             let (txn, what) = (*txn, Unlock::All);
             let route = Route::Local(Arc::clone(replica));
             self.router
@@ -93,7 +93,8 @@ impl Store {
         });
         alive.max_by_key(|voter| {
             let place = status.membership.members.get(voter);
-            // A node without the `data` role would have to transfer leadership again.
+            // Replicas are being moved off a node without the `data` role, so it would have to transfer
+            // leadership again.
             let has_data_role =
                 place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
             (has_data_role, status.matched.get(voter).copied().flatten())

@@ -1,8 +1,10 @@
-//! Full disks in a cluster: a full node notifies all others, and each applies [`FullDisks`] to its
-//! replicas.
+//! Full disks in a cluster: a full node notifies all others, and each decides by [`FullDisks`] which of its
+//! replicas reject row writes or stop taking log entries. A full node still has its *reserve*, the space
+//! kept for compactions and for commits that free space, until that is *exhausted* too.
 //!
-//! The notice is a separate RPC, since a coordinator of an older release could not decode a
-//! heartbeat that carries it. Range 1 is exempt: it is small, and every statement needs it.
+//! The notice is a separate RPC, since a node of an older release could not decode a heartbeat that carries
+//! it. Range 1, the cluster metadata, is never blocked or paused: it is small, and every statement needs
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -88,8 +90,9 @@ impl Store {
         }
     }
 
-    /// Whether this node reports itself as full. Low space counts too: a leader that rejects large
-    /// commits never reaches its free-space floor, so its replicas would never move.
+    /// Whether this node reports itself as full. Low space counts too: a leader that rejects only large
+    /// commits may never fill its disk far enough to reject all, and without a notice its replicas would
+    /// not move to a node with space.
     fn is_full(&self) -> bool {
         let disk_stats = self.disk_budget.stats();
         disk_stats.refuses
@@ -118,6 +121,7 @@ impl Store {
             let full_node = disks
                 .blocking_voter(&configs)
                 .filter(|node| *node != self.router.id());
+            // 0 stands for none.
             let number = full_node.unwrap_or_default().0;
             replica.state().full_voter.store(number, Ordering::Relaxed);
             replica
@@ -137,7 +141,7 @@ impl Store {
             .collect()
     }
 
-    /// Whether a range refuses rows because of a full disk.
+    /// Whether any range rejects row writes because of a full disk.
     pub fn refuses_rows(&self) -> bool {
         if self.router.peers.is_none() {
             return self.disk_budget.stats().refuses;

@@ -26,11 +26,12 @@ const STEP_ENTRIES: usize = 512;
 /// The garbage collection state of a range.
 #[derive(Debug, Default)]
 struct GcState {
-    /// The range's change count at the last pass.
+    /// The replica's count of applied batches and installed snapshots at the last pass.
     changes: u64,
-    /// When it was first found quiescent with changes since that pass.
+    /// When the range was first found quiescent with changes since that pass.
     quiescent_since: Option<Duration>,
-    /// When a pass last found changes, until the versions that they replaced expire.
+    /// When a pass last found changes. One retention period later the versions that they replaced have
+    /// expired: another pass is due, and this is cleared.
     changed_at: Option<Duration>,
 }
 
@@ -133,13 +134,13 @@ impl Store {
             // In this order: a transaction that begins between the two lines has a timestamp above `now`.
             let now = self.router.timestamps.now().await?;
             let oldest = self.gateway.active.oldest();
-            let kept = self
+            let retention_ms = self
                 .metadata
                 .retention_ms(&replica.state().descriptor().span);
-            let kept = now.millis().saturating_sub(kept);
+            let retained_from_ms = now.millis().saturating_sub(retention_ms);
             // Invariant: the safe point never passes an active read timestamp.
             let oldest = oldest.unwrap_or(now).min(oldest_remote_read);
-            let safe_point = Timestamp::from_millis(kept).min(oldest);
+            let safe_point = Timestamp::from_millis(retained_from_ms).min(oldest);
             if safe_point > replica.state().safe_point() {
                 let proposed = replica.propose(Body::SafePoint(safe_point)).await;
                 proposed.map_err(into_error)?;

@@ -1,4 +1,5 @@
-//! [`Store`]: the storage of a node's replicas, and its durability.
+//! [`Store`]: the owner of a node's replicas. Starts their background tasks, and periodically syncs their
+//! applied state to disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -23,16 +24,20 @@ use crate::txn::Gateway;
 pub struct Store {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
+    /// The shared state of the transactions that run on this node.
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) metadata: Arc<MetadataWatch>,
     pub(crate) host: Host,
     pub(crate) oracle: Arc<OracleService>,
     /// Size of the file system; 0 if unknown.
     pub(crate) volume_bytes: u64,
+    /// Receives fatal storage errors.
     pub(crate) events: Arc<dyn HostEvents>,
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) disk_budget: Arc<DiskBudget>,
+    /// The state of the jobs that free disk space.
     pub(crate) reclaim: Arc<Reclaim>,
+    /// The nodes that have recently reported a full disk.
     pub(crate) full_nodes: FullNodes,
     pub(crate) opener: ReplicaOpener,
     /// Held while a replica is opened or closed.
@@ -78,12 +83,12 @@ impl Store {
         ]
     }
 
-    /// The Raft host, to which the transport of other nodes delivers.
+    /// The host of this node's Raft groups, which receives the Raft messages of other nodes.
     pub fn host(&self) -> &Host {
         &self.host
     }
 
-    /// The oracle of this node; it answers while the node leads range 1.
+    /// The timestamp oracle of this node; it answers while the node leads range 1, the system range.
     pub fn oracle(&self) -> &Arc<OracleService> {
         &self.oracle
     }
@@ -124,10 +129,10 @@ async fn sync_periodically(store: Weak<Store>) {
             let state = replica.state();
             (state.range, state.applied().position)
         });
-        let now: BTreeMap<u64, Option<LogPosition>> = applied.collect();
-        if now != last {
+        let positions: BTreeMap<u64, Option<LogPosition>> = applied.collect();
+        if positions != last {
             match strong.persist().await {
-                Ok(()) => last = now,
+                Ok(()) => last = positions,
                 Err(error) => {
                     strong.events.fatal(StorageError::new(error.to_string()));
                     return;

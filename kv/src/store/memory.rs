@@ -10,7 +10,8 @@ use crate::store::Store;
 
 /// The interval between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// Less stale memory than this is left for the next flush.
+/// *Stale* bytes are those of flushed memtables that are still in memory. Fewer than this are left for the
+/// next flush to free.
 const STALE_BYTES_MIN: u64 = 8 << 20;
 /// A larger change in stale bytes between checks means that the engine takes writes and will flush
 /// soon.

@@ -1,7 +1,9 @@
-//! Range merges: the right range is frozen, then merged into its left neighbour ([`crate::range`]).
+//! Range merges: the right range is *frozen* (it stops serving requests), then merged into its left
+//! neighbour ([`crate::range`]).
 //!
-//! The leader of the left range drives the merge. If it fails or dies midway, the frozen range
-//! determines the outcome itself, and resumes serving if the merge was aborted.
+//! The leader of the left range drives the merge. If it fails or dies midway, the frozen range asks the
+//! left range for the outcome, and resumes serving if the merge was aborted. A replica that has missed the
+//! merge of its range is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -22,7 +24,7 @@ use crate::requests::{DecideMerge, Freeze, Unfreeze};
 use crate::routing::Route;
 use crate::store::Store;
 
-/// Timeout for each member to freeze its replica durably.
+/// Timeout for each member to freeze its replica durably, or to answer whether a range was merged.
 const FREEZE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The poll interval while waiting for the local replica to freeze.
 const POLL_DELAY: Duration = Duration::from_millis(2);
@@ -41,7 +43,7 @@ fn refuse(message: impl Into<String>) -> Refusal {
     })
 }
 
-/// Identifies the merge attempt of a frozen range.
+/// The merge attempt of a frozen range, identified by the command that would abort it.
 fn attempt(descriptor: &Descriptor) -> Option<AbortMerge> {
     descriptor.frozen.as_ref().map(|frozen| AbortMerge {
         start: frozen.start.clone(),
@@ -110,6 +112,8 @@ impl Store {
         Ok(())
     }
 
+    /// Waits until every replica of `right` is durably frozen, then proposes the merge. `members` is the
+    /// membership of `left`, and `position` that of its log entry.
     async fn merge_frozen(
         &self,
         left: &Replica,
@@ -138,8 +142,8 @@ impl Store {
         left.merge_right(right, position).await
     }
 
-    /// Waits until a range is frozen here with these bounds and its left neighbour is initialized,
-    /// and makes that durable.
+    /// Waits until a range is frozen here with the descriptor `wanted` and its left neighbour is
+    /// initialized, and makes that durable.
     pub(crate) async fn await_frozen(&self, wanted: &Descriptor) -> Result<(), Refusal> {
         let Some(replica) = self.router.ranges.of(wanted.range) else {
             return Err(refuse(format!("range {} is not here", wanted.range)));
@@ -162,6 +166,7 @@ impl Store {
         Ok(self.sync_engine().await?)
     }
 
+    /// Asks the left range for the outcome of a merge, which aborts the merge if it is still undecided.
     async fn merge_outcome(&self, attempt: &AbortMerge) -> Result<MergeOutcome, Error> {
         let request = DecideMerge(attempt.clone());
         self.router.send_to_key(&attempt.start, request).await
@@ -229,7 +234,8 @@ impl Store {
     }
 }
 
-/// When a condition was first seen, per range.
+/// By range id: the descriptor generation in which a condition (frozen, leaderless) was first seen, and
+/// when.
 #[derive(Default)]
 struct FirstSeen(BTreeMap<u64, (u64, Duration)>);
 

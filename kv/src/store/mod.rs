@@ -1,7 +1,8 @@
 //! The replicas of a node: [`Store`] opens, splits, merges, moves and closes them, collects their garbage and
 //! monitors their disk.
 //!
-//! It decides what one range needs, such as a split by size. Where replicas go is for [`crate::coordinator`].
+//! It decides what one range needs, such as a split by size. [`crate::coordinator`] decides which nodes
+//! hold the replicas.
 
 mod change;
 mod discard;

@@ -1,5 +1,7 @@
-//! Background jobs that return space to the file system: unused files when free space runs low,
-//! expired history when it is nearly gone, and discarded keys.
+//! Background jobs that return space to the file system: unused files when free space runs low, expired
+//! MVCC versions when the disk is nearly full, and discarded spans, such as those of dropped tables. The
+//! last two jobs write before they free anything, so they may need the space of the *ballast*, a
+//! preallocated file that the disk monitor then deletes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,14 +31,15 @@ pub(crate) struct Reclaim {
     to_erase: Mutex<BTreeMap<Span, Timestamp>>,
     erase_requested: Notify,
     trim_requested: Notify,
-    /// Number of running jobs.
+    /// Number of jobs inside `Store::with_space`.
     running: AtomicUsize,
     /// Held while the engine compacts to free space: the spare space suffices for one rewrite.
     shrinking: Mutex<()>,
 }
 
 impl Reclaim {
-    /// Schedules the removal of a span's versions from the replicas that are ready by then.
+    /// Schedules the removal of a span's versions from the replicas whose safe point has reached `at` when
+    /// the job runs.
     pub(super) fn request_erase(&self, span: Span, at: Timestamp) {
         self.to_erase.lock().insert(span, at);
         self.erase_requested.notify_one();
@@ -91,7 +94,8 @@ pub(super) async fn reclaim_on_low_space(store: Weak<Store>) {
         runtime.sleep(pause).await;
         let Some(store) = store.upgrade() else { return };
         let began = runtime.monotonic();
-        // Another process that has used up the reserve would use the ballast's space too.
+        // No collection while another process has taken the space that commits leave free: the job would
+        // release the ballast, and that process would take its space too.
         let disk_stats = store.disk_budget.stats();
         if disk_stats.is_low_on_space && !(disk_stats.is_exhausted && store.disk_budget.is_tight())
         {
@@ -161,6 +165,7 @@ impl Store {
         self.shrink().await
     }
 
+    /// Compacts the engine, as far as the free space allows, so that removed versions leave its files.
     async fn shrink(&self) -> Result<(), Error> {
         let (engine, disk_budget) = (Arc::clone(&self.engine), Arc::clone(&self.disk_budget));
         let reclaim = Arc::clone(&self.reclaim);

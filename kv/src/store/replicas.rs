@@ -45,6 +45,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) disk_budget: Arc<DiskBudget>,
     pub(crate) replica_events: UnboundedSender<ReplicaEvent>,
     /// Called before a replica allocates its Raft group.
+    /// The server pauses transparent huge pages in it.
     pub(crate) before_replica: fn(),
 }
 
@@ -117,7 +118,7 @@ fn joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
 }
 
 /// The range's tombstone: the highest replica id that was closed permanently on this node.
-fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
+fn tombstone_of(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
     let stored = engine.get(Space::Meta, &meta::removed_replica(range))?;
     let number = stored.map(|mut stored| stored.try_get_u64().map_err(|_| Malformed));
     Ok(number.transpose()?.map(ReplicaId))
@@ -127,7 +128,7 @@ fn closed(engine: &dyn Engine, range: u64) -> Result<Option<ReplicaId>, Error> {
 pub(super) fn orphaned_logs(engine: &dyn Engine, log: &dyn LogEngine) -> Result<Vec<u64>, Error> {
     let mut orphaned = Vec::new();
     for (group, _) in log.groups() {
-        if closed(engine, group.0)? == Some(ReplicaId(ALL_REPLICAS_REMOVED)) {
+        if tombstone_of(engine, group.0)? == Some(ReplicaId(ALL_REPLICAS_REMOVED)) {
             orphaned.push(group.0);
         }
     }
@@ -170,18 +171,18 @@ pub(super) async fn open(
     let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == opener.me.place).copied();
     let replica = match (&joined, &initial_members) {
         (Some((replica, _)), _) => *replica,
-        // Invariant: a replica's id is assigned by its range.
+        // Invariant: in a split-off range the id is the one in its initial members, not `opener.me`'s.
         (None, Some(members)) => match own(members) {
             Some(own) => own.replica,
             None => return Ok(None),
         },
         (None, None) => opener.me.replica,
     };
-    if closed(&**engine, range)?.is_some_and(|closed| replica <= closed) {
+    if tombstone_of(&**engine, range)?.is_some_and(|closed| replica <= closed) {
         return Ok(None);
     }
     // An interrupted removal or creation may have left the log of an older replica.
-    // Invariant: its id is never reopened, since the id of `replica` is durable, and later its tombstone.
+    // Invariant: that one is never reopened, since the higher id `replica` is durable, even after removal.
     if joined.is_some()
         && let Some(owner) = opener.host.log_owner(GroupId(range))
         && owner < replica
@@ -193,8 +194,8 @@ pub(super) async fn open(
         initial_state,
         opener.replica_events.clone(),
     )?;
-    // The caller has synced the engine. Otherwise a purged log would appear to be purged beyond the
-    // durable position.
+    // The caller has synced the engine, so the applied position is durable. If that were not recorded, a
+    // truncated log would appear to be truncated beyond the durable position.
     state.set_durable(state.applied().position);
     let shared = Arc::clone(&state);
     let machine = move || -> Result<Box<dyn StateMachine>, StorageError> {
@@ -300,10 +301,10 @@ impl Store {
                 "an earlier replica of range {range} is not removed yet"
             )));
         }
-        if closed(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
+        if tombstone_of(&*self.engine, range)?.is_some_and(|closed| *replica <= closed) {
             return Ok(None);
         }
-        // The store could not be opened with this id beside the log of a later one.
+        // The log belongs to a later replica. Storing this older id would make the node's next start fail.
         if self.host.log_owner(GroupId(range)) > Some(*replica) {
             return Ok(None);
         }
@@ -354,7 +355,8 @@ impl Store {
 
     /// Makes an empty replica wait for a newer descriptor, whose bounds may be wider after a merge.
     ///
-    /// Invariant: its claim never shrinks, since a snapshot from before a split may be admitted already.
+    /// Invariant: its *claim*, the span that no other local range may take, never shrinks, since a snapshot
+    /// from before a split may be admitted already.
     async fn widen_claim(&self, local: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
         let known = local.state().expected_bounds();
         let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
@@ -399,7 +401,7 @@ impl Store {
 
     /// Whether this node has recorded that the range was merged away.
     pub(crate) fn is_merged(&self, range: u64) -> Result<bool, Error> {
-        let closed = closed(&*self.engine, range)?;
+        let closed = tombstone_of(&*self.engine, range)?;
         Ok(closed == Some(ReplicaId(ALL_REPLICAS_REMOVED)))
     }
 
@@ -427,6 +429,8 @@ impl Store {
         self.close(range, replica).await
     }
 
+    /// Writes a tombstone for the ids up to `replica`, and deletes the range's log and data, unless a newer
+    /// replica is here. The caller holds `replica_mutex`.
     async fn close(&self, range: u64, replica: ReplicaId) -> Result<(), Error> {
         if self
             .router
@@ -436,7 +440,7 @@ impl Store {
         {
             return Ok(());
         }
-        if closed(&*self.engine, range)?.is_none_or(|closed| closed < replica) {
+        if tombstone_of(&*self.engine, range)?.is_none_or(|closed| closed < replica) {
             let mut batch = WriteBatch::default();
             let number = Bytes::copy_from_slice(&replica.0.to_be_bytes());
             batch.put(Space::Meta, meta::removed_replica(range), number);

@@ -20,7 +20,8 @@ pub struct RangeMetrics {
     pub quiescent: usize,
     /// Replicas that neither lead with a quorum nor have recent leader contact, so they take no writes.
     pub without_quorum: usize,
-    /// Members, on any node, of the ranges that this node leads whose lag is large or unknown.
+    /// Followers and learners whose replication lag is large or unknown, in the ranges that this node
+    /// leads.
     pub behind: usize,
     /// Requests per second to the ranges that the node leads.
     pub requests: u64,

@@ -1,9 +1,9 @@
 //! Size-based and load-based range splitting, in clusters with more than one data node.
 //!
-//! Sizes are not tracked exactly, because versions are overwritten and garbage-collected. Instead a
-//! range is scanned once enough has been written since its last measurement, which keeps the bytes
-//! read proportional to the bytes written. After a restart or a move the size is unknown; the
-//! leader then scans only enough to tell whether the range is small.
+//! Sizes are not tracked exactly, because versions are overwritten and garbage-collected. Instead a range
+//! is scanned once enough has been written since its last measurement, which keeps the bytes read
+//! proportional to the bytes written. After a restart or a move the size is unknown; the leader then scans
+//! only enough to tell whether the range is small, and so a candidate for a merge.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -76,6 +76,8 @@ pub(super) async fn split_ranges(store: Weak<Store>) {
 }
 
 impl Store {
+    /// Measures a range once a quarter of `split_bytes` was written to it, and splits it if it is too
+    /// large.
     async fn split_if_needed(&self, replica: &Replica) -> Result<(), Error> {
         let limit = self.router.config.split_bytes.max(1);
         let state = replica.state();
@@ -96,7 +98,7 @@ impl Store {
         };
         tracing::debug!(range = state.range, "splitting a large range");
         self.split_at(&middle).await?;
-        // Its halves may be too large too.
+        // The halves may be too large too: raising `written` makes the next check measure them.
         for key in [&state.descriptor().span.start, &middle] {
             if let Some(half) = self.router.ranges.at(key) {
                 half.state().written.fetch_add(limit, Ordering::Relaxed);
@@ -125,6 +127,7 @@ impl Store {
         Ok(())
     }
 
+    /// Whether `requests` per second overload a range that this node leads and may split.
     fn is_hot(&self, replica: &Replica, requests: u64) -> bool {
         let state = replica.state();
         let system = keys::system_span().contains(&state.descriptor().span.start);
@@ -165,7 +168,8 @@ impl Store {
     }
 }
 
-/// Measures a range, up to `scan_bytes_max` bytes; returns its middle key if it is larger than `limit` bytes.
+/// Scans a range, up to `scan_bytes_max` bytes, and stores its size in `state`. Returns the middle key if
+/// the range is larger than `limit` bytes.
 fn measure(state: &RangeState, limit: u64, scan_bytes_max: u64) -> Result<Option<Bytes>, Error> {
     let span = state.descriptor().span;
     let snapshot = state.engine.snapshot();

@@ -6,13 +6,14 @@ use parking_lot::Mutex;
 
 use crate::timestamp::Timestamp;
 
-/// The timestamps that garbage collection must not pass.
+/// The timestamps of open transactions. Garbage collection does not pass the oldest in `Gateway::active`.
 ///
-/// A transaction is registered in the same critical section in which it gets its timestamp, so that
-/// the safe point never overtakes one that is about to begin. One that awaits a remote timestamp is
-/// protected by the retention period only.
+/// A transaction is registered in the same critical section in which it gets its timestamp, so that the
+/// safe point never overtakes one that is about to begin. A timestamp from another node's oracle is
+/// registered only on arrival; until then only the MVCC retention period protects it.
 #[derive(Debug, Default)]
 pub struct ActiveTxns {
+    /// The number of transactions registered with each timestamp.
     open: Mutex<BTreeMap<Timestamp, u32>>,
 }
 

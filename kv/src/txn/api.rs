@@ -1,4 +1,4 @@
-//! The types of the transaction API: options, batches of rows.
+//! The types of the transaction API: options, savepoints, commit results, spans by leader, batches of rows.
 
 use pontoon_raft::NodeId;
 

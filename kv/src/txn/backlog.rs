@@ -1,6 +1,6 @@
 //! Backpressure: large transactions wait while compaction is behind.
 //!
-//! With too many uncompacted tables, the engine stalls all writes for seconds. Large writers pause before
+//! With too many uncompacted SSTables, the engine stalls all writes for seconds. Large writers pause before
 //! that point, so that small ones can proceed.
 
 use std::time::Duration;
@@ -38,11 +38,11 @@ mod tests {
         wait_for_compaction(&engine, &runtime).await;
         assert_eq!(since.elapsed(), Duration::ZERO);
         engine.stalls.store(true, Ordering::Relaxed);
-        let merge = async {
+        let compaction = async {
             tokio::time::sleep(Duration::from_secs(3)).await;
             engine.stalls.store(false, Ordering::Relaxed);
         };
-        tokio::join!(wait_for_compaction(&engine, &runtime), merge);
+        tokio::join!(wait_for_compaction(&engine, &runtime), compaction);
         let waited = since.elapsed();
         assert!(
             waited >= Duration::from_secs(3) && waited < TIMEOUT,

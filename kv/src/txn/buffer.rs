@@ -100,7 +100,8 @@ impl WriteView {
         (keys.len() <= limit).then_some(keys)
     }
 
-    /// The first write (the last, for `reverse`) between two keys.
+    /// The first write (the last, for `reverse`) between two keys: its key, and its value or `None` for a
+    /// delete.
     pub(crate) fn next(
         &self,
         from: Bound<&Bytes>,

@@ -1,13 +1,9 @@
 //! [`CatalogCacheEntry`]: a catalog cache entry and the timestamps for which it is valid.
 //!
-//! ```text
-//!       announced with r          r            announced with s      s
-//!  -----------|-------------------|-------------------|--------------|---->
-//!             |  read at r: holds from here ...       |
-//!             |                   ... to here; at s too, if nothing was announced after r
-//! ```
+//! A value read at timestamp `r` is valid from the last catalog change before `r` up to `r`. It is valid at a
+//! later timestamp too, if the catalog has not changed in between.
 //!
-//! Every timestamp *announces* that of the last catalog change (see [`crate::oracle`]), so a
+//! With every timestamp, the [`crate::oracle`] *announces* the timestamp of the last catalog change, so a
 //! transaction can check the entry without a request to the catalog's range.
 //!
 //! Invariant: the cached value equals a read at any timestamp from `from` to `upto`.
@@ -26,7 +22,8 @@ struct Entry<T> {
     upto: Timestamp,
 }
 
-/// Caches the latest value derived only from catalog rows. It may serve several nodes of one cluster.
+/// Caches the latest value derived only from catalog rows. Its validity depends only on timestamps, so
+/// nodes of one cluster that run in one process may share it.
 pub struct CatalogCacheEntry<T> {
     newest: RwLock<Option<Entry<T>>>,
 }

@@ -18,7 +18,7 @@ const ROWS_MAX: usize = 64;
 /// The catalog dependencies of a transaction.
 #[derive(Clone, Debug)]
 pub(super) struct CatalogDependencies {
-    /// The earliest timestamp at which it used the catalog.
+    /// The earliest timestamp at which the transaction used the catalog.
     pub(super) at: Timestamp,
     /// Each row with the timestamp of its first use.
     rows: SmallVec<[(Key, Timestamp); 2]>,
@@ -71,7 +71,8 @@ impl CatalogDependencies {
         }
     }
 
-    /// The next statement begins.
+    /// Begins the next statement. If the previous one used the catalog without declaring its rows, the
+    /// transaction depends on the whole catalog from now on.
     pub(super) fn begin_statement(&mut self) {
         self.all |= std::mem::take(&mut self.is_undeclared);
     }

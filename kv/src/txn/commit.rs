@@ -1,4 +1,5 @@
-//! Commit and rollback. A single-range transaction commits in one round.
+//! Commit and rollback. A transaction within one range commits with one Raft command. One that spans ranges
+//! first writes intents ([`multi_range`]); a large one does so too, in batches read from its spill files.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::txn::transaction::Txn;
 /// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
 const SINGLE_COMMAND_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
 /// Maximum bytes committed with one command per range while small transactions commit on this node, since
-/// they wait while the store applies a command.
+/// those wait while the store applies a command.
 const BUSY_NODE_BYTES_MAX: usize = 16 << 20;
 /// Maximum keys committed that way on such a node: tens of milliseconds of apply time.
 const BUSY_NODE_KEYS_MAX: usize = 16_384;
@@ -35,7 +36,9 @@ impl State {
         let mut reads = self.reads.take_for_commit(|key| base(key));
         let mut dependencies = self.dependencies.take();
         if let Some(version) = base(keys::CATALOG_VERSION) {
-            // The conflict check on its write of the catalog version covers changes after the base.
+            // The transaction changes the catalog, so it writes the version key, as every such change does.
+            // That write conflicts with any change after `version`; only older dependencies need
+            // validation.
             let unchecked = dependencies
                 .take()
                 .filter(|dependency| dependency.at < version);
@@ -151,7 +154,8 @@ impl Txn {
         Ok(CommitInfo { timestamp })
     }
 
-    /// Whether to commit in batches although the writes fit into one command. Batches are written twice, as
+    /// Whether to commit in batches although the writes fit into one command: they are large, and would
+    /// delay the small transactions that have been committing on this node. Batches are written twice, as
     /// intents and as versions, so a bulk load on an otherwise idle node avoids them.
     fn would_block_others(&self) -> bool {
         let is_large = {
@@ -185,7 +189,7 @@ impl Txn {
             *locks = self.finish(&mut state)?;
             let writes = state.writes.view();
             state.writes = WriteBuffer::default();
-            // If the spill file cannot be read, the key is validated too.
+            // On a read error the key counts as not written, which is safe: its read is then validated.
             let base = |key: &[u8]| Some(writes.get(key).ok()??.base);
             let reads = state.take_reads(base);
             (writes, reads)
@@ -212,6 +216,7 @@ impl Txn {
                     gateway.router.wait_for_ranges(deadline).await?
                 }
                 Refusal::Intent(foreign) => {
+                    // Wound-wait: `force` aborts the intent's transaction if it is the younger one.
                     let policy = PushPolicy {
                         upto: Timestamp::MAX,
                         force: self.inner.start < foreign.start,

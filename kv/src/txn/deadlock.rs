@@ -5,14 +5,14 @@
 //!  T1 (node 1) --waits for row a--> leader of a: held by T2 --node 2: T2 waits for row b--> ...
 //! ```
 //!
-//! A session waits for one lock at a time, in one of its transactions. Its node knows the lock, and
-//! the range's leader knows the blockers, so each waiter can follow the wait-for graph edge by
-//! edge.
+//! A session waits for one lock at a time, in one of its transactions: it has a separate one for each
+//! *session lock* (advisory lock). Its node knows the lock, and the range's leader knows the blockers, so
+//! each waiter can follow the wait-for graph edge by edge.
 //!
-//! Invariant: every detected cycle is a real deadlock. A transaction seen waiting at a later step
-//! was open, and could release nothing, at all earlier steps. A session's finished transactions
-//! therefore do not count as blockers, though the release of their locks may be in flight. The
-//! victim is the youngest waiter in the cycle, so all detectors choose the same one.
+//! Invariant: every detected cycle is a real deadlock. The edges are read at different times, but a blocker
+//! that is found open and waiting has not ended, so it still holds the lock that led the search to it. A
+//! finished transaction does not count as a blocker, even if its session waits: the release of its locks is
+//! in flight. The victim is the youngest waiter in the cycle, so all detectors choose the same one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -32,8 +32,8 @@ use crate::txn::Gateway;
 
 /// Timeout for a request to another node.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of transactions that one deadlock search visits. If a search stops here,
-/// other members of the cycle find it.
+/// The maximum number of transactions that one deadlock search visits. It does not follow the waits of any
+/// further ones.
 const VISITED_MAX: usize = 256;
 /// The delay after startup before a node removes the session locks of its earlier runs.
 const STARTUP_CLEANUP_DELAY: Duration = Duration::from_secs(30);
@@ -213,7 +213,7 @@ impl Gateway {
     }
 }
 
-/// Removes the entries of session locks whose holders no longer exist, once after startup.
+/// Removes the stored records of session locks whose holders no longer exist, once after startup.
 pub(crate) async fn remove_stale_session_locks(gateway: Weak<Gateway>) {
     loop {
         let Some(strong) = gateway.upgrade() else {

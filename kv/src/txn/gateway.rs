@@ -1,4 +1,5 @@
-//! [`Gateway`]: the state that the transactions of a node share.
+//! [`Gateway`]: the state that the transactions of a node share. Also allocates ids from cluster-wide
+//! counters, and runs the periodic sweep for abandoned intents and row locks.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
@@ -18,26 +19,28 @@ use crate::timestamp::Timestamp;
 use crate::txn::active::ActiveTxns;
 use crate::txn::{HolderEntryId, NodeLease, Txn, TxnOptions};
 
-/// The interval between sweeps for abandoned intents and transaction records.
+/// The interval between sweeps for abandoned intents, transaction records and row locks.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Registers a node's open transactions, their lock waits and its session locks.
+/// Registers a node's open transactions, their lock waits and its session (advisory) locks.
 pub struct Gateway {
     /// For tasks that outlive the call that starts them.
     pub(crate) weak_self: Weak<Self>,
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
-    /// The newest catalog change that the oracle has announced to a local transaction.
+    /// The timestamp of the newest catalog change that the timestamp oracle has announced to a local
+    /// transaction.
     pub(crate) catalog_changed_at: AtomicU64,
+    /// The open transactions that hold back garbage collection.
     pub(crate) active: ActiveTxns,
     /// Lock owners that do not hold back garbage collection: lock-only transactions, and the first attempts
-    /// of retried ones.
+    /// of retried transactions, under whose ids the retries keep their locks.
     pub(crate) lock_only_txns: ActiveTxns,
     /// The row locks that sessions of this node wait for.
     pub(crate) waits: Waits,
-    /// Obsolete entries of session locks, to be deleted.
+    /// Stored holder records of session locks that are no longer held, to be deleted.
     pub(crate) stale_lock_entries: Mutex<BTreeSet<HolderEntryId>>,
-    /// This node's lease with the coordinator.
+    /// This node's lease, renewed by its heartbeats. When it expires, the node's session locks are lost.
     pub(crate) lease: Mutex<NodeLease>,
     /// Commit latencies of write transactions.
     pub(crate) commit_times: Histogram,
@@ -86,7 +89,7 @@ impl Gateway {
     /// Begins an internal transaction; `None` during shutdown.
     pub(crate) async fn internal_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
         match self.weak_self.upgrade() {
-            Some(node) => Ok(Some(Txn::begin(&node, options).await?)),
+            Some(gateway) => Ok(Some(Txn::begin(&gateway, options).await?)),
             None => Ok(None),
         }
     }

@@ -1,8 +1,9 @@
-//! Commits of transactions that exceed the memory limit or would block others. Their intents are written in
-//! key order, in batches (*pieces*), a few at a time.
+//! Commits of transactions that exceed the memory limit or would delay other commits if applied as one Raft
+//! command. Their intents are written in key order, in batches (*pieces*), a few at a time.
 //!
-//! Until all intents are written, the primary intent is marked *open*: the transaction has no commit
-//! timestamp yet. It will commit above all current readers, so they need not wait.
+//! Until all intents are written, the primary intent, to which all others point, is marked *open*: the
+//! transaction has no commit timestamp yet. It will commit above all current readers, so they need not
+//! wait.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Keys and values at the size limits, including overlong keys written by older releases.
+//! Keys and values at the size limits, including overlong keys written by older releases. Also the
+//! allocation of row ids.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,6 +22,7 @@ fn of_length(bytes: usize) -> String {
     "x".repeat(bytes - key("").len())
 }
 
+/// Opens the database, waiting until a killed instance has unlocked the directory.
 async fn open(path: &Path) -> Db {
     loop {
         match Db::open(path, DbConfig::default()).await {
@@ -93,7 +95,8 @@ async fn keys_that_are_too_long_are_refused_before_anything_is_proposed() {
 async fn the_longest_keys_are_written_replaced_and_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = open(directory.path()).await;
-    // The zeros in the prefix count twice.
+    // The limit applies to the escaped key, in which each zero byte of the prefix from `key` takes two
+    // bytes.
     let long = of_length(65_465);
     db.split_at(&key("y")).await.unwrap();
     // In one range, and in two.
@@ -182,7 +185,7 @@ async fn a_transaction_of_many_wide_rows_leaves_no_intents() {
     };
     let db = Db::in_memory_with(config).unwrap();
     let txn = begin(&db).await;
-    // One fits into a command, two do not.
+    // Each row exceeds the 1 MiB at which a command that writes or resolves intents is full.
     let wide = Bytes::from(vec![b'w'; 1_200_000]);
     let names = ["a", "b", "c", "d", "e"];
     for name in names {

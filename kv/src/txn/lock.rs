@@ -61,6 +61,7 @@ impl LockPolicy {
 struct RemoteQueueEntry<'a> {
     inner: &'a Inner,
     route: &'a Route,
+    /// The row that the transaction may be queued for; `None` if there is no position to give up.
     key: Option<Key>,
 }
 
@@ -104,7 +105,7 @@ impl Inner {
         let mut left = keys;
         while let Some(first) = left.first() {
             let Some(replica) = self.gateway.router.ranges.at(first) else {
-                // A range frozen for a merge is not found by key, but may be thawed with its locks.
+                // A range frozen for a merge is not found by key, but keeps its locks if the merge aborts.
                 for replica in self.gateway.router.replicas() {
                     replica.state().locks.release(self.holder, [first]);
                 }
@@ -117,7 +118,7 @@ impl Inner {
             match replica.row_locks() {
                 Some(locks) => locks.release(self.holder, here),
                 None => {
-                    // They may have gone to the next leader.
+                    // This replica no longer leads, and may have transferred the locks to the new leader.
                     let here = Unlock::Keys(here.to_vec());
                     self.unlock_remote(&Route::Local(Arc::clone(&replica)), here);
                 }
@@ -129,7 +130,8 @@ impl Inner {
 
 /// The reads that a refresh has taken from the read set to validate them.
 ///
-/// Invariant: they return if the refresh fails or is cancelled, since the transaction may still commit.
+/// Invariant: they are put back into the read set if the refresh fails or is cancelled, since the
+/// transaction may still commit.
 struct ReadsInRefresh<'a> {
     txn: &'a Txn,
     entries: Vec<ReadEntry>,
@@ -220,7 +222,8 @@ impl Txn {
         Ok((read, held))
     }
 
-    /// The last commit timestamp of a row that a prefetch locked with at least `strength`.
+    /// The last commit timestamp of a row that was already locked with at least `strength` when it was
+    /// prefetched: `None` if it was not, `Some(None)` if the row has no version.
     fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
         self.inner.state.lock().prefetched.take_lock(key, strength)
     }
@@ -260,8 +263,8 @@ impl Txn {
         Ok(keys)
     }
 
-    /// Locks a row if that needs neither waiting nor a remote request. Returns its last commit timestamp if
-    /// that is immediately available too.
+    /// Locks a row if that needs neither waiting nor a remote request. Returns `None` if the row was not
+    /// locked, else its last commit timestamp as in [`LockedRow`].
     fn try_lock_local(
         &self,
         key: &Key,
@@ -391,7 +394,8 @@ impl Txn {
         }
     }
 
-    /// Locks the prefix of `keys` that belongs to a range with a remote leader.
+    /// Locks the prefix of `keys` that belongs to a range with a remote leader; returns how many were
+    /// locked or skipped.
     async fn lock_remote(
         &self,
         route: &Route,

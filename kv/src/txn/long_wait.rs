@@ -1,4 +1,4 @@
-//! Reports long lock waits to an observer supplied by the layer above.
+//! Reports long lock waits to an observer that the SQL layer supplies.
 
 use std::sync::Arc;
 use std::time::Duration;

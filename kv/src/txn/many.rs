@@ -1,4 +1,5 @@
-//! Multi-key reads. Keys that cannot be read immediately are batched by range and requested concurrently.
+//! Multi-key reads of values and of last commit timestamps. Keys that this node cannot read without waiting
+//! are batched by range and requested concurrently.
 
 use std::sync::Arc;
 
@@ -102,8 +103,8 @@ impl Txn {
         Ok(found)
     }
 
-    /// Requests the `keys` at the indexes in `pending` from their ranges, for commits up to `upto`, until all
-    /// have a result.
+    /// Requests the `keys` at the indexes in `pending` from their ranges, waiting for the intents that may
+    /// commit at or before `upto`. Returns each index with its result, in any order.
     async fn request_many<'a, T: Send>(
         &'a self,
         keys: &'a [Key],
