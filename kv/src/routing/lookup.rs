@@ -1,4 +1,5 @@
-//! Finds the range of a key, among the local replicas, in the range cache, or in the system range.
+//! Finds the range of a key and that range's leader, among the local replicas or in the range cache. The
+//! cache is filled from the system range, which stores each range's *address*: its bounds and members.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -94,7 +95,7 @@ impl Router {
         (span.end <= replica.state().descriptor().span.end).then_some(replica)
     }
 
-    /// The address of the system range, as reported by the coordinator.
+    /// The address of the system range, as reported by the coordinator (the node that leads it).
     fn system_address(&self) -> Option<Arc<RemoteRange>> {
         let members = self.view_cache.system_members();
         if members.is_empty() {
@@ -139,12 +140,12 @@ impl Router {
         if self.peers.is_none() {
             return Ok(());
         }
-        let mut left = keys::address_span();
+        let mut unread = keys::address_span();
         let at = self.timestamps.now().await?;
-        while left.start < left.end {
-            let route = self.route(&left.start)?;
+        while unread.start < unread.end {
+            let route = self.route(&unread.start)?;
             let request = ScanPage {
-                span: left.clone(),
+                span: unread.clone(),
                 reverse: false,
                 at,
                 rows_max: ADDRESS_BATCH_ROWS,
@@ -155,7 +156,7 @@ impl Router {
                 self.learn_address(decode_row::<Address>(stored)?);
             }
             match rows.last() {
-                Some((last, _)) if more => left.start = after(last),
+                Some((last, _)) if more => unread.start = after(last),
                 _ => break,
             }
         }

@@ -14,7 +14,7 @@
 //! ([`Address`]). The system range is range 1; the node that leads it is the *coordinator*.
 //!
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
-//! lock costs at most a conflict. The leader releases the locks of a dead gateway.
+//! lock costs at most a conflict. The leader releases a transaction's locks if the node that runs it dies.
 
 mod deadline;
 mod direct;

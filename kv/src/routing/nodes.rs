@@ -1,4 +1,4 @@
-//! Sends requests to a given node or to the coordinator (the leader of range 1), without retries.
+//! Sends requests to one node, to all nodes or to the coordinator (the leader of range 1), without retries.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::error::{Error, shutting_down};
 use crate::range::{Refusal, Replica, into_error};
 use crate::routing::Router;
 
-/// How long a node may take to answer. It may have to wake the ranges that it leads.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
+/// Timeout per node in [`Router::call_all_nodes`]. A node may first have to wake its quiescent ranges.
+const BROADCAST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout for a request to another node.
+/// Timeout of [`Router::try_call_node`].
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handles the requests to a node.
@@ -82,7 +82,7 @@ impl Router {
         let nodes = others.map(|row| row.place.node).chain([self.id()]);
         let ask = async |node| {
             let response = self.call_node(node, call.clone());
-            self.runtime.timeout(ANSWER_TIME_MAX, response).await?.ok()
+            self.runtime.timeout(BROADCAST_TIMEOUT, response).await?.ok()
         };
         join_all(nodes.map(ask)).await
     }
@@ -125,7 +125,7 @@ impl Router {
         Err(Refusal::NotLeader(other))
     }
 
-    /// Applies a range change immediately, on `leader`. For tests and operators.
+    /// Has the node `leader` change a range's bounds, members or leader immediately. For tests and operators.
     pub async fn change_range(&self, change: RangeChange, leader: NodeId) -> Result<(), Error> {
         let done = self.call_node(leader, Call::Change(change)).await;
         done.map(|_| ()).map_err(into_error)

@@ -1,4 +1,5 @@
-//! Routes to local replicas, and the range cache for remote ranges.
+//! [`Route`]: how a range is reached, through a local replica or through its address (its bounds and
+//! members). [`RangeCache`]: the addresses that this node has looked up.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -30,7 +31,7 @@ impl RemoteRange {
         }
     }
 
-    /// Whether it is newer than the state of a local replica.
+    /// Whether the address has newer bounds than a local replica, or the same bounds and a newer membership.
     pub(crate) fn is_newer_than(&self, replica: &Replica) -> bool {
         let membership_position = replica.group().status().membership.position;
         let generation = replica.state().descriptor().generation;

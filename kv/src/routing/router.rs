@@ -25,7 +25,7 @@ pub struct Router {
     pub(crate) runtime: Runtime,
     /// This node and its store, with its replica id in the cluster's initial ranges.
     pub(crate) me: Peer,
-    /// This node's identity, addresses and roles.
+    /// This node's row of the cluster metadata: its identity, addresses and roles.
     pub(crate) row: Mutex<NodeRow>,
     /// The node is about to stop.
     pub(crate) stopping: AtomicBool,
@@ -35,8 +35,9 @@ pub struct Router {
     pub(crate) ranges: LocalReplicas,
     /// Addresses of remote ranges that have been looked up.
     pub(crate) range_cache: RangeCache,
-    /// The cluster's nodes and their liveness, as last reported by the coordinator.
+    /// The cluster's nodes and their liveness, as last reported by the coordinator (the leader of range 1).
     pub(crate) view_cache: Arc<ViewCache>,
+    /// Which node to try next as the coordinator.
     pub(crate) coordinator_hint: Arc<CoordinatorHint>,
     pub(crate) timestamps: Arc<dyn TimestampSource>,
     /// The bug that a test has injected, if any.

@@ -1,8 +1,9 @@
-//! [`OracleService`]: the timestamp oracle on the local replica of range 1, and the client for a
-//! remote one.
+//! [`OracleService`]: the timestamp oracle, which runs on the *coordinator*, the node that leads range 1.
+//! [`ClusterTimestamps`]: its client on any node, which batches and retries requests.
 //!
-//! The oracle issues timestamps from a *window*, whose upper bound is replicated first. A *reading* is a
-//! timestamp together with that of the last catalog change.
+//! The oracle issues timestamps from a *window*: an interval whose upper bound is replicated first, so that
+//! the next leader can start above it. A *reading* is a timestamp together with that of the last catalog
+//! change, which tells the receiver whether its cached catalog is stale.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,9 +101,11 @@ impl OracleService {
         self.try_take(|window, term, wall_ms| window.take_block(term, wall_ms, count))
     }
 
+    /// Calls `take` with the window, the term and the wall clock in ms, and requests a refill if one is due.
+    /// `None` if this node does not lead range 1 or `take` finds no timestamp.
     fn try_take<T>(&self, take: impl FnOnce(&Window, u64, u64) -> Option<T>) -> Option<T> {
-        // The lease is checked after the request arrives. A pause after the check is harmless: the
-        // window ends below a successor's first timestamp.
+        // `leadership` checks the leader's lease, after the request has arrived. A pause after the check is
+        // harmless: the window ends below the next leader's first timestamp.
         let term = self.replica.read().as_ref()?.leadership()?.term;
         let wall_ms = self.clock.wall_ms();
         let taken = take(&self.window, term, wall_ms)?;
@@ -177,7 +180,7 @@ impl OracleService {
         }
         let previous_bound = replica.state().window.load(Ordering::Acquire);
         let catalog_changed_at = match replica.state().catalog_changed_at.load(Ordering::Acquire) {
-            // Unknown: it may be any timestamp below the previous bound.
+            // No change is recorded, so the last one may lie anywhere below the previous bound.
             0 => previous_bound,
             catalog_changed_at => catalog_changed_at,
         };
@@ -333,7 +336,7 @@ impl TimestampSource for ClusterTimestamps {
 enum OracleRequest {
     /// This many consecutive timestamps.
     Block(u32),
-    /// One commit timestamp that is announced to all nodes.
+    /// The commit timestamp of a catalog change, which later readings report.
     CatalogChange,
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn voters_of(replica: &Replica) -> Vec<Vec<NodeId>> {
 
 impl Router {
     /// The ranges with a replica here, and the others by their last known addresses, in key order.
-    /// An address does not tell learners from voters.
+    /// An address does not tell learners from voters, so all its members count as voters.
     pub fn range_voters(&self) -> Vec<RangeVoters> {
         let replicas = self.replicas().into_iter();
         let initialized = replicas.filter(|replica| replica.state().is_initialized());

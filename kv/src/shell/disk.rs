@@ -1,5 +1,5 @@
-//! The file system of a data directory: free space, the ballast file, and preallocation of the
-//! engine's journal.
+//! The file system of a data directory: free space, the ballast file, and the journals (write-ahead logs) of
+//! the storage engine, fjall: their preallocation, replacement and eviction from the page cache.
 //!
 //! The *ballast* is a preallocated file that is deleted to free space when the disk is full.
 
@@ -94,7 +94,7 @@ impl Volume for DirectoryVolume {
     }
 }
 
-/// The numbers of the journals in a directory.
+/// The numbers of the journal files, `NUMBER.jnl`, in a directory.
 fn journals(directory: &Path) -> io::Result<Vec<u64>> {
     let number = |entry: io::Result<fs::DirEntry>| {
         let name = entry.ok()?.file_name();
@@ -103,14 +103,15 @@ fn journals(directory: &Path) -> io::Result<Vec<u64>> {
     Ok(fs::read_dir(directory)?.filter_map(number).collect())
 }
 
-/// The journal that fjall writes to, or would.
+/// The journal that fjall writes to, or will write to once the database is opened.
 pub(super) fn newest_journal(directory: &Path) -> io::Result<Option<PathBuf>> {
     let newest = journals(directory)?.into_iter().max();
     Ok(newest.map(|number| directory.join(format!("{number}.jnl"))))
 }
 
-/// Evicts a closed database's journals from the page cache ([`forget_cached`]). Tables and
-/// manifests need no eviction: they take effect only after a successful sync.
+/// Evicts a closed database's journals from the page cache, so that recovery does not take the pages of a
+/// failed sync for durable. Tables and manifests need no eviction: they take effect only after a successful
+/// sync.
 pub(crate) fn forget_cached_journals(directory: &Path) -> io::Result<()> {
     for number in journals(directory)? {
         forget_cached(&File::open(directory.join(format!("{number}.jnl")))?);
@@ -141,7 +142,7 @@ pub(crate) fn restart_journal(directory: &Path) -> io::Result<()> {
 /// database. A write that has reserved space with [`Self::reserve`] finds its blocks already
 /// allocated.
 ///
-/// Not covered: the first writes to a journal that fjall has created since the last check.
+/// Not covered: the first writes to a journal that fjall has created since the last [`Self::check_space`].
 #[derive(Debug)]
 pub(crate) struct JournalSpace {
     directory: PathBuf,
@@ -161,7 +162,7 @@ struct Preallocated {
 
 /// Bytes of journal to preallocate.
 const JOURNAL_AHEAD: u64 = 16 << 20;
-/// The journal counts as starved if less than this is left after an attempt to extend it.
+/// The journal is short of space if less than this is left after an attempt to extend it.
 const JOURNAL_AHEAD_MIN: u64 = 4 << 20;
 /// A generous bound on the bytes that fjall buffers.
 const JOURNAL_SLACK: u64 = 64 << 10;
@@ -194,7 +195,7 @@ impl JournalSpace {
         preallocated.left = preallocated.left.saturating_sub(bytes);
     }
 
-    /// Tops up the preallocation; returns whether the journal is starved.
+    /// Tops up the preallocation; returns whether less than [`JOURNAL_AHEAD_MIN`] is left even so.
     pub(crate) fn check_space(&self) -> bool {
         // The lock may be held by a writer that waits for space.
         let Some(mut preallocated) = self.state.try_lock() else {

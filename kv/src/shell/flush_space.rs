@@ -1,8 +1,8 @@
 //! [`FlushSpace`]: blocks a write that would trigger a flush while the disk has no space for one.
 //!
-//! Another process may fill the disk while the ballast file still exists. A flush would then fail
-//! and poison the engine. The blocked write marks the next disk sample as starved, which releases
-//! the ballast.
+//! Another process may fill the disk at any time. A memtable flush would then fail, and the engine would
+//! reject all later writes. The periodic disk check learns of a blocked write from
+//! [`FlushSpace::check_space`], and deletes the *ballast*, a file that holds space for this case.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,6 +18,7 @@ pub(crate) struct FlushSpace {
     free_bytes: FreeBytes,
     /// The last check found too little space for a flush.
     was_lacking: AtomicBool,
+    /// The number of blocked writes.
     waiting: AtomicUsize,
 }
 

@@ -1,4 +1,4 @@
-//! Repairs the engine's journal after a power failure.
+//! Repairs the journal (write-ahead log) of the storage engine, fjall, after a power failure.
 //!
 //! Blocks reach the disk in any order, so the unsynced tail may have a hole followed by valid
 //! batches. fjall treats a truncated batch as the end of its journal, but fails on a complete batch
@@ -16,7 +16,7 @@
 //!       | 4 ‖ keyspace (8)
 //! mark  = seqno (8) ‖ CRC-32C of it (4)
 //! ```
-//! The first `key`, `value` and `stored value` of an item are lengths.
+//! Sizes in parentheses are bytes. The first `key`, `value` and `stored value` of an item are lengths.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader};
@@ -31,6 +31,7 @@ use crate::shell::disk::newest_journal;
 const MARK: &str = "synced";
 const MARK_LEN: usize = 12;
 
+// The tag bytes of the format above. `CLEAR` is the item that empties a keyspace.
 const START: u8 = 1;
 const ITEM: u8 = 2;
 const END: u8 = 3;
@@ -64,7 +65,7 @@ impl SyncedMark {
         Ok(mark)
     }
 
-    /// Records that all batches before `next` are synced. The mark itself need not be durable.
+    /// Records that all batches with a sequence number below `next` are synced. The mark need not be durable.
     pub(crate) fn set(&self, next: u64) -> io::Result<()> {
         let next = next.to_le_bytes();
         let sum = crc32c::crc32c(&next).to_le_bytes();
@@ -72,6 +73,7 @@ impl SyncedMark {
     }
 }
 
+/// The sequence number below which all batches are synced; `None` if the mark is missing or corrupt.
 fn read_mark(directory: &Path) -> Option<u64> {
     let mark = std::fs::read(directory.join(MARK)).ok()?;
     let mark: [u8; MARK_LEN] = mark.try_into().ok()?;

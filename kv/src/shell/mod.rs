@@ -1,6 +1,6 @@
-//! The interface to the operating system and the async runtime: the only module of this crate that
-//! spawns tasks and threads, draws entropy or accesses files directly (the engine does so through
-//! fjall).
+//! The interface to the operating system and the async runtime: the only module of this crate that spawns
+//! tasks and threads, draws entropy or accesses files directly (the engine does so through fjall). This file
+//! has [`Runtime`], for tasks and timers, and the lock and format check of the data directory.
 
 #![expect(
     clippy::disallowed_methods,
@@ -181,7 +181,7 @@ impl Drop for OwnRuntime {
     }
 }
 
-/// A random number, never zero.
+/// A random odd number below 2^63, and so never zero.
 pub(crate) fn random_id() -> u64 {
     rand::random::<u64>() >> 1 | 1
 }

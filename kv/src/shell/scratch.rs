@@ -13,8 +13,9 @@ use bytes::Bytes;
 #[derive(Debug)]
 pub(crate) struct ScratchDirectory {
     directory: PathBuf,
-    /// Bytes of the file system that they leave free.
+    /// Bytes of the file system that must stay free: the disk reserve.
     keep_free: u64,
+    /// The number that names the next file.
     next: AtomicU64,
 }
 

@@ -5,8 +5,9 @@
 //! { length (4) ‖ CRC-32C (4) ‖ piece } ... 0 (4) ‖ number of pieces (4)
 //! ```
 //!
-//! A *piece* is one chunk of the transfer. It must not be empty, since length 0 starts the trailer. A file is
-//! synced once, when it is complete, and read once. Unreferenced files are removed when the store is opened.
+//! A *piece* is one chunk of the transfer. It must not be empty, since length 0 starts the trailer. A
+//! complete file is *sealed*: it gets its trailer, is synced, and can then only be read. When the store is
+//! opened, the files that no Raft group still has to install are removed.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -27,6 +28,7 @@ pub(crate) struct FileSpool {
     directory: PathBuf,
     /// Bytes of the file system that snapshots leave free.
     keep_free: u64,
+    /// The `NUMBER` in the name of the next file.
     next: AtomicU64,
 }
 
@@ -148,6 +150,7 @@ impl FileSpooled {
         file.write_all(piece)
     }
 
+    /// Seals the file, and rewinds it for reading.
     fn end(&mut self) -> io::Result<()> {
         let State::Writing(file) = &mut self.file else {
             return Err(io::Error::other("it is sealed"));
@@ -210,8 +213,8 @@ impl SpooledSnapshot for FileSpooled {
     }
 
     fn seal(&mut self) -> Result<u64, StorageError> {
-        let ended = self.end();
-        ended.map_err(|error| failed("sync", &self.path, &error))?;
+        let sealed = self.end();
+        sealed.map_err(|error| failed("sync", &self.path, &error))?;
         Ok(self.number)
     }
 

@@ -1,4 +1,5 @@
-//! Concurrent changes of the bounds of one range.
+//! Tests that ranges never overlap: concurrent splits of one range are serialized, and a store opens no
+//! replica for keys that another of its ranges *claims*, that is, holds or awaits in a snapshot.
 
 use std::cell::Cell;
 
@@ -12,7 +13,8 @@ use crate::sim::cluster::Bug;
 use crate::sim::locks::{keys_in_two_ranges, with_three_nodes, without_faults};
 use crate::storage::{Space, WriteBatch};
 
-/// Asks a leader for two splits at one key at once. Returns whether the second one saw the first.
+/// Asks a leader for two splits at one key at once. Returns whether one succeeded and the other found that
+/// the key had left the range.
 fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
     let sees = &Cell::new(false);
     let failures = with_three_nodes(seed, bug, |cluster| async move {
@@ -43,8 +45,9 @@ fn overlapping_splits_are_found() {
     assert!((0..5).any(|seed| !second_split_sees_the_first(seed, bug)));
 }
 
-/// A request for a replica of keys that no range of the cluster has.
-fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
+/// A request to open a replica, for keys that no range of the cluster has. `bounds` are the last bytes of its
+/// start and end keys.
+fn open_request(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
     let [start, end] = bounds.map(|bound| Key::from(vec![0xf0, bound]));
     let descriptor = Descriptor {
         frozen: None,
@@ -62,11 +65,11 @@ fn opening(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
 fn a_split_off_range_claims_its_keys_before_it_is_open() {
     without_faults(1, |cluster| async move {
         let db = cluster.db(0).unwrap();
-        let (mut batch, child) = (WriteBatch::default(), opening(900, 1, [0, 4]).descriptor);
+        let (mut batch, child) = (WriteBatch::default(), open_request(900, 1, [0, 4]).descriptor);
         batch.put(Space::Meta, meta::descriptor(900), child.encode());
         db.node().store.write_engine(batch).await.unwrap();
         for (bounds, opens) in [([2, 4], false), ([4, 6], true)] {
-            let opened = db.node().store.open_member(&opening(901, 2, bounds)).await;
+            let opened = db.node().store.open_member(&open_request(901, 2, bounds)).await;
             assert_eq!(opened.is_ok(), opens, "{bounds:?}");
         }
     });
@@ -77,9 +80,9 @@ fn an_empty_replica_keeps_its_claim_when_its_range_splits() {
     without_faults(1, |cluster| async move {
         let db = cluster.db(0).unwrap();
         for (wanted, opens) in [
-            (opening(900, 1, [0, 4]), true),
-            (opening(900, 2, [0, 2]), true),
-            (opening(901, 2, [2, 4]), false),
+            (open_request(900, 1, [0, 4]), true),
+            (open_request(900, 2, [0, 2]), true),
+            (open_request(901, 2, [2, 4]), false),
         ] {
             assert_eq!(db.node().store.open_member(&wanted).await.is_ok(), opens);
         }

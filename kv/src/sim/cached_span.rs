@@ -1,5 +1,5 @@
-//! Checks span watches: cached rows, updated with the watched changes, must equal a scan in the
-//! same transaction.
+//! Checks span watches, which record the keys written in a span: cached rows, with those keys read again,
+//! must equal a scan in the same transaction.
 
 use std::collections::BTreeMap;
 
@@ -44,6 +44,7 @@ pub(super) async fn read(
     Ok(rows)
 }
 
+/// The rows of a span, and whether any of its keys has a version above the read timestamp.
 async fn scan(txn: &Txn, span: &Span) -> Result<(BTreeMap<Key, Value>, bool), Error> {
     let mut scan = txn.scan(span.clone(), ScanOptions::default());
     let mut rows = BTreeMap::new();

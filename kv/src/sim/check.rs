@@ -1,4 +1,6 @@
-//! Checks a recorded history for consistency violations.
+//! Checks the history of the simulated clients: timestamps follow real time, registers are linearizable, no
+//! key is inserted twice, transfers keep the bank's total, and one of two people stays on call (no write
+//! skew).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +9,9 @@ use crate::timestamp::Timestamp;
 
 /// Checks everything that can be checked without the cluster.
 pub(super) fn check(history: &[Record]) -> Result<(), String> {
-    real_time(history)?;
+    check_real_time_order(history)?;
     (0..REGISTERS).try_for_each(|register| check_register(history, register))?;
-    inserted_once(history)?;
+    check_inserted_once(history)?;
     for record in history
         .iter()
         .filter(|record| matches!(record.end, End::Done(_)))
@@ -30,7 +32,7 @@ pub(super) fn check(history: &[Record]) -> Result<(), String> {
 }
 
 /// An operation that ended before another began has a strictly smaller timestamp.
-fn real_time(history: &[Record]) -> Result<(), String> {
+fn check_real_time_order(history: &[Record]) -> Result<(), String> {
     let done: Vec<(&Record, Timestamp)> = history
         .iter()
         .filter_map(|record| match record.end {
@@ -62,7 +64,7 @@ fn real_time(history: &[Record]) -> Result<(), String> {
 }
 
 /// At most one insert-if-absent succeeds per key.
-fn inserted_once(history: &[Record]) -> Result<(), String> {
+fn check_inserted_once(history: &[Record]) -> Result<(), String> {
     let mut by_key = BTreeMap::new();
     for record in history {
         if let (

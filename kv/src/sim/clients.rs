@@ -32,6 +32,7 @@ const REGISTER_TABLE: u32 = 1;
 const BANK_TABLE: u32 = 2;
 const ON_CALL_TABLE: u32 = 3;
 const INSERT_TABLE: u32 = 4;
+/// The table that [`Operation::CatalogWrite`] writes.
 const ROWS_TABLE: u32 = 5;
 /// The contended insert key changes after this many history events.
 const EVENTS_PER_INSERT_KEY: u64 = 12;
@@ -60,11 +61,14 @@ pub(super) enum Operation {
         version: u64,
         row: u64,
     },
+    /// Moves a random amount between two accounts.
     Transfer,
+    /// Sums the balances and counts the accounts.
     Total {
         total: u64,
         accounts: u64,
     },
+    /// Counts the people on call.
     OnCall {
         people: u64,
     },
@@ -100,16 +104,20 @@ pub(super) struct Record {
 /// The operations of all clients.
 #[derive(Clone, Default)]
 pub(super) struct History {
+    /// The next event number. The start and the end of an operation are one event each.
     events: Arc<AtomicU64>,
+    /// The last value handed out for a register write. 0 stands for a register that was never written.
     values: Arc<AtomicU64>,
     records: Arc<Mutex<Vec<Record>>>,
 }
 
 impl History {
+    /// Allocates an event number.
     fn event(&self) -> u64 {
         self.events.fetch_add(1, Ordering::SeqCst)
     }
 
+    /// Allocates a register value that no other write uses.
     fn value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::SeqCst) + 1
     }
@@ -137,7 +145,7 @@ fn key(table: u32, n: u64) -> Key {
     key.into()
 }
 
-/// Split keys inside the register, bank and on-call tables.
+/// The initial split keys, inside the register, bank and on-call tables.
 pub(super) fn splits() -> Vec<Key> {
     vec![
         key(REGISTER_TABLE, 1),
@@ -257,6 +265,8 @@ impl Client {
         }
     }
 
+    /// A random operation. The fields for what it observes are placeholders until [`Self::attempt`] sets
+    /// them.
     fn draw(&mut self) -> Operation {
         if self.cluster.stress() == Stress::LossyNetwork && self.rng.random_bool(0.5) {
             return Operation::Transfer;

@@ -1,4 +1,5 @@
-//! The simulated cluster: starts, crashes and partitions nodes.
+//! The simulated cluster: starts, crashes and partitions nodes, carries their requests, injects bugs, and
+//! triggers splits, merges, replica moves and leader transfers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +30,8 @@ use crate::placement::PlacementConfig;
 use crate::sim::clients::splits;
 use crate::storage::{MemoryEngine, MemoryScratch};
 
-/// Long enough for readers to meet the intents of a commit that has its timestamp.
+/// Under `Stress::Large`, the delay between taking a commit timestamp and writing the transaction record:
+/// long enough for readers to meet the intents.
 const DECIDES_LATE_MS: u64 = 80;
 
 /// A bug that is injected to check that the simulator detects it.
@@ -76,7 +78,7 @@ pub(super) enum Stress {
     Bounces,
     /// Messages are delayed and lost, while many transactions contend for the same rows.
     LossyNetwork,
-    /// Writes of registers commit as large transactions, and commits decide long after their timestamp.
+    /// Writes of registers commit as large transactions, and commits pause for [`DECIDES_LATE_MS`].
     Large,
 }
 
@@ -94,7 +96,8 @@ struct Slot {
     db: Option<Db>,
     /// The node has lost its disks, and with them its initial replicas.
     empty: bool,
-    /// The incarnation, so that errors of a crashed process are not attributed to its successor.
+    /// Increases with each start and crash, so that errors of a crashed process are not attributed to its
+    /// successor.
     incarnation: u64,
 }
 
@@ -120,6 +123,7 @@ struct Inner {
     merged: AtomicUsize,
 }
 
+/// The ids of the node at index `node`: indexes start at 0, ids at 1.
 fn peer(node: usize) -> Peer {
     let id = node as u64 + 1;
     Peer {
@@ -177,6 +181,7 @@ fn config(shape: Shape) -> DbConfig {
     }
 }
 
+/// Records the fatal Raft errors of one incarnation of a node as failures of the run.
 struct Events {
     cluster: Weak<Inner>,
     node: usize,
@@ -294,6 +299,7 @@ impl Cluster {
         }
     }
 
+    /// A random number from the cluster's seeded generator.
     pub(super) fn draw(&self, range: std::ops::Range<u64>) -> u64 {
         self.inner.rng.lock().random_range(range)
     }
@@ -375,7 +381,7 @@ impl Cluster {
         self.inner.shape.stress
     }
 
-    /// Writes the rows of all nodes; returns false on failure.
+    /// Lists all nodes in the cluster metadata; returns false on failure.
     pub(super) async fn register_nodes(&self) -> bool {
         let rows = (0..self.nodes()).map(|node| NodeRow {
             place: peer(node).place,

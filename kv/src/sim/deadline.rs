@@ -1,4 +1,5 @@
-//! The retry loops of a request share one deadline, which a wait for another transaction does not use up.
+//! Tests that the retry loops of a request share one deadline, and that time spent waiting for another
+//! transaction does not count against it.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Calls the `check` of every state of a cluster, and compares each replica's memory with its store.
+//! Checks the invariants of a running simulated cluster: those of each node's in-memory structures (Raft
+//! groups, latches, locks, the timestamp oracle) and stored MVCC versions, and that memory and store agree.
 
 use std::sync::atomic::Ordering;
 
@@ -12,6 +13,7 @@ use crate::range::{Descriptor, Replica};
 use crate::sim::cluster::Cluster;
 use crate::storage::{Engine, Space};
 
+/// A [`Violation`] names the invariant that does not hold.
 impl From<Error> for Violation {
     fn from(_: Error) -> Self {
         Self("the store is readable")
@@ -43,7 +45,8 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
     state.locks.check()?;
     state.recent.lock().check()?;
     let descriptor = state.descriptor();
-    // The keys of a frozen range may already belong to its left neighbour.
+    // Generation 0 means that the bounds are unknown. The keys of a range that is frozen for a merge may
+    // already belong to its left neighbour.
     if !with_rows || descriptor.generation == 0 || descriptor.frozen.is_some() {
         return Ok(());
     }
@@ -68,8 +71,8 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
 fn check_node(node: &Node) -> Result<(), Violation> {
     node.router.ranges.check()?;
     let system = node.router.system_replica().filter(|system| system.leads());
-    let replicated = system.map(|system| system.state().window.load(Ordering::SeqCst));
-    node.store.oracle.window().check(replicated)
+    let replicated_bound = system.map(|system| system.state().window.load(Ordering::SeqCst));
+    node.store.oracle.window().check(replicated_bound)
 }
 
 /// Verifies all running nodes. `with_rows` adds the checks that scan their stores.

@@ -1,4 +1,5 @@
-//! Row locks between the nodes of a simulated cluster.
+//! Tests of row locks, prefetches and read refreshes between the nodes of a simulated cluster, and the
+//! three-node fixture that other tests of the simulator share.
 
 use std::time::Duration;
 
@@ -55,6 +56,7 @@ pub(super) fn with_three_nodes<F: Future<Output = ()>>(
     })
 }
 
+/// [`with_three_nodes`] without an injected bug; asserts that no failure is recorded.
 pub(super) fn without_faults<F: Future<Output = ()>>(seed: u64, what: impl FnOnce(Cluster) -> F) {
     assert_eq!(
         with_three_nodes(seed, Bug::None, what),
@@ -70,6 +72,7 @@ pub(super) async fn begin(db: &Db, session: i32) -> Txn {
     db.begin(options).await.unwrap()
 }
 
+/// Locks `key` for update; returns the locked keys, which are none if `SkipLocked` has skipped it.
 async fn lock(txn: &Txn, key: &Key, wait: LockWait) -> Result<Vec<Key>, Error> {
     let locked = txn.lock(std::slice::from_ref(key), LockStrength::Update, wait);
     let locked = tokio::time::timeout(TIMEOUT, locked).await;
@@ -304,7 +307,7 @@ fn a_prefetch_stops_at_the_first_locked_row() {
             let locked = lock(&third, key, LockWait::NoWait).await;
             assert_eq!(locked.is_ok(), free, "{key:?}: {locked:?}");
         }
-        // Through an entry of an index.
+        // Prefetch through an index entry: the prefix `row` and the entry's value form the key `after_busy`.
         let entry = near(5);
         let index = begin(leader, 1).await;
         index.put(entry.clone(), Bytes::from_static(&[4])).unwrap();

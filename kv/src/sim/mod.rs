@@ -7,12 +7,13 @@
 //! * acknowledged operations, ordered by their timestamps, explain every read (no lost write, no
 //!   stale read, no read of a failed write);
 //! * timestamps respect real time: an operation that ended before another began has the smaller one;
-//! * every snapshot of the bank has the same total, and one person is always on call (write skew);
+//! * transfers between bank accounts keep the total in every snapshot, and of two people who each leave only
+//!   while the other is on call, one always stays (no write skew);
 //! * the cached catalog equals a fresh read, and a write that depends on an old catalog version
 //!   commits before the catalog changes;
 //! * metadata watches agree with scans, on every node;
 //! * a client's cached rows, updated by a span watch, agree with a scan;
-//! * the invariants of each state hold whenever they are sampled;
+//! * the invariants of the nodes' data structures hold whenever they are sampled;
 //! * in the end the replicas hold the same rows;
 //! * no replica has died, and none refuses to start;
 //! * no task has panicked, including detached ones.
@@ -57,7 +58,7 @@ fn number(name: &str) -> Option<u64> {
 }
 
 /// The default number of seeds.
-const SEEDS_USUAL: u64 = 60;
+const SEEDS_DEFAULT: u64 = 60;
 /// The number of test cases over which the seeds are sharded.
 const SHARDS: u64 = 8;
 
@@ -66,11 +67,12 @@ fn seeds(shard: u64) -> impl Iterator<Item = u64> {
     let replayed = number("PONTOON_SIM_SEED");
     let seeds = match replayed {
         Some(seed) => seed..seed + 1,
-        None => 0..number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_USUAL),
+        None => 0..number("PONTOON_SIM_SEEDS").unwrap_or(SEEDS_DEFAULT),
     };
     seeds.filter(move |seed| replayed.is_some() || seed % SHARDS == shard)
 }
 
+// Shapes are named after their number of nodes and their stress. `SPLIT`: the data spans several ranges.
 const THREE: Shape = Shape {
     nodes: 3,
     split: false,
@@ -159,8 +161,8 @@ fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
         runs == 0 || received > 0,
         "no change of metadata was watched"
     );
-    let some = !shape.split || runs < 10 || merges > 0;
-    assert!(some, "no range was ever merged");
+    let has_enough_merges = !shape.split || runs < 10 || merges > 0;
+    assert!(has_enough_merges, "no range was ever merged");
 }
 
 #[test]
@@ -262,7 +264,7 @@ fn a_seed_repeats_itself() {
             );
         }
         assert_eq!(one.hash, two.hash, "seed {seed}");
-        // Where leaders bounce, some proposals are held up on purpose.
+        // These two stresses delay some proposals on purpose, so fewer operations finish.
         let least = if matches!(shape.stress, Stress::Bounces | Stress::LossyNetwork) {
             20
         } else {
@@ -273,7 +275,7 @@ fn a_seed_repeats_itself() {
 }
 
 /// Asserts that an injected bug is detected within `seeds` seeds.
-fn is_found(shape: Shape, bug: Bug, seeds: u64) {
+fn assert_found(shape: Shape, bug: Bug, seeds: u64) {
     let found = (0..seeds).find_map(|seed| Some((seed, run_seed(shape, seed, bug).err()?)));
     let Some((seed, found)) = found else {
         panic!("the planted bug was not found");
@@ -285,48 +287,48 @@ fn is_found(shape: Shape, bug: Bug, seeds: u64) {
 
 #[test]
 fn syncs_that_are_skipped_are_found() {
-    is_found(THREE, Bug::SkipSyncs, 200);
+    assert_found(THREE, Bug::SkipSyncs, 200);
 }
 
 #[test]
 fn validation_that_is_skipped_is_found() {
-    is_found(THREE, Bug::Protocol(Fault::SkipValidation), 40);
+    assert_found(THREE, Bug::Protocol(Fault::SkipValidation), 40);
 }
 
 #[test]
 fn writes_that_a_watch_misses_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 60);
+    assert_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 60);
 }
 
 #[test]
 fn watches_that_do_not_wait_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 60);
+    assert_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 60);
 }
 
 #[test]
 fn unchecked_inserts_are_found() {
     // Only a leader change lets two transactions lock the same key.
-    is_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipsInsertCheck), 1_000);
+    assert_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipsInsertCheck), 1_000);
 }
 
 #[test]
 fn waits_that_are_skipped_are_found() {
-    is_found(ONE, Bug::Protocol(Fault::SkipWaits), 60);
+    assert_found(ONE, Bug::Protocol(Fault::SkipWaits), 60);
 }
 
 #[test]
 fn intents_that_are_not_seen_are_found() {
-    is_found(ONE_SPLIT, Bug::Protocol(Fault::SkipIntents), 60);
+    assert_found(ONE_SPLIT, Bug::Protocol(Fault::SkipIntents), 60);
 }
 
 #[test]
 fn timestamps_that_are_taken_too_early_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 60);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 60);
 }
 
 #[test]
 fn unreported_catalog_changes_are_found() {
-    is_found(
+    assert_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::UnreportedCatalogChange),
         60,
@@ -335,7 +337,7 @@ fn unreported_catalog_changes_are_found() {
 
 #[test]
 fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
-    is_found(
+    assert_found(
         THREE_BOUNCES,
         Bug::Protocol(Fault::ForgetCatalogChange),
         200,
@@ -344,7 +346,7 @@ fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
 
 #[test]
 fn unreplicated_catalog_changes_are_found() {
-    is_found(
+    assert_found(
         THREE_BOUNCES,
         Bug::Protocol(Fault::UnreplicatedCatalogChange),
         200,
@@ -353,47 +355,47 @@ fn unreplicated_catalog_changes_are_found() {
 
 #[test]
 fn skipped_range_bounds_checks_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipBounds), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipBounds), 200);
 }
 
 #[test]
 fn merges_without_a_freeze_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreeze), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreeze), 200);
 }
 
 #[test]
 fn early_merges_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipFreezeWait), 200);
 }
 
 #[test]
 fn entries_of_other_terms_are_found() {
-    is_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipTerms), 200);
+    assert_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipTerms), 200);
 }
 
 #[test]
 fn leases_that_are_too_long_are_found() {
-    is_found(THREE, Bug::LongLease, 1_000);
+    assert_found(THREE, Bug::LongLease, 1_000);
 }
 
 #[test]
 fn reused_replica_ids_are_found() {
-    is_found(FOUR_MOVES, Bug::ReuseReplicas, 1_000);
+    assert_found(FOUR_MOVES, Bug::ReuseReplicas, 1_000);
 }
 
 #[test]
 fn decisions_before_all_intents_are_there_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::DecidesEarly), 200);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::DecidesEarly), 200);
 }
 
 #[test]
 fn rollbacks_that_leave_no_record_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsRollbacks), 1_000);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::ForgetsRollbacks), 1_000);
 }
 
 #[test]
 fn intents_written_after_a_rollback_are_found() {
-    is_found(
+    assert_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::IntentAfterRollback),
         1_000,
@@ -402,7 +404,7 @@ fn intents_written_after_a_rollback_are_found() {
 
 #[test]
 fn unreplicated_rollbacks_are_found() {
-    is_found(
+    assert_found(
         THREE_SPLIT,
         Bug::Protocol(Fault::UnreplicatedRollback),
         1_000,
@@ -411,25 +413,25 @@ fn unreplicated_rollbacks_are_found() {
 
 #[test]
 fn commits_that_are_done_again_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::CommitsAgain), 1_000);
+    assert_found(THREE, Bug::Protocol(Fault::CommitsAgain), 1_000);
 }
 
 #[test]
 fn unvalidated_refreshes_are_found() {
-    is_found(THREE, Bug::Protocol(Fault::UnvalidatedRefresh), 200);
+    assert_found(THREE, Bug::Protocol(Fault::UnvalidatedRefresh), 200);
 }
 
 #[test]
 fn versions_that_are_collected_too_early_are_found() {
-    is_found(ONE, Bug::Protocol(Fault::CollectsEarly), 200);
+    assert_found(ONE, Bug::Protocol(Fault::CollectsEarly), 200);
 }
 
 #[test]
 fn reads_that_skip_a_committing_large_transaction_are_found() {
-    is_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 60);
+    assert_found(THREE_LARGE, Bug::Protocol(Fault::KeepsOpenMark), 60);
 }
 
 #[test]
 fn async_commit_recoveries_without_probes_are_found() {
-    is_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 1_000);
+    assert_found(THREE_SPLIT, Bug::Protocol(Fault::SkipsProbes), 1_000);
 }

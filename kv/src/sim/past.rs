@@ -1,4 +1,4 @@
-//! Tests of historical reads, including follower reads.
+//! Tests of historical reads, including follower reads, and of the garbage collection safe point.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -96,7 +96,8 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
         if let Some(fault) = fault {
             state.planted.plant(fault);
         }
-        // The next proposal waits for 308 ms, and has its timestamp by then.
+        // A proposal's delay is a hash of the counter modulo the maximum. These values delay the next one by
+        // 308 ms, after its commit has taken a timestamp.
         state.proposal_delay_ms.store(400, Ordering::Relaxed);
         state.delayed_proposals.store(4, Ordering::Relaxed);
         let follower = &dbs[(leader + 1) % 3];

@@ -1,8 +1,9 @@
 //! Foreign keys: clients of all nodes add child rows and remove parent rows, at all isolation levels, while
 //! leaders change and nodes fail. No snapshot may hold a child without its parent.
 //!
-//! Parents, children and the markers of removals lie in three ranges. The seed decides whether children are
-//! found by their span or leave markers. Half of the removals take no lock, as if its leader had lost it.
+//! Parents, children and the markers of removals lie in three ranges. The seed decides how a removal detects
+//! concurrent new children: by validating the span of the parent's children, or by markers that their inserts
+//! write. Half of the removals take no lock on the parent, as if a leader change had lost the lock.
 //!
 //! A *marker* is a tombstone that a transaction writes only so that the validation of others sees it.
 
@@ -25,7 +26,7 @@ const PARENT_TABLE: u32 = 2;
 const CHILD_TABLE: u32 = 6;
 const PARENTS: u8 = 4;
 const CLIENTS: u64 = 6;
-const WORK: Duration = Duration::from_secs(6);
+const WORK_TIME: Duration = Duration::from_secs(6);
 /// Timeout for a client operation.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of attempts at the final check of the healed cluster.
@@ -104,8 +105,8 @@ impl Referrer {
         self.counts
     }
 
-    /// Whether the parent exists. An orphan fails the run; this check precedes every insert of a
-    /// parent.
+    /// Whether the parent exists. An orphan fails the run. This check precedes every insert of a parent,
+    /// since the insert would hide the orphan.
     async fn audit(&self, txn: &Txn, parent: u8) -> Result<bool, Error> {
         let row = key(PARENT_TABLE, &[parent]);
         let exists = txn.unvalidated().get(&row).await?.is_some();
@@ -190,7 +191,7 @@ impl Referrer {
 
 async fn run(seed: u64, bug: Bug, total: &mut Counts) -> Result<(), String> {
     let (cluster, _) = start_cluster(THREE_BOUNCES, seed, bug).await?;
-    let until = Instant::now() + WORK;
+    let until = Instant::now() + WORK_TIME;
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| tokio::spawn(Referrer::new(&cluster, seed, client).work(until)))
         .collect();

@@ -1,4 +1,4 @@
-//! One run: faults while clients work, then healing, then checks.
+//! One run of the simulator: faults while clients work, then healing, then checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
@@ -130,9 +130,9 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     let change_metadata = tokio::spawn(change_metadata(cluster.clone(), seed, until));
     let mut quiescent_samples = 0;
     {
-        let watched = std::pin::pin!(sample(&cluster, &mut quiescent_samples));
+        let sampling = std::pin::pin!(sample(&cluster, &mut quiescent_samples));
         let faults = std::pin::pin!(faults(&cluster, seed, until));
-        futures::future::select(faults, watched).await;
+        futures::future::select(faults, sampling).await;
     }
     for client in clients {
         client
@@ -145,9 +145,9 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     heal(&cluster).await;
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
     let watched = watcher.final_check(deadline).await;
-    let last = final_reads(&cluster, &history, seed).await;
-    let agreed = if last.is_ok() {
-        agree(&cluster).await
+    let last_reads = final_reads(&cluster, &history, seed).await;
+    let agreed = if last_reads.is_ok() {
+        check_replicas_agree(&cluster).await
     } else {
         Ok(())
     };
@@ -156,7 +156,7 @@ async fn run(shape: Shape, seed: u64, bug: Bug) -> Result<Report, String> {
     }
     let records = history.records();
     check(&records)?;
-    last?;
+    last_reads?;
     let watched = watched?;
     agreed?;
     check_cluster(&cluster, true)?;
@@ -299,7 +299,7 @@ async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<
 }
 
 /// Waits until all voters of each range have applied the same entries, then compares their rows.
-async fn agree(cluster: &Cluster) -> Result<(), String> {
+async fn check_replicas_agree(cluster: &Cluster) -> Result<(), String> {
     let nodes: Vec<Db> = (0..cluster.nodes())
         .filter_map(|node| cluster.db(node))
         .collect();
@@ -308,7 +308,7 @@ async fn agree(cluster: &Cluster) -> Result<(), String> {
     }
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
     loop {
-        let missing = match agreed(&nodes) {
+        let missing = match caught_up_voters(&nodes) {
             Ok(members) => return compare(&members),
             Err(missing) => missing,
         };
@@ -364,7 +364,7 @@ fn dump(cluster: &Cluster) -> String {
 type Members = Vec<(Db, Span)>;
 
 /// The voters of all ranges if they have applied the same entries; otherwise the first mismatch.
-fn agreed(nodes: &[Db]) -> Result<Vec<Members>, String> {
+fn caught_up_voters(nodes: &[Db]) -> Result<Vec<Members>, String> {
     let mut found = Vec::new();
     let mut covered = BTreeMap::new();
     for leader in nodes {

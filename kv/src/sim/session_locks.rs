@@ -1,4 +1,4 @@
-//! Tests of session locks in a simulated cluster with crashes and partitions.
+//! Tests of session locks (named advisory locks) in a simulated cluster with crashes and partitions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,16 +14,18 @@ use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::locks::with_three_nodes;
 use crate::txn::SessionLock;
 
-const NAME: &[u8] = b"the only one";
+const LOCK_NAME: &[u8] = b"the only one";
 /// How long the clients work under faults, in simulated time.
 const CHURN: Duration = Duration::from_secs(90);
-/// Longer than a node lease.
+/// Longer than a node's liveness lease, after which others may take over its locks.
 const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// The clients that consider themselves holders of the lock.
 #[derive(Default)]
 struct Holders {
+    /// Each holder's node and its handle of the lock.
     all: Mutex<Vec<(usize, Arc<SessionLock>)>>,
+    /// The number of acquisitions so far.
     taken: AtomicUsize,
 }
 
@@ -54,7 +56,7 @@ impl Holders {
 
 /// Acquires the lock, holds it for a random time, and releases it.
 async fn use_lock(cluster: &Cluster, holders: &Holders, node: usize, db: &Db) -> Option<()> {
-    let lock = SessionLock::new(&db.node().gateway, NAME, 0).await.ok()?;
+    let lock = SessionLock::new(&db.node().gateway, LOCK_NAME, 0).await.ok()?;
     let wait = LockWait::Wait(Some(3_000));
     if !lock.take(true, wait).await.ok()? {
         return None;

@@ -1,5 +1,6 @@
-//! Checks metadata watches under concurrent writes: after every response, from any node, the
-//! watcher's copy must equal a scan at that revision.
+//! Checks watches of the cluster metadata: one client changes settings and split keys, and another keeps a
+//! copy through a watch. After every response, from any node, the copy must equal a scan at the response's
+//! *revision*, the timestamp up to which it reports changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,12 +22,12 @@ use crate::txn::{ScanOptions, TxnOptions};
 const TIMEOUT: Duration = Duration::from_millis(4_000);
 /// The number of distinct settings, and of split keys, that the writer changes.
 const DISTINCT_KEYS: u32 = 4;
-/// A user table that some of those transactions also write.
+/// A user table that some metadata transactions also write, so that they span several ranges.
 const TABLE: u32 = 5;
 /// One in this many requests resumes from an earlier revision.
 const REWIND_EVERY: u32 = 8;
 
-/// Rows of metadata.
+/// Values of metadata, by topic and by key without the topic's one-byte prefix.
 type Rows = BTreeMap<(Topic, Bytes), Bytes>;
 
 /// A client that maintains a copy of the metadata through a watch.
@@ -131,6 +132,7 @@ impl Watcher {
         true
     }
 
+    /// Applies a response to the copy; fails if its changes are out of order or contradict the copy.
     fn take(&mut self, watched: WatchResponse) -> Result<(), String> {
         if watched.kind != WatchedKind::Changes {
             self.rows.clear();

@@ -1,4 +1,4 @@
-//! Empties fjall's block cache, which has no call for that.
+//! Empties the block cache of the storage engine, fjall, which has no call for that.
 //!
 //! The cache takes a block's weight from its header. Filler blocks with a weight and no data evict
 //! the real blocks, and are then replaced by zero-weight ones. They belong to no tree, so no read
@@ -9,14 +9,15 @@ use lsm_tree::{Cache, Checksum, GlobalTableId, Slice};
 
 /// The number of fillers that fill the cache. Each must fit in a shard, of which there are up to 256.
 const FILLERS_PER_CACHE: u64 = 2_048;
-/// A hot block survives two sweeps of the CLOCK hand, and fillers spread unevenly over the shards.
-const TURNS: u64 = 6;
+/// How many times the cache's capacity is inserted as fillers. Once is too few: a hot block survives two
+/// sweeps of the CLOCK hand, and fillers spread unevenly over the shards.
+const FILL_ROUNDS: u64 = 6;
 
 /// Evicts all blocks that are not read concurrently.
 pub(super) fn clear(cache: &Cache) {
     let table = GlobalTableId::from((u64::MAX, u64::MAX));
     let weight = u32::try_from(cache.capacity() / FILLERS_PER_CACHE).unwrap_or(u32::MAX);
-    let offsets = (0..FILLERS_PER_CACHE * TURNS).map(BlockOffset);
+    let offsets = (0..FILLERS_PER_CACHE * FILL_ROUNDS).map(BlockOffset);
     for offset in offsets.clone() {
         cache.insert_block(table, offset, filler(weight));
         // Only a block that is read again evicts hot ones.

@@ -1,9 +1,9 @@
 //! [`DiskBudget`]: admission control for commits by free disk space.
 //!
-//! Running out of space in mid-write poisons the engine. So commits are rejected *before* they are
-//! proposed, while a reserve remains for mandatory writes: flushes and compactions of accepted
-//! data, Raft log segments, and the small entries that reads depend on (timestamp windows, new
-//! leaders).
+//! After running out of space in mid-write, the engine fails all writes: it is *poisoned*. So commits are
+//! rejected *before* they are proposed, while a reserve remains for mandatory writes: flushes and compactions
+//! of accepted data, Raft log segments, and the small log entries that reads depend on (the timestamp
+//! oracle's upper bound, a new leader's first entry).
 //!
 //! ```text
 //! the file system   | others | data ... | free: floor .............. | ballast |
@@ -27,16 +27,16 @@ use crate::error::Error;
 /// table, and as an older version once it is replaced.
 pub const COMMIT_AMPLIFICATION: u64 = 4;
 
-/// The default reserve, unless the share of the file system is larger.
+/// The lower bound of the default reserve, before [`RESERVE_CAP_DIVISOR`] applies.
 const RESERVE_BYTES_MIN: u64 = 256 << 20;
-/// The default reserve is `1 / RESERVE_PART` of the file system.
-const RESERVE_PART: u64 = 100;
-/// The reserve is at most `1 / RESERVE_PART_MAX` of the file system.
-const RESERVE_PART_MAX: u64 = 4;
+/// The default reserve is `1 / RESERVE_DIVISOR` of the file system.
+const RESERVE_DIVISOR: u64 = 100;
+/// The reserve is at most `1 / RESERVE_CAP_DIVISOR` of the file system.
+const RESERVE_CAP_DIVISOR: u64 = 4;
 /// The maximum ballast: enough for a few concurrent flushes and log segments.
 const BALLAST_BYTES_MAX: u64 = 256 << 20;
-/// Writes resume when free space exceeds the floor by `1 / REOPEN_PART` of the reserve.
-const REOPEN_PART: u64 = 16;
+/// Writes resume when free space exceeds the floor by `1 / REOPEN_DIVISOR` of the reserve.
+const REOPEN_DIVISOR: u64 = 16;
 /// After a rejection, space is short until the commit fits with `1 / RECOVERY_MARGIN_DIVISOR` of the reserve to
 /// spare.
 const RECOVERY_MARGIN_DIVISOR: u64 = 4;
@@ -52,8 +52,8 @@ const DECAY_DIVISOR: u64 = 256;
 const EXHAUSTED_BYTES: u64 = 1 << 20;
 /// A process that has filled the disk is assumed to keep writing for this many samples.
 const CONTESTED_SAMPLES: u64 = 100;
-/// Consecutive samples after which the reserve counts as exhausted: a flush or compaction is
-/// counted twice until its input is freed.
+/// The reserve counts as exhausted after this many samples have found it used up. One is not enough: until
+/// its input is freed, a flush or compaction counts both as used space and as headroom.
 const USED_UP_SAMPLES: u64 = 30;
 
 /// A kind of commit that is admitted on a full disk, because it leads to free space.
@@ -78,8 +78,8 @@ impl Reserve {
     /// The reserve on a file system of `volume_bytes`, of the size that was asked for or the
     /// default: the larger of 256 MiB and 1 % of the file system, and never more than a quarter.
     pub fn new(volume_bytes: u64, wanted: Option<u64>) -> Self {
-        let usual = RESERVE_BYTES_MIN.max(volume_bytes / RESERVE_PART);
-        let bytes = wanted.unwrap_or(usual).min(volume_bytes / RESERVE_PART_MAX);
+        let usual = RESERVE_BYTES_MIN.max(volume_bytes / RESERVE_DIVISOR);
+        let bytes = wanted.unwrap_or(usual).min(volume_bytes / RESERVE_CAP_DIVISOR);
         let ballast = (bytes / 2).min(BALLAST_BYTES_MAX);
         Self { bytes, ballast }
     }
@@ -94,7 +94,7 @@ pub struct Sample {
     pub ballast: u64,
     /// Bytes that the engine may still need for flushes and compactions.
     pub headroom: u64,
-    /// The engine is writing tables.
+    /// A flush or compaction is running.
     pub busy: bool,
     /// A job that frees space is running, or is waiting for space.
     pub reclaims: bool,
@@ -126,7 +126,8 @@ pub struct DiskStats {
     pub refuses: bool,
     /// Commits are rejected, or a rejected one does not fit with a margin yet.
     pub is_low_on_space: bool,
-    /// The reserve is used up too.
+    /// The reserve is used up too, or space is short because another process has filled the disk. Ranges then
+    /// continue without this node's replicas if the others are a majority, instead of refusing writes.
     pub is_exhausted: bool,
 }
 
@@ -147,12 +148,13 @@ pub struct DiskBudget {
     admitted: AtomicU64,
     /// Admission is closed: [`Self::admit`] rejects every commit.
     closed: AtomicBool,
-    /// Another process has filled the disk, and space has been low since. What the node frees itself
-    /// does not end that: its ranges would then refuse writes for its sake.
+    /// Another process has filled the disk, and [`Self::is_low`] has held since. The flag outlasts the little
+    /// space that the node frees itself: otherwise the node would next count as full but not exhausted
+    /// ([`DiskStats::is_exhausted`]), and the ranges with a replica here would refuse writes.
     overrun: AtomicBool,
     /// Remaining samples for which that process is assumed to keep writing.
     contested_for: AtomicU64,
-    /// Samples in a row that have found the reserve used up.
+    /// Samples in a row that have found the reserve used up, not counting those with a busy engine.
     used_up_for: AtomicU64,
     /// Bytes above the floor that a rejected commit needs; reset to 0 once they are free.
     wanted: AtomicU64,
@@ -238,8 +240,8 @@ impl DiskBudget {
         let cost = bytes.saturating_mul(COMMIT_AMPLIFICATION);
         match purpose {
             ReserveUse::Metadata => self.metadata.draw(cost),
-            ReserveUse::Deletes(rows) => {
-                let history = rows.saturating_mul(DELETE_AMPLIFICATION);
+            ReserveUse::Deletes(row_bytes) => {
+                let history = row_bytes.saturating_mul(DELETE_AMPLIFICATION);
                 self.deletes.draw(cost.saturating_add(history))
             }
         }
@@ -283,7 +285,7 @@ impl DiskBudget {
         let headroom = sample.headroom.min(floor);
         self.headroom.store(headroom, Ordering::Relaxed);
         self.ballast.store(sample.ballast, Ordering::Relaxed);
-        let reopens_at = floor.saturating_add(self.reserve.bytes / REOPEN_PART);
+        let reopens_at = floor.saturating_add(self.reserve.bytes / REOPEN_DIVISOR);
         let closed = if self.closed.load(Ordering::Relaxed) {
             sample.starved || sample.free <= reopens_at
         } else {
@@ -377,13 +379,14 @@ impl DiskBudget {
         self.contested_for.load(Ordering::Relaxed) > 0
     }
 
+    /// The free space that background writes require.
     fn needed_bytes(&self) -> u64 {
         self.headroom
             .load(Ordering::Relaxed)
             .max(self.soft_reserve() / 2)
     }
 
-    /// Bytes that a rewrite of tables may take.
+    /// Bytes that a compaction to reclaim space may write.
     pub fn spare_bytes(&self) -> u64 {
         let free = self.free.load(Ordering::Relaxed);
         free.saturating_sub(self.soft_reserve() / 2)

@@ -21,7 +21,7 @@ pub enum Space {
 /// Changes that are written atomically.
 #[derive(Clone, Debug, Default)]
 pub struct WriteBatch {
-    /// In order; of two changes of one key the later wins.
+    /// In order; of two changes of one key the later wins. A value of `None` removes the key.
     pub(crate) changes: Vec<(Space, Bytes, Option<Bytes>)>,
 }
 
@@ -65,7 +65,8 @@ impl WriteBatch {
 /// Truncates the scan bounds `start` (inclusive) and `end` (exclusive) to the engine's maximum key
 /// length, so that they still select the same stored keys.
 pub(super) fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
-    // No stored key is longer than a truncated bound.
+    // No stored key is longer than `cut`, so none lies between `cut` and the full bound. `cut` itself sorts
+    // before the full bound: it is outside the span at the start, and inside at the end.
     let start = match start.get(..ENGINE_KEY_BYTES_MAX) {
         Some(cut) if cut.len() < start.len() => Bound::Excluded(cut),
         _ => Bound::Included(start),

@@ -1,8 +1,9 @@
-//! Estimates the size of a span of a fjall keyspace without reading its rows.
+//! Estimates the size of a span of a fjall keyspace without reading rows from the disk.
 //!
-//! fjall has no such call. The top-level index of a file has an entry for each block, or for each partition
-//! of blocks, so the share of its entries within the span is the span's share of the file. Sealed memtables
-//! are not accessible, and are missing for the moment of their flush.
+//! fjall, the storage engine, has no such call. The top-level index of a file has an entry for each block, or
+//! for each partition of blocks, so the share of its entries within the span is the span's share of the file.
+//! The active memtable is counted exactly. Sealed memtables are not accessible, so the estimate lacks their
+//! rows until they are flushed.
 
 use fjall::{AbstractTree, Keyspace};
 use lsm_tree::table::{Block, IndexBlock};
