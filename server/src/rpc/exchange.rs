@@ -35,12 +35,13 @@ pub(super) enum Rejected {
     Full,
     /// The stream has ended, and the reason is not known yet.
     Ended,
-    /// The stream has ended, or is unlikely to come up.
+    /// The stream has ended, or a reconnect is overdue ([`Exchange::suspect`]); holds the reason.
     Down(Arc<str>),
 }
 
 /// One stream of the gRPC method `Exchange`, from before it is opened until it has ended.
 pub(super) struct Exchange {
+    /// The send queue: encoded requests, tagged with their request ids.
     outbox: Arc<Outbox<u64>>,
     pending: Mutex<PendingCalls>,
     ended: Notify,
@@ -49,6 +50,7 @@ pub(super) struct Exchange {
 
 #[derive(Default)]
 struct PendingCalls {
+    /// By request id.
     calls: HashMap<u64, Call>,
     /// Why new calls are rejected, if they are.
     down: Option<Arc<str>>,
@@ -106,7 +108,7 @@ impl Exchange {
     pub(super) fn frames(self: &Arc<Self>) -> impl Stream<Item = Frame> + Send + use<> {
         let exchange = Arc::clone(self);
         Batches(Arc::clone(&self.outbox)).filter_map(move |batch| {
-            // Only a server-side outbox ends with a status.
+            // A batch is never an error here: `end` gives the outbox no status to report.
             let frame = batch.ok().and_then(|batch| exchange.take_frame(batch));
             future::ready(frame)
         })
@@ -146,7 +148,7 @@ impl Exchange {
         Ok(())
     }
 
-    /// The other side has accepted the stream.
+    /// Starts sending and accepts calls again. Called when the peer has accepted the stream.
     pub(super) fn open(&self) {
         let mut pending = self.pending.lock();
         if !pending.ended {

@@ -62,7 +62,7 @@ impl Identity {
         }
     }
 
-    /// The node has joined. Streams that are open stay open.
+    /// Sets the ids when the node has joined. Streams that are open stay open.
     pub(crate) fn set(&self, cluster: u64, node: NodeId) {
         self.node.store(node.0, Ordering::Release);
         self.cluster.store(cluster, Ordering::Release);
@@ -90,9 +90,10 @@ pub(super) struct Hello {
     pub(super) from: NodeId,
     /// The intended recipient, 0 if only the address is known.
     pub(super) to: NodeId,
-    /// The stream's message class.
+    /// The traffic class that the stream carries: control, log, data or bulk.
     pub(super) class: Class,
-    /// Its RPC address, which may have changed; empty if it does not listen.
+    /// The caller's current RPC address, by which the recipient learns of a change of address; empty if the
+    /// caller does not listen.
     pub(super) rpc: String,
 }
 
@@ -185,7 +186,7 @@ impl Hello {
 ///
 /// # Errors
 /// A status that describes why the caller is rejected.
-pub(super) fn check_proof(
+pub(super) fn authorize(
     hello: &Hello,
     proof: PeerAuthentication,
     local: &Identity,

@@ -1,5 +1,5 @@
-//! The connection to one node for one message class: at most one stream ([`Exchange`]) at a time, opened on
-//! demand and reopened with backoff after a failure.
+//! The connection to one node for one message class (control, log, data or bulk traffic): at most one stream
+//! ([`Exchange`]) at a time, opened on demand and reopened with backoff after a failure.
 //!
 //! ```text
 //! Idle --call--> Live --broken--> Down --call after the backoff--> Live
@@ -81,7 +81,8 @@ pub(super) struct LinkContext {
     pub(super) identity: Arc<Identity>,
     /// The idle timeout of a stream.
     pub(super) idle_after: Duration,
-    /// The runtime for connection tasks, even those opened from a session thread; `None`: the caller's.
+    /// The runtime on which connection tasks are spawned, whichever thread makes the first call; `None`: the
+    /// calling task's runtime.
     pub(super) runtime: Option<Handle>,
 }
 
@@ -99,7 +100,8 @@ pub(super) struct Link {
 struct State {
     stage: Stage,
     last_used: Instant,
-    /// Relaying through other nodes is suspended until then, after a failed attempt.
+    /// While the link is down, requests are relayed through a third node, but not before this time. Set when
+    /// a relay could not reach the target either.
     relaying_suspended_until: Instant,
     /// Why the last attempt to open a stream failed, if the cause is permanent.
     permanent_failure: Option<PermanentFailure>,
@@ -113,7 +115,7 @@ enum Stage {
 
 /// How an exchange has ended.
 enum End {
-    /// It was not used.
+    /// It had no calls for the idle timeout.
     Idle,
     /// It broke.
     Broken(String),
@@ -336,7 +338,8 @@ impl Link {
     }
 }
 
-/// The message of a status. The peer's are complete; transport errors need their source chain.
+/// Describes a status: the peer's rejection by its message, a transport error by its source chain, which
+/// holds the cause.
 fn explain(status: &Status) -> String {
     match (status.code(), status.source()) {
         (
@@ -363,7 +366,8 @@ pub(super) fn error_chain(error: &dyn Error) -> String {
         }
         source = error.source();
     }
-    // rustls explains the end of a killed node's connection to its own developers. h2 passes on only the text.
+    // When the peer is killed, rustls reports the missing close_notify in a text meant for programmers. It is
+    // recognized by that text, since h2 does not pass on the error's type.
     match text.contains("without sending TLS close_notify") {
         true => "the connection was closed".to_owned(),
         false => text,

@@ -52,7 +52,7 @@ pub(super) enum RpcRequest {
 pub(crate) enum Operation {
     /// Resolves key spans to readable bounds and table names.
     NameSpans(Vec<Span>),
-    /// Runs ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
+    /// Runs this SQL text: ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
     SplitOrUnsplit(String),
     /// The node's local diagnosis, which needs no SQL layer.
     Diagnose,
@@ -84,7 +84,7 @@ pub(super) enum Answer {
     Operate(Result<OperationResult, String>),
     /// To [`RpcRequest::Relay`]: the final recipient's response.
     Relayed(Box<Answer>),
-    /// To [`RpcRequest::Relay`]: the other node was not reached.
+    /// To [`RpcRequest::Relay`]: the request was not sent to the final recipient.
     NotRelayed,
 }
 
@@ -148,11 +148,11 @@ impl RpcRequest {
 impl Answer {
     /// Encodes the response to the request `id`.
     pub(super) fn encode(&self, id: u64) -> Result<Bytes, EncodeError> {
-        let page = match self {
-            Self::Sql(Ok(page)) => page.len(),
+        let payload_bytes = match self {
+            Self::Sql(Ok(payload)) => payload.len(),
             _ => 0,
         };
-        encode(id, self, SMALL_BYTES + page)
+        encode(id, self, SMALL_BYTES + payload_bytes)
     }
 }
 

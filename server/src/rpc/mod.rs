@@ -5,10 +5,11 @@
 //! Node  ----Call---->         <------------------------answers===============         <--
 //! ```
 //!
-//! [`Network`] is the client and [`serve`] the server. Each pair of node and message class has its own
-//! connection with one long-lived stream, opened on demand, so a snapshot never delays a heartbeat. Queued
-//! messages are batched into frames without a timer. Responses are matched to requests by id; there is no
-//! ordering guarantee.
+//! [`Network`] is the client, used by Raft groups and the key-value node, and [`serve`] the server. Each pair
+//! of node and message class (control, log, data, bulk) has its own connection (a link) with one long-lived
+//! stream (an exchange), opened on demand, so a snapshot never delays a heartbeat. Queued messages are
+//! batched into frames without a timer. Responses are matched to requests by id; there is no ordering
+//! guarantee. While a link is down, requests are relayed through a third node.
 //!
 //! The path of a call: `network` picks the link and encodes, `link` finds or opens the exchange, `exchange`
 //! registers the pending call, `outbox` queues it until the stream takes a frame. On the other side `server`
@@ -20,7 +21,7 @@
 //! `socket` makes the connections, with mutual TLS unless nodes run with `--insecure`; `handshake` authorizes
 //! the caller.
 //!
-//! [`watch`] is a separate service for external tools.
+//! [`watch`] is a separate service, which streams changes of the cluster's metadata to external tools.
 //!
 //! This module does not interpret messages, beyond their class and whether they need a certificate.
 

@@ -1,4 +1,7 @@
-//! [`Network`]: the RPC client of a node.
+//! [`Network`]: the RPC client of a node, and the transport of its Raft, key-value and SQL layers.
+//!
+//! It keeps one link (a connection that reopens on demand) per peer and traffic class. While a link is down,
+//! requests are relayed through a third node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -153,8 +156,8 @@ impl Inner {
             .unwrap_or_default()
     }
 
-    /// The link to a node. The map never shrinks: an idle link is a few words, and there is one for
-    /// each node that was ever called.
+    /// The link to a target, created on first use. Links are never removed: an idle one is small, and there
+    /// is only one per target and class.
     fn link(&self, target: Target, class: Class) -> Arc<Link> {
         let key = (target, class);
         if let Some(link) = self.links.read().get(&key) {
@@ -191,7 +194,8 @@ impl Inner {
         }
     }
 
-    /// Relays a request through another node; `None` if it could not be delivered.
+    /// Relays a request through another node; `None` if it was certainly not delivered. `link` is the direct
+    /// link to `to`, which is down.
     async fn send_via_relay(
         &self,
         to: NodeId,

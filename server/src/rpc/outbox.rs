@@ -23,7 +23,8 @@ pub(super) const QUEUE_MESSAGES_MAX: usize = 32_768;
 /// Maximum queued bytes per stream; an empty queue accepts a longer message.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
 
-/// A message with a tag chosen by its sender.
+/// An encoded message with a local value that is not sent: the request id on the client, the permits that
+/// count the request as in flight on the server.
 pub(super) type Tagged<T> = (T, Bytes);
 
 /// Why a message cannot be queued.
@@ -116,7 +117,7 @@ impl<T> Outbox<T> {
         .await;
     }
 
-    /// The other side has accepted the stream.
+    /// Starts sending. Called when the other side has accepted the stream.
     pub(super) fn open(&self) {
         let mut state = self.state.lock();
         state.open = true;

@@ -1,6 +1,7 @@
 //! Permanent connection failures, which a retry cannot fix.
 //!
 //! A rejection carries its [`PermanentFailure`] in the status metadata, alongside the readable message.
+//! [`wrong_address`] probes an address to detect that it is a SQL or HTTP port instead of an RPC port.
 
 use std::io;
 use std::time::Duration;
@@ -22,9 +23,9 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// A permanent reason why the peer rejects this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PermanentFailure {
-    /// It belongs to another cluster.
+    /// The peer belongs to another cluster.
     Foreign,
-    /// It speaks another protocol, or only one of the two runs with `--insecure`.
+    /// The peer speaks another protocol version, or only one of the two runs with `--insecure`.
     Mismatch,
     /// This node has left the cluster.
     Removed,
@@ -58,7 +59,7 @@ impl PermanentFailure {
 /// A failure to open a stream.
 #[derive(Debug)]
 pub(super) struct NotConnected {
-    /// A message with the peer as its subject.
+    /// A message to follow the name of the peer, such as "it does not answer".
     pub(super) reason: String,
     /// `None` where another attempt may succeed.
     pub(super) permanent_failure: Option<PermanentFailure>,
@@ -103,7 +104,8 @@ impl From<&str> for NotConnected {
     }
 }
 
-/// Why an address at which no node answers cannot be a `--listen-rpc`; `None` if it may be one.
+/// Explains why `address`, at which no node answers, cannot be a node's RPC address (`--listen-rpc`); `None`
+/// if it may be one.
 pub(crate) async fn wrong_address(address: &str) -> Option<&'static str> {
     let port = address.rsplit_once(':').map(|(_, port)| port.parse());
     if !matches!(port, Some(Ok(1_u16..))) || address.contains('/') {

@@ -44,6 +44,8 @@ fn stranger(authority: &Authority) -> Credentials {
     Credentials::Joining(Arc::new(Pin::new(token).unwrap()))
 }
 
+/// The stream handshake of a caller that claims to be `from`. Node id 0 means "not joined yet" for the caller
+/// and "any node" for the recipient.
 fn hello(from: NodeId) -> Hello {
     Hello::new(
         &identity(Credentials::Insecure, from),
@@ -52,7 +54,7 @@ fn hello(from: NodeId) -> Hello {
     )
 }
 
-fn rpc_request(call: Call) -> Vec<Bytes> {
+fn encoded_request(call: Call) -> Vec<Bytes> {
     vec![RpcRequest::Call(call).encode(1).unwrap()]
 }
 
@@ -82,7 +84,7 @@ async fn a_caller_without_a_certificate_may_only_join() {
         "the caller says that it is n1, and shows no certificate"
     );
 
-    let frames = rpc_request(Call::Now { count: 1 });
+    let frames = encoded_request(Call::Now { count: 1 });
     let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), frames)
         .await
         .unwrap();
@@ -101,7 +103,7 @@ async fn a_caller_without_a_certificate_may_only_join() {
         &peer.address,
         &stranger,
         hello(NodeId(0)),
-        rpc_request(call(20)),
+        encoded_request(call(20)),
     )
     .await
     .unwrap();
@@ -109,7 +111,7 @@ async fn a_caller_without_a_certificate_may_only_join() {
     let answer = message::decode::<Answer>(&mut answer).unwrap();
     // The request reaches the test handler, which rejects all joins.
     assert!(matches!(answer, Some((1, Answer::Call(Err(_))))));
-    let long = rpc_request(call(100_000));
+    let long = encoded_request(call(100_000));
     let mut answers = raw_with(&peer.address, &stranger, hello(NodeId(0)), long)
         .await
         .unwrap();

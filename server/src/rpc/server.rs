@@ -1,4 +1,5 @@
-//! The RPC server: accepts streams of requests and runs the [`Handler`] for each in its own task.
+//! The RPC server: authorizes streams of requests and runs the [`Handler`] for each request in its own task.
+//! It also relays requests to other nodes, and passes metadata watches to [`super::watch`].
 //!
 //! In-flight requests per stream are limited in number and bytes. A request counts until its response is
 //! handed to the stream, which applies backpressure to a peer that does not read. Invariant: every request
@@ -114,8 +115,8 @@ pub(crate) async fn serve(
     }
 }
 
+/// Waits until the flag is true or its sender is dropped.
 pub(super) async fn wait_for(mut shutdown: watch::Receiver<bool>) {
-    // A dropped sender also means shutdown.
     let _ = shutdown.wait_for(|down| *down).await;
 }
 
@@ -167,7 +168,7 @@ impl NodeService {
         let hello = Hello::read(metadata)?;
         // Authenticate first: later errors reveal this node's identity.
         let proof = caller.map_or(PeerAuthentication::Plain, |caller| caller.proof);
-        let access_level = handshake::check_proof(&hello, proof, identity, view_cache)?;
+        let access_level = handshake::authorize(&hello, proof, identity, view_cache)?;
         hello.check(identity)?;
         Ok((hello, access_level))
     }
@@ -196,7 +197,7 @@ impl NodeService {
         }
         let outbox = Outbox::new(true);
         let answers = Batches(Arc::clone(&outbox)).map(|batch| {
-            // Dropping the tags releases the in-flight permits.
+            // Each response is queued with its `InFlight` permits; dropping them here releases them.
             let messages = batch?.into_iter().map(|(_, message)| message);
             Ok(Frame(messages.collect()))
         });
@@ -263,7 +264,8 @@ impl AcceptedStream {
         }
     }
 
-    /// Reads and dispatches requests until the stream ends.
+    /// Reads and dispatches requests until the stream ends. Returns the error for the caller, or `None` if
+    /// the caller has closed the stream.
     async fn listen(&self, requests: &mut FrameReader) -> Option<Status> {
         loop {
             let mut frame = match requests.next().await {

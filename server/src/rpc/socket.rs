@@ -54,13 +54,14 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 const ACCEPTED_MAX: usize = 64;
 /// The retry delay after an `accept` error.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Streams of a connection. One is used; one more may be opened before the first has ended.
+/// Maximum concurrent HTTP/2 streams per connection. A client uses one; the rest is headroom for streams that
+/// open before their predecessor has ended.
 const STREAMS_MAX: u32 = 4;
 
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// An insecure node's response to TLS: a fatal alert, `insufficient_security` (RFC 8446, 6.2).
-const NO_TLS_HERE: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 71];
+const NO_TLS_ALERT: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 71];
 
 /// Connects to the node `to` at `address` (`host:port`); id 0 accepts any node. The error message does not
 /// name the peer.
@@ -95,7 +96,8 @@ async fn dial(
 ) -> Result<Socket, NotConnected> {
     let tls = match credentials {
         Credentials::Insecure => None,
-        // The server is verified by the CA fingerprint; the name is ignored.
+        // A joining node verifies the server by the CA fingerprint in its join token. The name is ignored, so
+        // the cluster id is a placeholder.
         Credentials::Joining(pin) => Some((
             pin.client(),
             NodeName {
@@ -138,7 +140,7 @@ fn set_options(socket: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// A connector that yields one established socket. The link handles reconnects.
+/// A connector that yields one established socket. To reconnect, call [`connect`] again.
 struct SingleUseConnector(Option<Socket>);
 
 impl Service<http::Uri> for SingleUseConnector {
@@ -241,7 +243,7 @@ async fn receive(mut socket: TcpStream, identity: &Identity) -> Result<Option<So
         }
         None if speaks_tls => {
             // Best effort.
-            let _ = socket.write_all(&NO_TLS_HERE).await;
+            let _ = socket.write_all(&NO_TLS_ALERT).await;
             Err("it speaks TLS, and this node was started with --insecure".into())
         }
         // A secure node rejects a plaintext caller later, in the stream handshake, with a readable error.

@@ -1,4 +1,6 @@
-//! RPC over loopback sockets: delivery, rejections, and how soon a caller detects an unresponsive peer.
+//! RPC over loopback sockets: delivery, rejections, and how soon a caller detects an unresponsive peer. Also
+//! has unit tests of pending calls, the send queue and the message encoding, and the helpers of the TLS
+//! tests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,7 +82,7 @@ impl Handler for Echo {
         .boxed()
     }
 
-    /// Three pages of one change each, then nothing for ever.
+    /// Revisions 1 to 3 are one page each, with one change per topic. A request for later ones never returns.
     fn watch(
         &self,
         topics: Vec<Topic>,
@@ -190,6 +192,7 @@ impl TestNode {
         }
     }
 
+    /// Shuts down gracefully and returns the address, for a restart.
     async fn stop(mut self) -> String {
         self.shutdown.send(true).unwrap();
         (&mut self.ended).await.unwrap();
@@ -262,6 +265,7 @@ pub(super) async fn now(network: &Network) -> Result<CallAnswer, PeerError> {
         .await
 }
 
+/// The reason of an `Unreachable` error; panics on any other error.
 pub(super) fn reason(error: PeerError) -> String {
     match error {
         PeerError::Unreachable { reason } => reason,
@@ -269,7 +273,7 @@ pub(super) fn reason(error: PeerError) -> String {
     }
 }
 
-/// Retries until a request succeeds.
+/// Repeats [`now`] until it succeeds.
 pub(super) async fn retry_now(network: &Network) {
     let retries = async {
         while now(network).await.is_err() {
@@ -431,26 +435,27 @@ async fn assert_lost(waiting: BoxFuture<'static, Result<CallAnswer, PeerError>>)
     assert!(matches!(answer, Err(PeerError::Lost)), "{answer:?}");
 }
 
-/// Opens a stream as another program might.
+/// Opens a stream with tonic's own client instead of a [`Network`], and sends `messages` unchecked as one
+/// frame.
 async fn raw(
     address: &str,
     hello: Hello,
-    frames: Vec<Bytes>,
+    messages: Vec<Bytes>,
 ) -> Result<tonic::Streaming<Bytes>, Status> {
-    raw_with(address, &Credentials::Insecure, hello, frames).await
+    raw_with(address, &Credentials::Insecure, hello, messages).await
 }
 
-/// [`raw`] by TLS.
+/// [`raw`] with the given credentials.
 pub(super) async fn raw_with(
     address: &str,
     credentials: &Credentials,
     hello: Hello,
-    frames: Vec<Bytes>,
+    messages: Vec<Bytes>,
 ) -> Result<tonic::Streaming<Bytes>, Status> {
     let channel = socket::connect(address, NodeId(0), credentials)
         .await
         .unwrap();
-    let frames = stream::iter([Frame(frames)]).chain(stream::pending());
+    let frames = stream::iter([Frame(messages)]).chain(stream::pending());
     let mut request = Request::new(frames);
     hello.write(request.metadata_mut());
     let mut client = Grpc::new(channel);
@@ -706,6 +711,7 @@ async fn garbage_affects_no_other_connection() {
         );
     }
     now(&network).await.unwrap();
+    // Index 2 is `Class::Data`.
     assert_eq!(network.stats()[2].failures, 0);
 }
 
@@ -796,6 +802,7 @@ async fn unused_connections_are_closed() {
         };
         tokio::time::timeout(LONG, closed).await.unwrap();
     }
+    // Index 2 is `Class::Data`.
     assert_eq!(network.stats()[2].failures, 0);
 }
 

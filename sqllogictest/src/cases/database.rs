@@ -1,4 +1,4 @@
-//! The `sqllogictest` crate's view of a session.
+//! Adapts a client session to the `sqllogictest` crate, and formats column types and rows as `.slt` files do.
 
 use sqllogictest::{ColumnType, DB, DBOutput};
 
@@ -23,7 +23,9 @@ impl Letter {
     /// The letter of a column by its type oid.
     pub(super) fn of(column: &Column) -> Self {
         match column.type_oid {
+            // int8, int2, int4, oid
             20 | 21 | 23 | 26 => Self('I'),
+            // float4, float8, numeric
             700 | 701 | 1700 => Self('R'),
             _ => Self('T'),
         }
@@ -46,9 +48,10 @@ impl Session {
         })
     }
 
-    /// Runs a statement; the last outcome counts when there are several.
+    /// Runs `sql` and returns the result of its last statement.
     pub(super) fn last_outcome(&mut self, sql: &str) -> Result<Outcome, WireError> {
-        // Waiting for a lost session again and again would turn one hang into a hundred.
+        // After a timeout or a disconnect, fail at once: otherwise each remaining record of the file could
+        // wait for the full timeout.
         if self.client.is_dead() {
             return Err(WireError::Closed);
         }

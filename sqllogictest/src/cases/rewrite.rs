@@ -1,8 +1,8 @@
 //! Records a server's results as the expectations of a case file.
 //!
-//! Run it against PostgreSQL only and read the difference. Every record becomes `statement ok`,
-//! `statement error (SQLSTATE)` or `query` with the received rows; comments, conditions,
-//! connections and sort modes stay. Records that do not apply to the engine stay as they are.
+//! Run it only against PostgreSQL, the reference, and review the diff of the file. Every record becomes
+//! `statement ok`, `statement error (SQLSTATE)` or `query` with the received rows; comments, conditions,
+//! connections and `rowsort` stay. Records that `skipif` or `onlyif` exclude for the server stay as they are.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub enum RewriteFailure {
     /// A session was lost.
     #[error("{0}")]
     Wire(#[from] WireError),
-    /// No empty database.
+    /// The server could not provide an empty database.
     #[error(transparent)]
     Target(#[from] crate::target::TargetFailure),
 }

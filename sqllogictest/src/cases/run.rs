@@ -1,4 +1,5 @@
-//! Runs case files and tallies their records. A failed record does not stop its file.
+//! Runs the project's own `.slt` files and tallies their records (statements and queries). A failed record
+//! does not stop its file.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -62,7 +63,7 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
             break;
         }
         let Some((line, sql)) = counted(&record, engine.label()) else {
-            // Comments and conditions; nothing that can fail.
+            // Comments, directives and records for another engine are not tallied.
             let _ = runner.run(record);
             continue;
         };
@@ -86,7 +87,8 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
     }
 }
 
-/// Line and text of a record that is executed under this label.
+/// The line number and SQL of a record that counts in the tally: a statement or query that `skipif` and
+/// `onlyif` admit for the engine named `label`.
 fn counted<T: ColumnType>(record: &Record<T>, label: &str) -> Option<(u32, String)> {
     let (loc, conditions, sql) = match record {
         Record::Statement {

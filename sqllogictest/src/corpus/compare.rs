@@ -13,7 +13,8 @@ pub(super) struct Mismatch {
     pub(super) got: Vec<String>,
 }
 
-/// Compares rows with the expected lines of a query.
+/// Compares rows with the expected lines of a query. `types` has one letter per column: I (integer), R (real)
+/// or T (text).
 pub(super) fn check(
     dialect: Dialect,
     types: &str,
@@ -150,7 +151,7 @@ fn printed_as(letter: char, value: Option<&str>) -> String {
     }
 }
 
-/// C's conversion to an integer: a boolean is 1 or 0, a fraction is cut, other text counts as 0.
+/// A value as printed in an integer column: a boolean is 1 or 0, a fraction is truncated, other text is 0.
 fn as_integer(text: &str) -> String {
     match text {
         "t" => return "1".to_owned(),

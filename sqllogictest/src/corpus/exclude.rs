@@ -1,6 +1,7 @@
-//! The list of records that PostgreSQL itself does not pass: `file<TAB>line<TAB>kind<TAB>why`.
+//! The list of sqllogictest records that PostgreSQL itself does not pass: `file<TAB>line<TAB>kind<TAB>why`.
 //!
-//! `skip` records are not run; `run` records are run for their side effects, but do not count.
+//! Records of kind `skip` are not run; those of kind `run` are run for their side effects. Neither kind
+//! counts towards the pass rate.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -17,7 +18,7 @@ pub(super) enum Exclusion {
 /// The records that do not count.
 #[derive(Debug, Default)]
 pub struct Exclusions {
-    by_place: HashMap<(String, usize), Exclusion>,
+    by_file_and_line: HashMap<(String, usize), Exclusion>,
 }
 
 impl Exclusions {
@@ -30,7 +31,7 @@ impl Exclusions {
     }
 
     fn parse(text: &str) -> Self {
-        let mut by_place = HashMap::new();
+        let mut by_file_and_line = HashMap::new();
         for line in text.lines() {
             let mut fields = line.split('\t');
             if let (Some(file), Some(line), Some(kind)) =
@@ -42,14 +43,14 @@ impl Exclusions {
                 } else {
                     Exclusion::Skip
                 };
-                by_place.insert((file.to_owned(), line), kind);
+                by_file_and_line.insert((file.to_owned(), line), kind);
             }
         }
-        Self { by_place }
+        Self { by_file_and_line }
     }
 
     pub(super) fn of(&self, file: &str, line: usize) -> Option<Exclusion> {
-        self.by_place.get(&(file.to_owned(), line)).copied()
+        self.by_file_and_line.get(&(file.to_owned(), line)).copied()
     }
 }
 

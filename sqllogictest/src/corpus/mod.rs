@@ -1,9 +1,8 @@
-//! Suites of other projects: SQLite's original sqllogictest files, and the "families" in the format of
+//! Suites of other projects: SQLite's original sqllogictest files, and suites in the format of
 //! sqllogictest-rs (from CockroachDB, DataFusion, DuckDB, RisingWave and PostgreSQL).
 //!
-//! One parser reads both (the formats differ only in how results are written), one runner runs
-//! both; what counts and how answers are compared depends on the [`Dialect`]. A failed record
-//! never stops a file.
+//! The two formats differ only in how results are written, so they share the parser and the runner; the
+//! [`Dialect`] selects how results are compared. A failed record does not stop its file.
 
 mod compare;
 mod exclude;

@@ -1,7 +1,6 @@
 //! Reads sqllogictest files in SQLite's format and in that of sqllogictest-rs.
 //!
-//! A line that is no record where a record should begin is an error: silently skipped records
-//! would raise a pass rate.
+//! An unknown directive is an error: skipping its record silently would inflate the pass rate.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 /// How results are written down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// SQLite's: one value a line, values printed by the declared column type, long results as an
-    /// MD5 hash; labels of engines are SQLite's (`postgresql`).
+    /// SQLite's: one value a line, values printed by the declared column type, long results as an MD5 hash.
     Values,
     /// One row a line, columns separated by tabs, PostgreSQL's own text form.
     Rows,
@@ -39,7 +38,7 @@ pub enum Kind {
     Statement(Expectation),
     /// A query with its expected lines.
     Query {
-        /// One letter a column: I, R or T.
+        /// One letter a column: I (integer), R (real) or T (text).
         types: String,
         /// Order of the lines.
         sort: SortMode,
@@ -57,7 +56,7 @@ pub enum Kind {
 pub struct Record {
     /// Its file.
     pub file: Arc<str>,
-    /// The line of its head, from 1.
+    /// The number of its `statement`, `query`, `copy` or `halt` line, from 1.
     pub line: usize,
     /// The statement.
     pub sql: String,
@@ -67,12 +66,12 @@ pub struct Record {
     pub skip_if: Vec<String>,
     /// `onlyif` labels.
     pub only_if: Vec<String>,
-    /// It is from an included file: it is run, but does not count.
+    /// It is from an included file: it is run, but does not count towards the pass rate.
     pub included: bool,
 }
 
 impl Record {
-    /// It is meant for the engine with this label.
+    /// Whether `skipif` and `onlyif` admit the record for the engine named `label`.
     pub fn applies_to(&self, label: &str) -> bool {
         !self.skip_if.iter().any(|name| name == label)
             && (self.only_if.is_empty() || self.only_if.iter().any(|name| name == label))

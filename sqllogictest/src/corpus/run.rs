@@ -1,4 +1,5 @@
-//! Runs the files of a suite against a target and tallies the records.
+//! Runs the files of a sqllogictest suite against a server (the target) and tallies passed and failed
+//! records.
 //!
 //! A record that gets no answer in time is cancelled, counted as failed, and the file goes on in a new
 //! session; after [`LOST_SESSIONS_MAX`] lost sessions, or when the server died, the rest of the file counts
@@ -201,7 +202,8 @@ impl Suite {
     }
 }
 
-/// The expected lines hold the name of the database in which they were recorded.
+/// Whether the expected lines contain [`RECORDING_DATABASE`]. Such a record cannot pass in a database of
+/// another name, so it is not counted.
 fn expects_database_name(record: &Record) -> bool {
     matches!(&record.kind, Kind::Query { expected, .. }
         if expected.iter().any(|line| line.contains(RECORDING_DATABASE)))

@@ -8,8 +8,8 @@ const NOT_SUPPORTED: &str = "0A000";
 /// SQLSTATE of a statement that ran out of its time.
 pub(super) const CANCELED: &str = "57014";
 
-/// How an answer of Pontoon differs from PostgreSQL's. A statement shrinks only as long as its kind of
-/// difference stays the same.
+/// How an answer of Pontoon differs from PostgreSQL's. When a failing statement is minimized, a smaller one
+/// is accepted only if it differs by an equal `Kind`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Kind {
     /// Other rows.
@@ -26,13 +26,14 @@ pub(super) enum Kind {
     Tag,
     /// Another state of the transaction.
     Status,
-    /// Another SQLSTATE, or an error on one side alone; with the shape of Pontoon's message.
+    /// Another SQLSTATE, or an error on one side alone. Holds each server's SQLSTATE (`None`: it succeeded)
+    /// and the [`error_template`] of Pontoon's error (empty if there is none).
     Error {
         postgres: Option<String>,
         pontoon: Option<String>,
         message: String,
     },
-    /// The session ended.
+    /// Pontoon's session ended.
     SessionLost,
 }
 
@@ -41,7 +42,8 @@ pub(super) enum Kind {
 pub(super) enum Verdict {
     /// Both answered alike; true where the answer is an error.
     Same(bool),
-    /// One of the two refuses the statement as not supported, with this message.
+    /// One of the two refuses the statement as not supported. Holds the [`error_template`] of Pontoon's
+    /// error, or of PostgreSQL's if Pontoon succeeded.
     Unsupported(String),
     /// One of the two did not end in time.
     Slow,
@@ -119,7 +121,7 @@ fn result_difference(postgres: &Answer, pontoon: &Answer, is_ordered: bool) -> O
     (postgres.status != pontoon.status).then_some(Kind::Status)
 }
 
-/// A message without the names, values and numbers in it.
+/// The SQLSTATE and the start of the message, with `…` for quoted text and `#` for numbers.
 fn error_template(error: &ServerError) -> String {
     let mut out = format!("{} ", error.code);
     let mut quote = None;

@@ -1,11 +1,14 @@
 //! Generates random expressions of a given type over the columns in scope.
+//!
+//! `depth` is the nesting that is still allowed. A leaf is a column or a constant; a form is a SQL template
+//! with a `{}` for each operand. The absolute value of an integer expression is at most 2^`magnitude_bits`.
 
 use super::generator::Generator;
 use super::operations::{OPERATIONS, Operation, RESULT_BITS};
 use super::tree::{Role, Tree};
 use super::types::{Expression, TYPES, Type};
 
-/// Below this many rows a subquery has nothing to read.
+/// No subquery is generated when `row_budget`, the number of rows that it may read, is below this.
 const SUBQUERY_ROW_BUDGET_MIN: u64 = 10;
 
 impl Generator<'_> {
@@ -73,6 +76,8 @@ impl Generator<'_> {
         }
     }
 
+    /// Integer arithmetic that cannot overflow, since it depends on the plan whether an overflow is reached.
+    /// If the drawn operation could exceed the type, a safe one replaces it.
     fn arithmetic(&mut self, ty: Type, depth: usize) -> Expression {
         let left = self.value(ty, depth);
         let right = self.value(ty, depth);

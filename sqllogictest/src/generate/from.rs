@@ -1,4 +1,7 @@
 //! Generates FROM clauses: joins of tables, subqueries, functions and CTEs (the "members").
+//!
+//! `depth` is the nesting that is still allowed. The row budget limits the rows of a member, so that joins
+//! stay fast. The key of a table is its column `k`, which every generated table has.
 
 use super::generator::{Field, Generator, Relation};
 use super::query::Shape;
@@ -6,7 +9,7 @@ use super::table::Table;
 use super::tree::{Role, Tree};
 use super::types::{Expression, Type};
 
-/// A left side of more rows is joined by its key in half of the cases, a smaller one rarely.
+/// A left side with more rows than this is joined by its key in half of the cases, a smaller one rarely.
 const SMALL_ROWS: u64 = 100;
 
 impl Generator<'_> {
@@ -14,12 +17,12 @@ impl Generator<'_> {
     pub(super) fn from(&mut self, depth: usize) -> Relation {
         let mut whole = self.joined(depth);
         if self.random.chance(15) {
-            let other = self.right_side(&whole, depth);
-            let form = match other.1 {
+            let (right, is_lateral) = self.right_side(&whole, depth);
+            let form = match is_lateral {
                 true => "{}, LATERAL {}",
                 false => "{}, {}",
             };
-            whole = combine_sides(form, whole, other.0, Vec::new());
+            whole = combine_sides(form, whole, right, Vec::new());
         }
         whole
     }
@@ -90,12 +93,13 @@ impl Generator<'_> {
         };
         let right = self.aliased_table(table);
         let rows = left.rows.saturating_add(right.rows);
-        let keys = key_of(&right).unwrap_or_else(|| key.clone());
+        let right_key = key_of(&right).unwrap_or_else(|| key.clone());
         let kind = self
             .random
             .one_of(["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
-        // The condition is fixed text, so that shrinking cannot turn the join into a cross product.
-        let form = format!("{{}} {kind} {{}} ON {} = {}", key.sql(), keys.sql());
+        // The condition is fixed text, so that minimizing a failing statement cannot turn the join into a
+        // cross product.
+        let form = format!("{{}} {kind} {{}} ON {} = {}", key.sql(), right_key.sql());
         Relation {
             rows,
             ..combine_sides(&form, left, right, Vec::new())
@@ -164,7 +168,7 @@ impl Generator<'_> {
     /// USING or NATURAL, where the sides have columns of the same name; else as by ON.
     fn join_using(&mut self, left: Relation, right: Relation) -> Relation {
         let common: Vec<String> = shared_names(&left, &right);
-        let is_natural = self.random.chance(35) && is_unambiguous(&left, &right, &common);
+        let is_natural = self.random.chance(35) && allows_natural_join(&left, &right, &common);
         let mut names: Vec<String> = common
             .into_iter()
             .filter(|name| is_unique_name(&left, name) && is_unique_name(&right, name))
@@ -246,7 +250,7 @@ impl Generator<'_> {
         }
     }
 
-    /// `name AS q1`, with every field named by it.
+    /// Gives the relation a fresh alias such as `q1`, qualifies its fields with it, and adds [`whole_row`].
     pub(super) fn under_alias(&mut self, relation: Relation) -> Relation {
         let alias = self.fresh_name('q');
         let fields = relation.fields.into_iter().map(|field| Field {
@@ -285,6 +289,7 @@ impl Generator<'_> {
         self.under_alias(relation)
     }
 
+    /// A constant member of one column and at most four rows: `generate_series`, `unnest` or VALUES.
     fn series(&mut self) -> Relation {
         let alias = self.fresh_name('q');
         let (call, ty) = self.random.one_of([
@@ -355,8 +360,8 @@ pub(super) fn scope(fields: &[Field]) -> Vec<Expression> {
     nameable.map(|field| field.expression.clone()).collect()
 }
 
-/// The columns that a join condition may use: those that USING merged on one side have no qualifier, and the
-/// other side may have their names too.
+/// The columns that a join condition may use: the qualified ones. A column that USING has merged has no
+/// qualifier, so it would be ambiguous if the other side had a column of its name.
 fn qualified(fields: &[Field]) -> Vec<Expression> {
     let mut columns = scope(fields);
     columns.retain(|column| column.is_column);
@@ -391,6 +396,7 @@ fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -
     }
 }
 
+/// The unqualified column into which USING or NATURAL merges the columns `name` of both sides.
 fn merged_field(name: String, source: Expression) -> Field {
     let tree = Tree::form(Role::Value(source.ty), "{}", vec![Tree::text(name.clone())]);
     Field {
@@ -435,8 +441,9 @@ fn is_unique_name(relation: &Relation, name: &str) -> bool {
         == 1
 }
 
-/// NATURAL finds the same columns as `common` has.
-fn is_unambiguous(left: &Relation, right: &Relation, common: &[String]) -> bool {
+/// Whether a NATURAL join is valid and joins on exactly `common`: each name occurs once per side, and the
+/// sides cannot share a `json` column, which has no equality.
+fn allows_natural_join(left: &Relation, right: &Relation, common: &[String]) -> bool {
     let has_json = |relation: &Relation| {
         relation
             .fields

@@ -1,5 +1,5 @@
-//! The state of the statement generator: the tables, the names in scope, and how many rows a subquery may still
-//! read.
+//! The state of the statement generator: the tables, the names in scope, and how many rows a subquery may
+//! still read. Also generates the leaves of expressions: columns, constants and parameters.
 
 use super::random::Random;
 use super::table::Table;
@@ -7,7 +7,8 @@ use super::tree::{Role, Tree};
 use super::types::{Expression, Type, literal, quoted};
 use super::write::LARGE_KEY_BITS;
 
-/// Rows that all levels of a statement may multiply to: keeps every plan short.
+/// The initial row budget: it limits the product of the row counts of a statement's joined and nested
+/// relations, so that even nested loops finish quickly.
 pub(super) const ROWS_MAX: u64 = 5_000;
 /// How deep the queries and expressions of a statement may nest; one entry is drawn at random. Small depths
 /// predominate, since they run faster.
@@ -22,19 +23,20 @@ pub(super) struct Generator<'a> {
     pub(super) ctes: Vec<Relation>,
     /// The columns of each enclosing query; the innermost last.
     pub(super) scopes: Vec<Vec<Expression>>,
-    /// The outermost scope that may be named: the arguments of an aggregate must not be those of an
-    /// outer query alone, or the aggregate belongs to that one.
+    /// Index in `scopes` of the outermost scope that may be referenced. It is raised inside an aggregate's
+    /// arguments: an aggregate over columns of an outer query alone would belong to that query.
     pub(super) first_visible_scope: usize,
-    /// Rows that a relation may have here.
+    /// Maximum rows of the next relation: [`ROWS_MAX`] divided by how often that relation may be evaluated.
     pub(super) row_budget: u64,
-    /// The types of the statement's parameters; `None` where it has none.
+    /// The types of the parameters generated so far; `None` unless the statement is a prepared one.
     pub(super) parameters: Option<Vec<Type>>,
     name_count: usize,
-    /// Writes may have moved the keys far beyond the number of rows.
+    /// Earlier writes may have stored values of up to [`LARGE_KEY_BITS`] bits in the key column `k` of a
+    /// table.
     pub(super) has_large_keys: bool,
 }
 
-/// A member of FROM.
+/// A FROM item: a table, subquery, function or join.
 #[derive(Debug, Clone)]
 pub(super) struct Relation {
     pub(super) tree: Tree,
@@ -43,14 +45,14 @@ pub(super) struct Relation {
     pub(super) rows: u64,
 }
 
-/// A column of a member of FROM.
+/// A column of a FROM item.
 #[derive(Debug, Clone)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) expression: Expression,
     /// USING and NATURAL cannot match it: an earlier join has merged it, or it stands for the whole row.
     pub(super) is_hidden: bool,
-    /// Its name means this column alone.
+    /// Expressions may reference it. False for a column merged by USING whose bare name has become ambiguous.
     pub(super) is_nameable: bool,
 }
 
@@ -75,17 +77,18 @@ impl<'a> Generator<'a> {
         format!("{letter}{}", self.name_count)
     }
 
-    /// Runs `write` to generate an expression that is evaluated for `rows` rows.
+    /// Runs `generate`, whose SQL is evaluated once for each of `rows` rows, with the row budget divided by
+    /// `rows`.
     pub(super) fn with_outer_rows<T>(
         &mut self,
         rows: u64,
-        write: impl FnOnce(&mut Self) -> T,
+        generate: impl FnOnce(&mut Self) -> T,
     ) -> T {
         let row_budget = self.row_budget;
         self.row_budget = row_budget / rows.max(1);
-        let written = write(self);
+        let generated = generate(self);
         self.row_budget = row_budget;
-        written
+        generated
     }
 
     /// A column in scope, or a constant.
@@ -110,14 +113,15 @@ impl<'a> Generator<'a> {
             }
         }
         match self.random.pick(&found) {
-            Some(&leaf) => self.after_writes(leaf),
+            Some(&leaf) => self.widened_for_large_keys(leaf),
             None if !from_outer_scope || self.random.chance(30) => self.constant(ty),
-            None => self.innermost(ty),
+            None => self.innermost_leaf(ty),
         }
     }
 
-    /// Raises a leaf's magnitude bound if writes may have enlarged the keys: any leaf may hold a key.
-    fn after_writes(&self, leaf: &Expression) -> Expression {
+    /// Raises the bound on a leaf's integer values, by which arithmetic avoids overflow, if `has_large_keys`.
+    /// It applies to every leaf, since any column may be derived from a key.
+    fn widened_for_large_keys(&self, leaf: &Expression) -> Expression {
         let least = if self.has_large_keys {
             LARGE_KEY_BITS
         } else {
@@ -127,11 +131,11 @@ impl<'a> Generator<'a> {
             .with_magnitude_bits(leaf.magnitude_bits.max(least))
     }
 
-    fn innermost(&mut self, ty: Type) -> Expression {
+    fn innermost_leaf(&mut self, ty: Type) -> Expression {
         let leaves = self.scopes.last().map(Vec::as_slice).unwrap_or_default();
         let found: Vec<&Expression> = leaves.iter().filter(|leaf| leaf.ty == ty).collect();
         match self.random.pick(&found) {
-            Some(&leaf) => self.after_writes(leaf),
+            Some(&leaf) => self.widened_for_large_keys(leaf),
             None => self.constant(ty),
         }
     }
@@ -149,7 +153,7 @@ impl<'a> Generator<'a> {
         let short = text.len() < 4 && text.parse::<i16>().is_ok();
         let sql = match ty {
             _ if self.random.chance(6) => format!("NULL::{}", ty.sql()),
-            // A cast binds closer than a sign.
+            // A negative number is not written bare: with a cast appended, `-1::text` means `-(1::text)`.
             Type::Int4 if short && !text.starts_with('-') => text.to_owned(),
             Type::Text if self.random.chance(25) => quoted(text),
             Type::Bool => if text == "t" { "true" } else { "false" }.to_owned(),

@@ -1,18 +1,18 @@
 //! Generates GROUP BY with grouping sets, HAVING, aggregates and windows.
 //!
 //! An aggregate or a window is generated first and then offered to expressions like a column, so a grouped
-//! query is valid by construction.
+//! query is valid by construction. To "shrink" is to minimize a failing statement; `frozen` text is exempt.
 
 use super::generator::{Generator, Relation};
 use super::tree::{Role, Tree};
 use super::types::Expression;
 use super::types::Type::{self, *};
 
-/// An aggregate or window function: its text, its result, its arguments.
+/// An aggregate or window function: its SQL template, its result type, its argument types.
 type Call = (&'static str, Type, &'static [Type]);
 
-/// Aggregates whose answer does not depend on the order of their input. Their arguments are in the
-/// one form that equal values have, since min and max return any of them.
+/// Aggregates whose answer does not depend on the order of their input. Their arguments are made canonical
+/// (equal values such as 1.0 and 1.00 print alike), since min and max may return any of several equal values.
 const AGGREGATES: &[Call] = &[
     ("count(*)", Int8, &[]),
     ("count({})", Int8, &[Text]),
@@ -82,7 +82,7 @@ const ORDERED: &[Call] = &[
     ("mode() WITHIN GROUP (ORDER BY {}::text){}", Text, &[Text]),
 ];
 
-/// Window functions that give equal rows equal answers.
+/// Window functions that give peers the same value, each with its result type.
 const RANKS: &[(&str, Type)] = &[
     ("rank()", Int8),
     ("dense_rank()", Int8),
@@ -91,7 +91,8 @@ const RANKS: &[(&str, Type)] = &[
     ("cume_dist()", Float8),
 ];
 
-/// Window functions that distinguish peers: only under an order by a key.
+/// Window functions whose result depends on the order among peers. They are used only with an ORDER BY that
+/// ends in a unique column.
 const POSITION_FUNCTIONS: &[Call] = &[
     ("row_number()", Int8, &[]),
     ("ntile(3)", Int4, &[]),
@@ -107,11 +108,11 @@ const POSITION_FUNCTIONS: &[Call] = &[
     ("sum({})", Int8, &[Int4]),
 ];
 
-/// Bits of a sum of integers, and of a count.
+/// An upper bound on the bits of a sum of integers, and of a count.
 const SUM_BITS: u32 = 48;
 
 impl Generator<'_> {
-    /// An aggregate with this result, or of another type where there is none.
+    /// An aggregate with the result type `ty`, or `count(*)` if there is none.
     pub(super) fn aggregate_of(&mut self, ty: Type, depth: usize) -> Expression {
         let fitting: Vec<&Call> = AGGREGATES
             .iter()
@@ -172,7 +173,8 @@ impl Generator<'_> {
             .with_magnitude_bits(aggregate_bits(form, ty))
     }
 
-    /// GROUP BY and HAVING; expressions then find the groups' columns.
+    /// Generates GROUP BY and HAVING, and replaces the innermost scope by the grouping keys and some
+    /// aggregates.
     pub(super) fn group(&mut self, from: &Relation, depth: usize) -> Tree {
         let leaves = self.scopes.last().cloned().unwrap_or_default();
         let mut keys: Vec<Expression> = Vec::new();
@@ -194,8 +196,9 @@ impl Generator<'_> {
         let names: Vec<Tree> = keys.iter().map(|key| key.tree.clone()).collect();
         let by = match names.len() {
             0 => Tree::empty(),
-            // Under grouping sets PostgreSQL 15 conflates subquery outputs that copy the same column,
-            // and NOT makes another expression of a condition that is a key.
+            // Grouping sets only over a single table and without boolean keys: under them, PostgreSQL 15
+            // conflates subquery outputs that copy the same column, and rewrites `NOT key` into an expression
+            // that no longer matches the key.
             _ if is_table(from) && keys.iter().all(|key| key.ty != Bool) => self.grouping(names),
             _ => Tree::form(
                 Role::Plain,
@@ -208,7 +211,7 @@ impl Generator<'_> {
             true => Tree::optional(" HAVING {}", vec![self.value(Bool, depth.min(1)).tree]),
             false => Tree::empty(),
         };
-        // Without GROUP BY the aggregates alone would make the group, and they may shrink away.
+        // Without GROUP BY, `HAVING true` keeps the query grouped even if shrinking removes all aggregates.
         let form = if keys.is_empty() {
             "{} HAVING true"
         } else {
@@ -223,7 +226,7 @@ impl Generator<'_> {
     }
 
     /// An expression to group by, as text that does not shrink: the select list repeats it. It names a
-    /// column, since a constant would be the number of an output.
+    /// column, since an integer constant would mean a position in the select list.
     fn group_expression(&mut self) -> Expression {
         let leaves = self.scopes.last().cloned().unwrap_or_default();
         let Some(leaf) = self.random.pick(&leaves) else {
@@ -265,6 +268,7 @@ impl Generator<'_> {
                 Some(key) if self.random.chance(60) => self.positional_window(key, depth),
                 _ => self.peer_window(depth),
             };
+            // Added twice, so that expressions pick it more often.
             leaves.extend([window.clone(), window]);
         }
         self.replace_scope(leaves);
@@ -341,7 +345,7 @@ impl Generator<'_> {
         }
     }
 
-    /// An order with a frame that ends between unequal rows.
+    /// A window's ORDER BY with a RANGE or GROUPS frame, which never separates peers.
     fn range(&mut self) -> Tree {
         let ty = self.random.one_of([
             Int4,
@@ -372,7 +376,7 @@ impl Generator<'_> {
         Tree::optional(&format!("ORDER BY {key}{direction}{{}}"), vec![frame])
     }
 
-    /// A column to order or partition by; its text stays as it is.
+    /// A column to order or partition by; it does not shrink.
     fn window_key(&mut self) -> Tree {
         let ty = self.type_in_scope(true);
         self.leaf(ty).tree.frozen()
@@ -381,20 +385,20 @@ impl Generator<'_> {
 
 /// An upper bound on the bits of the magnitude of an aggregate's integer result.
 fn aggregate_bits(form: &str, ty: Type) -> u32 {
-    let is_any_value = form.starts_with("min") || form.starts_with("bit_");
+    let spans_whole_type = form.starts_with("min") || form.starts_with("bit_");
     match ty {
-        Int8 if !is_any_value => SUM_BITS,
+        Int8 if !spans_whole_type => SUM_BITS,
         _ => ty.magnitude_bits() + 1,
     }
 }
 
-/// A table on its own.
+/// Whether FROM is a single table, CTE, function or VALUES list, and not a join or a generated subquery.
 fn is_table(from: &Relation) -> bool {
     let is_name = |child: &Tree| child.parts.len() == 1 && child.children().next().is_none();
     from.tree.children().all(is_name)
 }
 
-/// The unique column of a single table.
+/// The column `k`, which is unique in every generated table, if FROM is a single table.
 fn unique_key(from: &Relation) -> Option<Tree> {
     let keys: Vec<_> = from
         .fields

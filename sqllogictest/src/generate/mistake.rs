@@ -1,5 +1,8 @@
-//! Statements that are wrong on purpose: one mistake each, found before anything runs, so that the
-//! error does not depend on a plan.
+//! Generates statements that are wrong on purpose. Each has one mistake that a server detects before it reads
+//! any row, so that the error does not depend on the plan.
+//!
+//! `a` and `b` are generated tables with an integer column `k`, `q1` is a generated alias, and no object is
+//! named `nothing`.
 
 use super::generator::Generator;
 use super::tree::{Role, Tree};
@@ -62,14 +65,15 @@ const QUERIES: [&str; 22] = [
 ];
 
 impl Generator<'_> {
-    /// A wrong statement.
+    /// One of [`QUERIES`], or a generated query with one expression replaced by one of [`EXPRESSIONS`]. That
+    /// query stays valid if no expression to replace is found.
     pub(super) fn mistake(&mut self) -> Tree {
         if self.random.chance(40) {
             return Tree::text(self.random.one_of(QUERIES));
         }
         let mut tree = self.whole_query();
         let mut index = self.random.below(tree.size());
-        // The next expression after a random place.
+        // Replace the first int4, text or boolean expression at or after a random node.
         while index < tree.size() {
             if let Some(node) = tree.at_mut(index)
                 && matches!(node.role, Role::Value(Type::Int4 | Type::Text | Type::Bool))

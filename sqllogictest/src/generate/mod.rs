@@ -1,9 +1,10 @@
-//! Compares generated statements with PostgreSQL 15.
+//! Runs random statements on Pontoon and on PostgreSQL 15, and compares the answers.
 //!
 //! A seed determines tables ([`table`]) and statements over them. A statement is a [`tree`] of text:
-//! expressions ([`expression`], from the table of [`operations`]), members of FROM ([`from`]),
-//! queries ([`query`]), groups and windows ([`group`]). Both servers answer it ([`pair`]); where the
-//! answers differ ([`difference`]), the case shrinks ([`shrink`]) and is printed as a script.
+//! expressions ([`expression`], from the table of [`operations`]), FROM items ([`from`]), queries
+//! ([`query`]), groups and windows ([`group`]), writes (`write`), deliberate errors ([`mistake`]). Both
+//! servers answer it ([`pair`]); where the answers differ ([`difference`]), the statement and its tables are
+//! minimized ([`shrink`]) and printed as a script.
 //!
 //! Each statement has exactly one correct result. The generator avoids unspecified behaviour, such as the order
 //! without ORDER BY or which of several equal values min returns, so the comparison is strict. No expression

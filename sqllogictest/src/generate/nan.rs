@@ -37,6 +37,7 @@ mod tests {
     /// Whether a value that follows a NULL keeps its sign.
     fn stays_negative(value: &[u8], ty: Type) -> bool {
         let length = u8::try_from(value.len()).unwrap();
+        // Two columns, the length -1 of the NULL, the length of the value.
         let head = [0, 2, 255, 255, 255, 255, 0, 0, 0, length];
         let mut row = [&head, value].concat();
         let (name, type_oid) = (String::new(), ty.oid());

@@ -1,11 +1,12 @@
 //! The functions and operators that generated expressions use, with the types of their arguments.
 //!
-//! Each gives the same answer every time and an answer for every argument: an error inside of a
-//! statement may or may not be met, depending on the plan.
+//! Each is deterministic and fails for no argument. The plan determines the rows for which an expression is
+//! evaluated, so with one that can fail, two correct servers could answer differently.
 
 use super::types::Type::{self, *};
 
-/// A call: its text with a `{}` for each argument, its result, its arguments.
+/// A SQL template with a `{}` for each argument, the result type, and the argument types. Plural types are
+/// arrays: `Int4s` is `int4[]`.
 pub(super) type Operation = (&'static str, Type, &'static [Type]);
 
 /// An integer that an operation returns has at most this many bits: lengths, days, years.

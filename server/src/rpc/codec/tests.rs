@@ -4,7 +4,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use super::*;
 
-/// The tonic codec for frames, with which nodes of earlier releases speak.
+/// Sends and receives frames through tonic, as nodes of earlier releases do. A test client that uses it
+/// checks that the hand-written gRPC framing is compatible.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::rpc) struct FrameCodec;
 
@@ -45,6 +46,8 @@ impl Decoder for FrameCodec {
     }
 }
 
+/// A reader of frames of at most 9 bytes, over a body that arrives in chunks of `chunk_bytes`. In the body, a
+/// compression flag (1 byte) and a length (4 bytes, big endian) precede each frame.
 fn reader(bytes: &'static [u8], chunk_bytes: usize) -> FrameReader {
     let chunks = bytes.chunks(chunk_bytes).map(Bytes::from_static);
     let chunks = chunks.map(|chunk| Ok::<_, Status>(HttpFrame::data(chunk)));

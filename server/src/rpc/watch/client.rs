@@ -28,6 +28,7 @@ pub(crate) async fn watch(
     credentials: &Credentials,
     request: Request,
 ) -> Result<Streaming<Response>, Status> {
+    // Node id 0 accepts any node at the address.
     let connected = socket::connect(address, NodeId(0), credentials).await;
     let channel = connected.map_err(|failed| Status::unavailable(failed.reason))?;
     let mut client = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);

@@ -1,5 +1,5 @@
-//! The messages of `proto/watch.proto`, and their encoding. A watch streams changes of the cluster's metadata;
-//! a topic is one kind of its rows, such as `nodes` or `ranges`.
+//! The messages of `proto/watch.proto`, and their encoding. A watch streams changes of the cluster's
+//! metadata; a topic is one kind of its rows, such as `nodes` or `ranges`. A revision is a commit timestamp.
 
 use std::marker::PhantomData;
 

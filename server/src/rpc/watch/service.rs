@@ -22,7 +22,7 @@ pub(in crate::rpc) const PATH: &str = "/pontoon.Watch/Watch";
 /// The maximum request size.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The interval of empty responses, which advance the revision when nothing changes.
-const INTERVAL: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves watches.
 #[derive(Clone)]
@@ -33,8 +33,12 @@ struct WatchCursor {
     rpc_listener: Arc<RpcListener>,
     caller: Option<Caller>,
     topics: Vec<Topic>,
+    /// The revision (a commit timestamp) up to which changes have been delivered; 0 requests all current
+    /// rows.
     since: Timestamp,
+    /// An error has been sent, which ends the stream.
     ended: bool,
+    /// Counts against the node's limit on concurrent watches.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -48,7 +52,7 @@ impl Service {
 
     fn begin(&self, request: &tonic::Request<Request>) -> Result<WatchCursor, Status> {
         let caller = request.extensions().get::<Caller>().copied();
-        check_proof(&self.0, caller)?;
+        authorize(&self.0, caller)?;
         let Request { topics, since } = request.get_ref();
         let topic = |name: &String| {
             let unknown = || Status::invalid_argument(format!("{name} cannot be watched"));
@@ -77,7 +81,7 @@ impl Service {
 }
 
 /// Authorizes a watch: a secure cluster requires the certificate of one of its current nodes.
-fn check_proof(rpc_listener: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
+fn authorize(rpc_listener: &RpcListener, caller: Option<Caller>) -> Result<(), Status> {
     if let Credentials::Insecure = rpc_listener.network.identity().credentials() {
         return Ok(());
     }
@@ -117,11 +121,12 @@ impl WatchCursor {
         Some((response, self))
     }
 
+    /// Fetches the next page, waiting up to [`PROGRESS_INTERVAL`] for a change.
     async fn ask(&self) -> Result<Response, Status> {
         // The caller may have been decommissioned since the last page.
-        check_proof(&self.rpc_listener, self.caller)?;
+        authorize(&self.rpc_listener, self.caller)?;
         let handler = &self.rpc_listener.handler;
-        let watched = handler.watch(self.topics.clone(), self.since, INTERVAL);
+        let watched = handler.watch(self.topics.clone(), self.since, PROGRESS_INTERVAL);
         let watched = watched.await.and_then(Response::try_from);
         watched.map_err(|error| match error {
             Error::Unavailable { .. } => Status::unavailable(error.to_string()),
