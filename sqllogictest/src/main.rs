@@ -234,7 +234,11 @@ fn chosen_files(folder: &Path, extension: &str, filter: &str) -> Vec<PathBuf> {
     files
 }
 
-fn own_cases(options: &Options, target: &mut Target, report: &mut String) -> Result<bool, BoxError> {
+fn own_cases(
+    options: &Options,
+    target: &mut Target,
+    report: &mut String,
+) -> Result<bool, BoxError> {
     let files = case_files(options)?;
     let tally = run_cases(&options.case_dir, &files, target, &mut progress(options))?;
     for failure in tally.files.iter().flat_map(|file| &file.failures) {

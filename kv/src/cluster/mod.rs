@@ -25,11 +25,11 @@ pub use message::{
     OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport, Secret,
     TokenHash,
 };
+pub use peers::{PeerError, Peers, Recipient};
 pub use row::{Address, NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
-pub use peers::{PeerError, Peers, Recipient};
 // Raft types that appear in reports and overviews.
 pub use pontoon_raft::{Membership, Peer, Place, ReplicaId};

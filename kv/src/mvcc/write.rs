@@ -116,7 +116,11 @@ pub fn stage(
             ..new
         }
         .put(&mut gc_marker);
-        batch.put(Space::History, history_key(&write.key, new.commit), gc_marker);
+        batch.put(
+            Space::History,
+            history_key(&write.key, new.commit),
+            gc_marker,
+        );
     }
     batch.put(Space::Kv, write.key.clone(), write.stored.clone());
     if let Some(staged) = staged {

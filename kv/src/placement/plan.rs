@@ -425,7 +425,10 @@ impl<'a> Plan<'a> {
             });
             let is_colocating = colocation.is_some_and(|colocation| colocation.involves(range));
             let is_in_transfer = planner_input.next_leaders.contains_key(&number);
-            planner_input.pinned_ranges.contains(&number) || merges || is_colocating || is_in_transfer
+            planner_input.pinned_ranges.contains(&number)
+                || merges
+                || is_colocating
+                || is_in_transfer
         };
         let stable = healthy.iter().filter(|range| !is_exempt(range)).copied();
         let mut stable: Vec<&RangeReport> = stable.collect();

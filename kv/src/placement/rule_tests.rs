@@ -302,7 +302,10 @@ fn balance_and_rules_agree() {
     }
     model.set_rules([]);
     model.settle();
-    assert!(model.voter_counts() == BTreeSet::from([3, 5]), "range 1 has five");
+    assert!(
+        model.voter_counts() == BTreeSet::from([3, 5]),
+        "range 1 has five"
+    );
 }
 
 #[test]

@@ -376,7 +376,11 @@ fn range_1_shrinks_by_its_dead_and_its_unresponsive_voter() {
         model.node(silent).0.alive = false;
         model.node(5).0.alive = false;
         model.settle();
-        assert_eq!(model.voter_counts(), BTreeSet::from([5]), "they may come back");
+        assert_eq!(
+            model.voter_counts(),
+            BTreeSet::from([5]),
+            "they may come back"
+        );
         model.node(5).1 = Duration::from_secs(600);
         model.settle();
         let living = (1..=4).filter(|node| *node != silent);
@@ -469,7 +473,11 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
         model.settle();
     };
     was_full(&mut model, 0);
-    assert_eq!(model.voter_counts(), BTreeSet::from([3]), "no vote is given up");
+    assert_eq!(
+        model.voter_counts(),
+        BTreeSet::from([3]),
+        "no vote is given up"
+    );
     assert_eq!(model.counts()[&3].1, 0, "it leads nothing");
     model.planner_input.nodes.push(node(4));
     was_full(&mut model, 0);

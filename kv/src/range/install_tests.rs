@@ -40,7 +40,8 @@ impl Engine for FailingEngine {
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), Error> {
-        self.count_operation().and_then(|()| self.engine.write(batch))
+        self.count_operation()
+            .and_then(|()| self.engine.write(batch))
     }
 
     fn persist(&self) -> Result<(), Error> {

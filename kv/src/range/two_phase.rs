@@ -529,6 +529,10 @@ impl Replica {
             writes,
             removed,
         };
-        Ok(Evaluated::Replicate(Body::Resolve(resolve), visible_at, last))
+        Ok(Evaluated::Replicate(
+            Body::Resolve(resolve),
+            visible_at,
+            last,
+        ))
     }
 }

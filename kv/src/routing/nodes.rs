@@ -82,7 +82,10 @@ impl Router {
         let nodes = others.map(|row| row.place.node).chain([self.id()]);
         let ask = async |node| {
             let response = self.call_node(node, call.clone());
-            self.runtime.timeout(BROADCAST_TIMEOUT, response).await?.ok()
+            self.runtime
+                .timeout(BROADCAST_TIMEOUT, response)
+                .await?
+                .ok()
         };
         join_all(nodes.map(ask)).await
     }

@@ -65,11 +65,18 @@ fn open_request(range: u64, generation: u64, bounds: [u8; 2]) -> OpenReplica {
 fn a_split_off_range_claims_its_keys_before_it_is_open() {
     without_faults(1, |cluster| async move {
         let db = cluster.db(0).unwrap();
-        let (mut batch, child) = (WriteBatch::default(), open_request(900, 1, [0, 4]).descriptor);
+        let (mut batch, child) = (
+            WriteBatch::default(),
+            open_request(900, 1, [0, 4]).descriptor,
+        );
         batch.put(Space::Meta, meta::descriptor(900), child.encode());
         db.node().store.write_engine(batch).await.unwrap();
         for (bounds, opens) in [([2, 4], false), ([4, 6], true)] {
-            let opened = db.node().store.open_member(&open_request(901, 2, bounds)).await;
+            let opened = db
+                .node()
+                .store
+                .open_member(&open_request(901, 2, bounds))
+                .await;
             assert_eq!(opened.is_ok(), opens, "{bounds:?}");
         }
     });

@@ -79,7 +79,9 @@ impl Reserve {
     /// default: the larger of 256 MiB and 1 % of the file system, and never more than a quarter.
     pub fn new(volume_bytes: u64, wanted: Option<u64>) -> Self {
         let usual = RESERVE_BYTES_MIN.max(volume_bytes / RESERVE_DIVISOR);
-        let bytes = wanted.unwrap_or(usual).min(volume_bytes / RESERVE_CAP_DIVISOR);
+        let bytes = wanted
+            .unwrap_or(usual)
+            .min(volume_bytes / RESERVE_CAP_DIVISOR);
         let ballast = (bytes / 2).min(BALLAST_BYTES_MAX);
         Self { bytes, ballast }
     }

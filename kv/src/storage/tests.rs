@@ -150,7 +150,9 @@ fn open_with_a_hole(directory: &Path, synced: bool) -> Result<FjallEngine, Error
             .wrapping_add(1);
         noise.to_be_bytes()[0]
     };
-    let wide: Vec<u8> = std::iter::repeat_with(&mut random_byte).take(64 << 10).collect();
+    let wide: Vec<u8> = std::iter::repeat_with(&mut random_byte)
+        .take(64 << 10)
+        .collect();
     put(&engine, b"a", &wide);
     put(&engine, b"after", b"2");
     if synced {

@@ -85,7 +85,8 @@ impl Store {
     /// not wait for an election timeout. Retries, because the other members apply the split a
     /// little later.
     fn lead_child(&self, child: &Descriptor) {
-        let is_parent = |left: &Arc<Replica>| left.state().descriptor().span.end == child.span.start;
+        let is_parent =
+            |left: &Arc<Replica>| left.state().descriptor().span.end == child.span.start;
         let parent = self.router.replicas().into_iter().find(is_parent);
         let (Some(parent), Some(replica)) = (parent, self.router.ranges.of(child.range)) else {
             return;

@@ -289,7 +289,9 @@ impl Core {
         let conditions = only_if.map(|position| Precondition::LastMembershipLogId {
             last_membership_log_id: Some(convert::log_id(position)),
         });
-        let changed = self.raft.change_membership_if(change, retain_as_learners, conditions);
+        let changed = self
+            .raft
+            .change_membership_if(change, retain_as_learners, conditions);
         changed.await.map(|_| ()).map_err(membership_error)
     }
 

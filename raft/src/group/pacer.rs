@@ -135,7 +135,10 @@ fn is_full(request: &RaftAppendRequest) -> bool {
 }
 
 /// Returns the empty request `commit_only`, or a later one that supersedes it within the delay.
-async fn coalesce_commit_only<S>(commit_only: RaftAppendRequest, requests: &mut Fuse<S>) -> RaftAppendRequest
+async fn coalesce_commit_only<S>(
+    commit_only: RaftAppendRequest,
+    requests: &mut Fuse<S>,
+) -> RaftAppendRequest
 where
     S: Stream<Item = RaftAppendRequest> + Unpin,
 {

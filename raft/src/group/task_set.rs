@@ -387,7 +387,10 @@ mod tests {
     )]
     async fn a_task_that_a_member_starts_notes_its_panic_too() {
         let panicked = Panicked::default();
-        let member = spawn_as_one_task(&panicked, async { spawn(async { spawn(panic_after_yield()) }) }).await;
+        let member = spawn_as_one_task(&panicked, async {
+            spawn(async { spawn(panic_after_yield()) })
+        })
+        .await;
         let task = member.await.unwrap();
         assert!(matches!(task, TaskHandle::Standalone(_)));
         assert!(!panicked.is_set());

@@ -80,7 +80,8 @@ impl Host {
             stopped: AtomicBool::new(false),
             supervisor: Mutex::new(None),
         });
-        let supervisor = crate::shell::spawn_task(supervise(Arc::downgrade(&inner), supervise_interval));
+        let supervisor =
+            crate::shell::spawn_task(supervise(Arc::downgrade(&inner), supervise_interval));
         *inner.supervisor.lock() = Some(supervisor);
         Ok(Self { inner })
     }

@@ -389,7 +389,8 @@ impl Recovery<'_> {
             at += frame.length.next_multiple_of(head.block);
         }
         replay.lsn = Some(lsn);
-        if is_last && let Some(found) = later_frame(&bytes, at + BLOCK_MIN, head.checksum_seed, lsn) {
+        if is_last && let Some(found) = later_frame(&bytes, at + BLOCK_MIN, head.checksum_seed, lsn)
+        {
             let reason = format!("record {lsn} is damaged, records after it are at offset {found}");
             return Err(self.damaged(&name, at, reason));
         }

@@ -509,7 +509,8 @@ impl Binder<'_> {
             Some(left) => (vec![left, right], vec![left_at, right_at]),
             None => (vec![right], vec![right_at]),
         };
-        let Ok((args, ty)) = self.coerce_arguments(name, &found, args.clone(), &arg_positions, at) else {
+        let Ok((args, ty)) = self.coerce_arguments(name, &found, args.clone(), &arg_positions, at)
+        else {
             // Keep input errors of constants; report a failed match as an undefined operator.
             return match self.coerce_arguments(name, &found, args, &arg_positions, at) {
                 Err(e) if e.state == SqlState::UNDEFINED_FUNCTION => {

@@ -148,7 +148,9 @@ impl GivenOptions {
                     options.header = Some(match value {
                         CopyOption::Text(word) if word.eq_ignore_ascii_case("match") => {
                             if !is_copy_from {
-                                return Err(not_supported("cannot use \"match\" with HEADER in COPY TO"));
+                                return Err(not_supported(
+                                    "cannot use \"match\" with HEADER in COPY TO",
+                                ));
                             }
                             Header::Match
                         }
@@ -204,11 +206,15 @@ impl GivenOptions {
             ("force null", self.force_null != Columns::None),
         ] {
             if is_given && !csv {
-                return Err(not_supported(format!("COPY {name} available only in CSV mode")));
+                return Err(not_supported(format!(
+                    "COPY {name} available only in CSV mode"
+                )));
             }
         }
         if is_copy_from && self.force_quote != Columns::None {
-            return Err(not_supported("COPY force quote only available using COPY TO"));
+            return Err(not_supported(
+                "COPY force quote only available using COPY TO",
+            ));
         }
         if !is_copy_from && self.force_not_null != Columns::None {
             return Err(not_supported(
@@ -216,7 +222,9 @@ impl GivenOptions {
             ));
         }
         if !is_copy_from && self.force_null != Columns::None {
-            return Err(not_supported("COPY force null only available using COPY FROM"));
+            return Err(not_supported(
+                "COPY force null only available using COPY FROM",
+            ));
         }
         Ok(())
     }

@@ -59,7 +59,10 @@ impl WaitObserver for LockLog {
 fn object(shared: &SharedSession, key: &[u8]) -> String {
     if let Some((lock, database)) = decode_key(key) {
         let (class, object, key_count) = (lock.class, lock.object, lock.key_count);
-        return format!("advisory lock [{},{class},{object},{key_count}]", database.0);
+        return format!(
+            "advisory lock [{},{class},{object},{key_count}]",
+            database.0
+        );
     }
     let catalog = shared.catalog.latest();
     let mut tables = catalog.tables.values();

@@ -186,7 +186,8 @@ impl SpillFile for Spilled {
                 let read = move || contents.file.read().read(at, length);
                 let read = tokio::task::spawn_blocking(read).await;
                 let read = read.map_err(io::Error::other).flatten();
-                let bytes = read.map_err(|error| into_datafusion_error(io_error("read", &error)))?;
+                let bytes =
+                    read.map_err(|error| into_datafusion_error(io_error("read", &error)))?;
                 Ok::<_, DataFusionError>(Some((bytes, at + length as u64)))
             }
         })))

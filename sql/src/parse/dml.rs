@@ -21,7 +21,8 @@ fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
     match &p.peek().token {
         Token::Word(w)
             if w.quote_style.is_some()
-                || (keywords::is_column_name(&w.value) && !clause_keywords.contains(&w.value.as_str())) =>
+                || (keywords::is_column_name(&w.value)
+                    && !clause_keywords.contains(&w.value.as_str())) =>
         {
             Ok(Some(p.label()?))
         }

@@ -620,7 +620,9 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
 
 /// Turns `SELECT ... INTO` into CREATE TABLE AS; a query without INTO stays a query.
 pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement> {
-    fn take_leftmost_into(body: &mut sqlparser::ast::SetExpr) -> Option<sqlparser::ast::SelectInto> {
+    fn take_leftmost_into(
+        body: &mut sqlparser::ast::SetExpr,
+    ) -> Option<sqlparser::ast::SelectInto> {
         use sqlparser::ast::SetExpr;
         match body {
             SetExpr::Select(s) => s.into.take(),

@@ -195,7 +195,10 @@ impl Parser<'_> {
         loop {
             self.space();
             if self.peek() == Some(b'{') {
-                if self.element_depth.is_some_and(|element_depth| element_depth <= depth) {
+                if self
+                    .element_depth
+                    .is_some_and(|element_depth| element_depth <= depth)
+                {
                     return Err(self.ragged());
                 }
                 self.level(depth + 1)?;

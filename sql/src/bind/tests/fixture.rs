@@ -164,7 +164,11 @@ impl Fixture {
             }
             Statement::Ddl(SchemaChange::Drop(d)) if d.kind != ObjectKind::Schema => {
                 for n in &d.names {
-                    if let Some(oid) = self.catalog.names.remove(&(self.schema_of(n), unqualified(n))) {
+                    if let Some(oid) = self
+                        .catalog
+                        .names
+                        .remove(&(self.schema_of(n), unqualified(n)))
+                    {
                         self.catalog.tables.remove(&oid);
                         self.catalog.sequences.remove(&oid);
                     }

@@ -46,13 +46,23 @@ fn long_calls_are_not_folded_on_a_session_thread() {
         "select 'aab' ~ '(a*)*b'",
         "select power(2::numeric, 10)",
     ] {
-        assert_eq!(long_and_unfolded(sql, Place::SessionThread), (true, true), "{sql}");
+        assert_eq!(
+            long_and_unfolded(sql, Place::SessionThread),
+            (true, true),
+            "{sql}"
+        );
         assert_eq!(long_and_unfolded(sql, Place::Pool), (false, false), "{sql}");
     }
     for place in [Place::SessionThread, Place::Pool] {
         let short = "select 1 + 1, power(2::float8, 10), upper('a')";
         assert_eq!(long_and_unfolded(short, place), (false, false));
-        assert_eq!(long_and_unfolded("select id + 1 from t", place), (false, true));
-        assert_eq!(long_and_unfolded("select lpad(v, 9) from t", place), (true, true));
+        assert_eq!(
+            long_and_unfolded("select id + 1 from t", place),
+            (false, true)
+        );
+        assert_eq!(
+            long_and_unfolded("select lpad(v, 9) from t", place),
+            (true, true)
+        );
     }
 }

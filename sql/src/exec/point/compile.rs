@@ -89,7 +89,8 @@ impl Shape<'_> {
         used: impl Iterator<Item = &'e Expr>,
         all_columns: bool,
     ) -> Option<PointRead> {
-        let position_of: BTreeMap<ColId, usize> = self.columns.iter().map(|(p, c)| (c.id, *p)).collect();
+        let position_of: BTreeMap<ColId, usize> =
+            self.columns.iter().map(|(p, c)| (c.id, *p)).collect();
         let (access, _) = access::choose(
             self.table,
             &position_of,

@@ -200,7 +200,10 @@ async fn delete_removes_index_entries() {
                 .tag,
             "DELETE 1"
         );
-        let shown = db.run_with(&delete, Vec::new(), fast_path).await.expect("again");
+        let shown = db
+            .run_with(&delete, Vec::new(), fast_path)
+            .await
+            .expect("again");
         assert_eq!(shown.tag, "DELETE 0");
         // Its unique value is free again.
         let again = insert(&t, vec![row(30, "three", 1, "1")]);

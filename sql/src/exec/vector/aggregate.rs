@@ -62,7 +62,9 @@ fn native(call: &AggCall) -> Option<(Arc<AggregateUDF>, Form)> {
         "sum" if small_int => Some((sum::sum_udaf(), Form::Widened)),
         "sum" if oid == Some(Oid::FLOAT8) => Some((sum::sum_udaf(), Form::Plain)),
         "sum" if sums_to_numeric => Some((sums::exact_aggregate(SumKind::Sum), Form::Plain)),
-        "avg" if sums_to_numeric || small_int => Some((sums::exact_aggregate(SumKind::Average), Form::Plain)),
+        "avg" if sums_to_numeric || small_int => {
+            Some((sums::exact_aggregate(SumKind::Average), Form::Plain))
+        }
         "avg" if oid == Some(Oid::FLOAT8) => Some((average::avg_udaf(), Form::Plain)),
         "min" if int || temporal || text => Some((min_max::min_udaf(), Form::Plain)),
         "max" if int || temporal || text => Some((min_max::max_udaf(), Form::Plain)),

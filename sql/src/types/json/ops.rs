@@ -73,7 +73,9 @@ fn jsonb_field(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map_or(Datum::Null, |v| jsonb(v.clone())))
 }
 fn jsonb_field_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    Ok(jsonb_arg(a, 0)?.get(a.text(1)?).map_or(Datum::Null, as_text))
+    Ok(jsonb_arg(a, 0)?
+        .get(a.text(1)?)
+        .map_or(Datum::Null, as_text))
 }
 /// The element of an array; a scalar counts as an array of itself.
 fn find_jsonb_element(a: &[Datum]) -> Result<Option<Json>, SqlError> {
