@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sqlparser::ast::Ident;
 
 use super::alter_column::cast_for_rewrite;
+use super::constraint::PRIMARY_INDEX_ID;
 use super::execute::Ddl;
 use super::expression::is_volatile;
 use crate::bind::check_collation;
@@ -365,7 +366,9 @@ impl Ddl {
             dropped: true,
             ..ColumnDesc::plain(column.attnum, name, column.ty)
         };
-        if table.storage_key.contains(&position) {
+        // The primary index holds the rows. It is also dropped with one of its INCLUDE columns.
+        let drops_primary = dropped_indexes.iter().any(|i| i.id == PRIMARY_INDEX_ID);
+        if drops_primary || table.storage_key.contains(&position) {
             new.storage_key = vec![new.columns.len()];
             new.columns.push(super::create_table::row_id_column());
             return self.rewrite(table, new, &[]).await;
@@ -440,7 +443,7 @@ impl Ddl {
         })
     }
 
-    /// Drops the table's dependent views that may use the column: their text has its name or a `*`. Fails
+    /// Drops the table's dependent views that may use the column: their text has its name or a `.*`. Fails
     /// without `cascade` if there is one.
     async fn drop_views_of_column(
         &mut self,
@@ -455,7 +458,7 @@ impl Ddl {
         let mut using = Vec::new();
         for view in views {
             let text = view.view.as_deref().unwrap_or_default();
-            if super::expression::may_name_column(text, &name.value)? || text.contains('*') {
+            if super::expression::may_name_column(text, &name.value)? || text.contains(".*") {
                 using.push(view);
             }
         }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use pontoon_kv::{Key, LockStrength, LockWait, PRIVATE_TABLES, Txn, keys};
 
+use super::constraint::PRIMARY_INDEX_ID;
 use crate::catalog::cache::UNCOMMITTED_VERSIONS;
 use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
 use crate::catalog::desc::{
@@ -344,6 +345,11 @@ impl CatalogChange {
 
     /// Marks the keys of an index for removal after the commit.
     pub(crate) fn drop_index_storage(&mut self, storage: u32, index: u32) -> Result<(), SqlError> {
+        if index == PRIMARY_INDEX_ID {
+            return Err(SqlError::internal(
+                "dropping the primary index would delete the table's rows",
+            ));
+        }
         if storage >= PRIVATE_TABLES {
             self.txn.drop_private(storage, Some(index));
             return Ok(());
