@@ -391,5 +391,10 @@ fn same_call(a: &AggCall, b: &AggCall) -> bool {
 }
 
 fn has_volatile_argument(call: &AggCall) -> bool {
-    call.args.iter().any(is_volatile)
+    let sort_keys = call.order.iter().map(|key| &key.expr);
+    call.args
+        .iter()
+        .chain(sort_keys)
+        .chain(&call.filter)
+        .any(is_volatile)
 }

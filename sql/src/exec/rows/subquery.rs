@@ -216,15 +216,14 @@ impl Executor {
                     whens, otherwise, ..
                 } => {
                     for (condition, result) in whens {
-                        let taken = self.gathered_value(condition, env, found).await?;
-                        // A volatile condition may give a different result at evaluation.
-                        let certain = !walk::is_volatile(condition);
-                        let holds = matches!(taken, Datum::Bool(true));
-                        if holds || !certain {
+                        // A volatile condition must run only once, at evaluation, so either branch may be taken.
+                        if walk::is_volatile(condition) {
+                            self.gather_within(condition, env, found).await?;
                             self.gather_within(result, env, found).await?;
-                        }
-                        if holds && certain {
-                            return Ok(());
+                        } else if let Datum::Bool(true) =
+                            self.gathered_value(condition, env, found).await?
+                        {
+                            return self.gather_within(result, env, found).await;
                         }
                     }
                     match otherwise {
