@@ -73,6 +73,8 @@ struct Level {
     chain: usize,
     /// Open CASE expressions, JOINs and set operations; a comma does not reset this count.
     constructs: usize,
+    /// The CASE expressions among the constructs. Without one, END is a label.
+    cases: usize,
 }
 
 /// Fails for a statement that nests deeper than the bounds.
@@ -110,8 +112,11 @@ pub(crate) fn check(tokens: &[Lexed]) -> Result<(), SqlError> {
                     top.operators = 0;
                     top.chain = 0;
                 }
-                "case" | "join" | "union" | "except" | "intersect" => top.constructs += 1,
-                "end" => top.constructs = top.constructs.saturating_sub(1),
+                "case" => (top.constructs, top.cases) = (top.constructs + 1, top.cases + 1),
+                "join" | "union" | "except" | "intersect" => top.constructs += 1,
+                "end" if top.cases > 0 => {
+                    (top.constructs, top.cases) = (top.constructs - 1, top.cases - 1)
+                }
                 "not" | "is" | "collate" | "at" | "like" | "ilike" | "in" | "between"
                 | "isnull" | "notnull" => top.operators += 1,
                 _ => {}

@@ -65,6 +65,8 @@ fn deep_nesting_is_refused_not_overflowed() {
         format!("select {} true", "not ".repeat(n)),
         format!("select {}1", "- ".repeat(n)),
         format!("select {}1", "select 1 union ".repeat(n)),
+        format!("{} select 1", "select 1 as end union ".repeat(n)),
+        format!("select 1 from a {}", "join s.end ".repeat(n)),
         format!(
             "select {}1{}",
             "case when true then ".repeat(n),
