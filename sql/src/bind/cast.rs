@@ -132,7 +132,7 @@ impl Binder<'_> {
 
     fn note_edit(&mut self, start: usize, end: usize, text: String) {
         if let Some(edits) = &mut self.view_edits {
-            edits.push((start, end, text));
+            edits.replace(start, end, text);
         }
     }
 }

@@ -311,8 +311,10 @@ impl Binder<'_> {
         };
         let value = io::input(text, read_as, self.cx.eval).map_err(|e| e.at(position))?;
         self.note_constant(text, &value, target);
-        if let (Oid::REGCLASS, Datum::Oid(relation)) = (target.oid, &value) {
-            self.note_named_relation(*relation, text, position);
+        if let (Oid::REGCLASS, Datum::Oid(relation)) = (target.oid, &value)
+            && let Some(edits) = &mut self.view_edits
+        {
+            edits.note_regclass(*relation, text, position);
         }
         if target.typmod < 0 {
             return Ok(Expr::Const(value, target));

@@ -13,6 +13,7 @@ use super::names::{Level, Namespace};
 use super::presence::Presences;
 use super::table_oid::TableOids;
 use super::tree::{BoundStatement, ColId, Column, Expr, SubqueryId};
+use super::view_text::ViewEdits;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::type_scope::TypeScope;
 use crate::catalog::virtual_tables::VirtualTable;
@@ -62,12 +63,8 @@ pub struct Binder<'a> {
     pub(crate) takes_locks: bool,
     /// Id of the most recent FROM clause. The ids tell apart the LATERAL scopes of nested FROM clauses.
     pub(crate) last_from_id: u32,
-    /// While a view is being defined: the replacements to make in its text before it is stored, such as
-    /// schema-qualified names. Each has a start and an end (character positions) and the new text.
-    pub(crate) view_edits: Option<Vec<(usize, usize, String)>>,
-    /// The literals of a view's text that name a relation, as in `nextval('s')`: its OID, the quoted literal
-    /// and the literal's position.
-    pub(crate) regclass_literals: Vec<(Oid, String, usize)>,
+    /// The edits of a new view's text; `None` in other statements, and within the views that it reads.
+    pub(crate) view_edits: Option<Box<ViewEdits>>,
     /// Checks for cancellation periodically during binding.
     pub(crate) steps: InterruptCounter,
     /// The statement has an unfolded call of a long-running function (`Function::is_long`).
@@ -117,7 +114,6 @@ impl<'a> Binder<'a> {
             takes_locks: false,
             last_from_id: 0,
             view_edits: None,
-            regclass_literals: Vec::new(),
             steps: InterruptCounter::default(),
             has_long_call: Cell::new(false),
             view_depth: 0,

@@ -38,7 +38,7 @@ impl Binder<'_> {
                 )
                 .at(position()))
             }
-            Ast::Identifier(i) => level.column(i),
+            Ast::Identifier(i) => self.unqualified_column(i, level),
             Ast::CompoundIdentifier(parts) => level.qualified(parts),
             Ast::Nested(inner) => self.expr(inner, level),
             Ast::BinaryOp { left, op, right } => self.binary(e, left, op, right, level),
@@ -161,6 +161,18 @@ impl Binder<'_> {
             }
             _ => Err(SqlError::unsupported("this expression").at(position())),
         }
+    }
+
+    fn unqualified_column(
+        &mut self,
+        name: &ast::Ident,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let bound = level.column(name)?;
+        if let Some(edits) = &mut self.view_edits {
+            edits.qualify_column(name, &bound, level);
+        }
+        Ok(bound)
     }
 
     pub(crate) fn value(&mut self, v: &ValueWithSpan) -> Result<Expr, SqlError> {
@@ -376,7 +388,8 @@ impl Binder<'_> {
         let positions = |b: &Ast| [at, at, position_of(b)];
         let copy = self.copy(&value)?;
         let first = self.apply_operator(low_operator, Some(copy), low_bound, positions(low))?;
-        let second = self.apply_operator(high_operator, Some(value), high_bound, positions(high))?;
+        let second =
+            self.apply_operator(high_operator, Some(value), high_bound, positions(high))?;
         Ok(junction(vec![first, second]))
     }
 

@@ -57,6 +57,16 @@ fn non_lateral_level<'p, 'q>(level: &'q Level<'p>) -> Option<&'q Level<'p>> {
     Some(current)
 }
 
+/// The columns that a NATURAL JOIN compares.
+fn common_names(left: &Namespace, right: &Namespace) -> Vec<Ident> {
+    let is_common = |c: &&NamedColumn| right.columns.iter().any(|r| r.name == c.name);
+    left.columns
+        .iter()
+        .filter(is_common)
+        .map(|c| Ident::new(&*c.name))
+        .collect()
+}
+
 impl Binder<'_> {
     /// The items of FROM, joined.
     pub(crate) fn joined_items(
@@ -143,6 +153,9 @@ impl Binder<'_> {
             let (mut right, mut right_ns) = self.factor(&join.relation, &lateral)?;
             let used = lateral.used.get();
             self.reserve_presence(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
+            if let (JoinConstraint::Natural, Some(edits)) = (constraint, &mut self.view_edits) {
+                edits.expand_natural(&join.relation, &common_names(&ns, &right_ns));
+            }
             let (on, merged) = self.constraint(constraint, kind, &ns, right_ns, outer)?;
             rel = Rel::Join {
                 kind,
@@ -181,15 +194,7 @@ impl Binder<'_> {
                 let on = self.coerce_to_bool(bound, "JOIN/ON", position_of(e))?;
                 Ok((Some(on), level.ns))
             }
-            JoinConstraint::Natural => {
-                let mut names: Vec<Ident> = Vec::new();
-                for c in &left.columns {
-                    if right.columns.iter().any(|r| r.name == c.name) {
-                        names.push(Ident::new(c.name.to_string()));
-                    }
-                }
-                self.using(&names, kind, left, right)
-            }
+            JoinConstraint::Natural => self.using(&common_names(left, &right), kind, left, right),
             JoinConstraint::Using(names) => {
                 let names: Vec<Ident> = names
                     .iter()
@@ -450,23 +455,11 @@ impl Binder<'_> {
             ));
         }
         let relation = self.relation(name)?;
-        if let Some(view_edits) = &mut self.view_edits {
-            let schema = match &relation {
-                Relation::Virtual(v) => v.schema,
-                Relation::Table(t) => t.schema_name.as_str(),
-            };
-            let start = name
-                .0
-                .first()
-                .and_then(|p| p.as_ident())
-                .map_or(0, |i| char_position(i.span.start));
-            let end = char_position(table.span.end);
-            let text = format!(
-                "{}.{}",
-                super::deparse::identifier(schema),
-                super::deparse::identifier(&table.value)
-            );
-            view_edits.push((start, end, text));
+        if let Some(edits) = &mut self.view_edits {
+            match &relation {
+                Relation::Virtual(v) => edits.qualify_relation(name, v.schema, None),
+                Relation::Table(t) => edits.qualify_relation(name, &t.schema_name, Some(t.oid)),
+            }
         }
         match relation {
             Relation::Virtual(v) => {

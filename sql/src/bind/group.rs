@@ -290,7 +290,12 @@ impl Binder<'_> {
                     }
                 }
                 if let Some(item) = found {
-                    return use_output(item);
+                    let key = use_output(item)?;
+                    if let Some(edits) = &mut self.view_edits {
+                        // An input column of that name may be added later.
+                        edits.replace_name(name, (item.0 + 1).to_string());
+                    }
+                    return Ok(key);
                 }
             }
         }

@@ -31,6 +31,7 @@ mod table_oid;
 pub mod tree;
 mod type_name;
 mod update;
+mod view_text;
 pub(crate) mod walk;
 mod window;
 mod write;
@@ -40,9 +41,10 @@ pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
 pub use key_values::KeyColumn;
-pub use stored::{StoredKind, canonical, default_value, expression_text, storable, view_text};
+pub use stored::{StoredKind, canonical, default_value, expression_text};
 pub use type_name::resolve_type;
 pub(crate) use type_name::type_named;
+pub use view_text::{ViewText, view_text};
 
 /// Position of an expression in the statement, from 1; 0 if unknown.
 pub(crate) fn position_of(e: &sqlparser::ast::Expr) -> usize {

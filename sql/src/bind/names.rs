@@ -216,6 +216,17 @@ impl<'p> Level<'p> {
         self.own_columns.contains(&id)
     }
 
+    /// The tables of this level and of the enclosing ones, innermost first.
+    pub(crate) fn visible_tables(&self) -> impl Iterator<Item = &NamedTable> {
+        std::iter::successors(Some(self), |level| level.parent).flat_map(|level| &level.ns.tables)
+    }
+
+    /// Whether the alias of `table`, qualified by `schema`, means that table at this level.
+    pub(crate) fn resolves_to(&self, schema: Option<&str>, table: &NamedTable) -> bool {
+        let found = self.star_table(schema, &Ident::new(&table.alias));
+        found.is_ok_and(|(_, found)| std::ptr::eq(found, table))
+    }
+
     /// The innermost level that produces one of the columns, or else this one. An aggregate or GROUPING over
     /// these columns belongs to that level.
     pub(crate) fn owning_level(&self, columns: &[ColId]) -> &Level<'_> {

@@ -7,11 +7,12 @@ use sqlparser::ast::{
     Distinct, Expr as Ast, GroupByExpr, OrderByExpr, Select, SelectFlavor, SelectItem,
     SelectItemQualifiedWildcardKind,
 };
+use sqlparser::tokenizer::TokenWithSpan;
 
 use super::coerce::trimmed_for_comparison;
 use super::context::Binder;
 use super::lock::{LockedItems, not_lockable};
-use super::names::{Clause, Level};
+use super::names::{Clause, Level, NamedColumn};
 use super::output_name;
 use super::position::strip_parens;
 use super::position_of;
@@ -276,13 +277,7 @@ impl Binder<'_> {
                     out.push(self.target(expr, &alias.value, level, resolves_unknown)?);
                 }
                 SelectItem::Wildcard(options) => {
-                    let span = options.wildcard_token.0.span;
-                    self.note_star(
-                        char_position(span.start),
-                        char_position(span.end),
-                        &level.ns.columns,
-                        level,
-                    );
+                    self.note_star(&options.wildcard_token.0, &level.ns.columns, level);
                     if level.ns.tables.is_empty() {
                         return Err(SqlError::new(
                             SqlState::SYNTAX_ERROR,
@@ -310,13 +305,7 @@ impl Binder<'_> {
                     options,
                 ) => {
                     let columns = self.star_columns(name, level)?;
-                    let start = name
-                        .0
-                        .first()
-                        .and_then(|p| p.as_ident())
-                        .map_or(0, |i| char_position(i.span.start));
-                    let end = char_position(options.wildcard_token.0.span.end);
-                    self.note_star(start, end, &columns, level);
+                    self.note_star(&options.wildcard_token.0, &columns, level);
                     for c in columns {
                         out.push(TargetEntry {
                             expr: c.expr,
@@ -326,8 +315,11 @@ impl Binder<'_> {
                         });
                     }
                 }
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(e), _) => {
-                    self.expand_row(e, level, &mut out)?;
+                SelectItem::QualifiedWildcard(
+                    SelectItemQualifiedWildcardKind::Expr(e),
+                    options,
+                ) => {
+                    self.expand_row(e, &options.wildcard_token.0, level, &mut out)?;
                 }
                 SelectItem::ExprWithAliases { .. } => {
                     return Err(SqlError::unsupported("several aliases of one expression"));
@@ -337,36 +329,11 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// In a view definition, records that the `*` at characters `start..end` is stored as a column list.
-    fn note_star(
-        &mut self,
-        start: usize,
-        end: usize,
-        columns: &[super::names::NamedColumn],
-        level: &Level<'_>,
-    ) {
-        let Some(view_edits) = &mut self.view_edits else {
-            return;
-        };
-        let text = columns
-            .iter()
-            .map(|c| {
-                let name = super::deparse::identifier(&c.name);
-                let levels = std::iter::successors(Some(level), |level| level.parent);
-                let table = levels.flat_map(|level| &level.ns.tables).find(|t| {
-                    !t.alias.is_empty()
-                        && t.columns
-                            .iter()
-                            .any(|o| o.name == c.name && same(&o.expr, &c.expr))
-                });
-                match table {
-                    Some(t) => format!("{}.{name}", super::deparse::identifier(&t.alias)),
-                    None => name,
-                }
-            })
-            .collect::<Vec<_>>()
-            .join(", ");
-        view_edits.push((start, end, text));
+    /// Records the expansion of `*`, if the query text is to be stored.
+    fn note_star(&mut self, star: &TokenWithSpan, columns: &[NamedColumn], level: &Level<'_>) {
+        if let Some(edits) = &mut self.view_edits {
+            edits.expand_star(star, columns, level);
+        }
     }
 
     /// Propagates the field names and types of a record expression to its output column.
@@ -390,6 +357,7 @@ impl Binder<'_> {
     fn expand_row(
         &mut self,
         e: &Ast,
+        star: &TokenWithSpan,
         level: &Level<'_>,
         out: &mut Vec<TargetEntry>,
     ) -> Result<(), SqlError> {
@@ -399,6 +367,7 @@ impl Binder<'_> {
             && !level.ns.columns.iter().any(|c| *c.name == i.value)
             && let Ok(columns) = level.star(None, i)
         {
+            self.note_star(star, &columns, level);
             for c in columns {
                 out.push(TargetEntry {
                     expr: c.expr,

@@ -1,5 +1,5 @@
 //! Expressions that the catalog stores as text: defaults, checks, generated columns. They are
-//! stored in canonical form and bound again where they are used. Also prepares a view's query for storage.
+//! stored in canonical form and bound again where they are used.
 
 use sqlparser::ast::{Expr as Ast, Value};
 
@@ -8,11 +8,8 @@ use super::context::{BindContext, Binder};
 use super::deparse::{deparse, identifier};
 use super::tree::{Column, Expr};
 use crate::catalog::desc::ColumnDesc;
-use crate::catalog::desc::{CatalogSnapshot, Relation};
-use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
-use crate::types::NoUserTypes;
-use crate::types::{Oid, PgType};
+use crate::types::PgType;
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table. The caller
 /// assigns their column ids.
@@ -162,90 +159,4 @@ fn immutable(e: &Expr) -> bool {
     let mut all = own;
     e.for_each_child(&mut |c| all &= immutable(c));
     all
-}
-
-/// Rejects a pseudo-type as the type of a stored column.
-pub fn storable(ty: PgType) -> Result<(), SqlError> {
-    let pseudo = crate::types::registry::registry()
-        .type_info(ty.oid)
-        .is_none_or(|t| t.kind == 'p');
-    if pseudo || ty.oid == Oid::UNKNOWN {
-        return Err(SqlError::new(
-            SqlState::INVALID_TABLE_DEFINITION,
-            format!(
-                "column has pseudo-type {}",
-                crate::types::format_type(ty, &NoUserTypes)
-            ),
-        ));
-    }
-    Ok(())
-}
-
-impl Binder<'_> {
-    /// Remembers a literal of a view's text that names a relation, as in `nextval('s')`.
-    pub(super) fn note_named_relation(&mut self, relation: Oid, name: &str, position: usize) {
-        if self.view_edits.is_some() {
-            self.regclass_literals
-                .push((relation, literal_of(name), position));
-        }
-    }
-}
-
-fn literal_of(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
-/// The schema-qualified name of a permanent table, view or sequence, as a literal.
-fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
-    let relation = catalog.relation(oid)?;
-    if matches!(relation, Relation::Index(..)) || relation.schema() == TEMPORARY {
-        return None;
-    }
-    let schema = &catalog.schemas.get(&relation.schema())?.name;
-    let name = format!("{}.{}", identifier(schema), identifier(relation.name()));
-    Some(literal_of(&name))
-}
-
-/// The position after a literal, if it starts at `position`. For some literals, such as those in later rows
-/// of VALUES, the binder has only the position of the enclosing construct.
-fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize> {
-    let literal: Vec<char> = literal.chars().collect();
-    let rest = text
-        .get(position.checked_sub(1)?..)?
-        .strip_prefix(literal.as_slice())?;
-    (rest.first() != Some(&'\'')).then_some(position + literal.len())
-}
-
-/// Validates the query of a view. Returns:
-/// - its dependencies besides the relations that it reads: relations named by literals, and the indexes of
-///   primary keys whose presence in GROUP BY permits ungrouped columns;
-/// - text that is independent of the search path and of added columns: relations are schema-qualified and
-///   `*` is expanded.
-pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<(Vec<Oid>, String), SqlError> {
-    let query = crate::parse::query_text(sql)?;
-    let mut binder = Binder::new(cx);
-    binder.view_edits = Some(Vec::new());
-    binder.query(&query)?;
-    let mut view_edits = binder.view_edits.take().unwrap_or_default();
-    let mut chars: Vec<char> = sql.chars().collect();
-    let mut dependencies = binder.grouped_primary_keys;
-    for (oid, written, position) in binder.regclass_literals {
-        if let Some(literal) = qualified_literal(cx.catalog, oid) {
-            dependencies.insert(oid);
-            let end = end_of_literal(&chars, &written, position);
-            view_edits.extend(end.map(|end| (position, end, literal)));
-        }
-    }
-    view_edits.sort_by_key(|n| std::cmp::Reverse(n.0));
-    view_edits.dedup_by_key(|edit| edit.0);
-    for (start, end, text) in view_edits {
-        if start == 0 || end <= start || end - 1 > chars.len() {
-            continue;
-        }
-        chars.splice(start - 1..end - 1, text.chars());
-    }
-    Ok((
-        dependencies.into_iter().collect(),
-        chars.into_iter().collect(),
-    ))
 }

@@ -7,7 +7,6 @@ use sqlparser::ast::Query;
 use super::change::creation_target;
 use super::create_table::{query_columns, row_id_column};
 use super::execute::Ddl;
-use super::expression::relations_named;
 use super::options;
 use super::temporary::on_commit_in;
 use crate::catalog::cache::POSTGRES_ROLE;
@@ -72,8 +71,8 @@ impl Ddl {
                     "a materialized view AS OF SYSTEM TIME",
                 ));
             }
-            table.depends = relations_named(text, source_catalog, self.search_path())?;
-            table.view = Some(reader.view_text(source_catalog, text, &mut table.depends)?);
+            let stored = reader.view_text(source_catalog, text)?;
+            (table.view, table.depends) = (Some(stored.sql), stored.depends);
             self.check_permanent(&table)?;
             table.is_unpopulated = !create.with_data;
         }

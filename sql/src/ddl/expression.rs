@@ -5,8 +5,7 @@
 use std::sync::Arc;
 
 use sqlparser::ast;
-use sqlparser::dialect::PostgreSqlDialect;
-use sqlparser::tokenizer::{Token, Tokenizer};
+use sqlparser::tokenizer::Token;
 
 use super::execute::Ddl;
 use crate::bind::tree::{ColId, Column, Expr};
@@ -17,8 +16,8 @@ use crate::catalog::names;
 use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::{Lexed, lex};
+use crate::types::PgType;
 use crate::types::registry::{EvalContext, Volatility};
-use crate::types::{Oid, PgType};
 
 /// The columns of a table for the binder, with their positions as ids. Omits dropped columns and the hidden
 /// row id (attnum 0).
@@ -270,58 +269,6 @@ pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String,
         renamed.replace_range(bytes, &new);
     }
     Ok(renamed)
-}
-
-/// The relations that a query text names after FROM, JOIN and the like. May name too many (a
-/// column of the same name), never too few.
-pub(crate) fn relations_named(
-    text: &str,
-    catalog: &CatalogSnapshot,
-    search_path: &[String],
-) -> Result<Vec<Oid>, SqlError> {
-    let tokens: Vec<Token> = Tokenizer::new(&PostgreSqlDialect {}, text)
-        .tokenize()
-        .map_err(|e| SqlError::internal(e.message))?
-        .into_iter()
-        .filter(|t| !matches!(t, Token::Whitespace(_)))
-        .collect();
-    let word = |i: usize| match tokens.get(i) {
-        Some(Token::Word(w)) if w.quote_style.is_none() => Some(w.value.to_ascii_lowercase()),
-        Some(Token::Word(w)) => Some(w.value.clone()),
-        _ => None,
-    };
-    let mut found = Vec::new();
-    for i in 0..tokens.len() {
-        let Some(name) = word(i) else { continue };
-        let before = i.checked_sub(1);
-        let may_start_relation = before.is_none_or(|b| match tokens.get(b) {
-            Some(Token::Comma | Token::LParen) => true,
-            Some(Token::Word(w)) => {
-                matches!(
-                    w.value.to_lowercase().as_str(),
-                    "from" | "join" | "only" | "lateral" | "table"
-                )
-            }
-            _ => false,
-        });
-        let relation = if may_start_relation && tokens.get(i + 1) == Some(&Token::Period) {
-            let has_database =
-                name == catalog.database_name() && tokens.get(i + 3) == Some(&Token::Period);
-            let schema_at = if has_database { i + 2 } else { i };
-            let parts = word(schema_at).zip(word(schema_at + 2));
-            parts.and_then(|(schema, r)| names::find(catalog, search_path, Some(&schema), &r))
-        } else if may_start_relation {
-            names::find(catalog, search_path, None, &name)
-        } else {
-            None
-        };
-        if let Some(relation) = relation
-            && !found.contains(&relation.oid())
-        {
-            found.push(relation.oid());
-        }
-    }
-    Ok(found)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::create_table::query_columns;
 use super::execute::Ddl;
-use super::expression::relations_named;
+use crate::bind::ViewText;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Relation, RelationKind, TableDesc};
 use crate::engine::run::output_of;
@@ -20,12 +20,16 @@ impl Ddl {
         create: &CreateView,
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE VIEW";
-        let mut depends = relations_named(&create.query_text, self.catalog(), self.search_path())?;
-        let (schema, schema_name, name) = self.view_creation_target(&create.name, &depends)?;
-        let replaced = self.replaced_view(create, schema, &name)?;
         let catalog = self.change.snapshot_so_far();
         let query = Statement::Query(create.query.clone());
         let bound = self.runner.bind(&catalog, &query, &[])?.statement;
+        let ViewText {
+            sql,
+            reads,
+            depends,
+        } = self.runner.view_text(&catalog, &create.query_text)?;
+        let (schema, schema_name, name) = self.view_creation_target(&create.name, &reads)?;
+        let replaced = self.replaced_view(create, schema, &name)?;
         let output = output_of(&bound).unwrap_or_else(|| Arc::from([]));
         if create.columns.len() > output.len() {
             return Err(SqlError::new(
@@ -44,15 +48,12 @@ impl Ddl {
             Some(view) => view.oid,
             None => self.new_oid().await?,
         };
-        if depends.contains(&oid) {
+        if reads.contains(&oid) {
             return Err(SqlError::new(
                 SqlState::INVALID_OBJECT_DEFINITION,
                 format!("infinite recursion detected in rules for relation \"{name}\""),
             ));
         }
-        let text = self
-            .runner
-            .view_text(&catalog, &create.query_text, &mut depends)?;
         self.change.put_table(TableDesc {
             oid,
             name,
@@ -63,7 +64,7 @@ impl Ddl {
             columns,
             next_index: 2, // As for a table, where ids 0 and 1 are reserved.
             owner: POSTGRES_ROLE,
-            view: Some(text),
+            view: Some(sql),
             depends,
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
             ..TableDesc::default()

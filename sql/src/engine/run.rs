@@ -9,7 +9,7 @@ use pontoon_kv::{IsolationLevel, Key, LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
 use crate::bind::tree::{BoundStatement, OutputColumn};
-use crate::bind::{BindContext, Binder};
+use crate::bind::{BindContext, Binder, ViewText};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rows::RowKind;
 use crate::engine::context::{SharedSession, StatementContext};
@@ -147,14 +147,12 @@ impl Runner {
         })
     }
 
-    /// The stored form of a view's query: relations are schema-qualified and `*` is expanded. Adds to
-    /// `depends` the relations that literals name and the primary keys that a GROUP BY relies on.
+    /// The stored form of a view's query.
     pub(crate) fn view_text(
         &self,
         catalog: &Arc<CatalogSnapshot>,
         sql: &str,
-        depends: &mut Vec<Oid>,
-    ) -> Result<String, SqlError> {
+    ) -> Result<ViewText, SqlError> {
         let eval = self.eval(catalog);
         let cx = BindContext {
             catalog,
@@ -163,10 +161,7 @@ impl Runner {
             eval: eval.as_ref(),
             virtual_table,
         };
-        let (mut needed, text) = crate::bind::view_text(&cx, sql)?;
-        needed.retain(|oid| !depends.contains(oid));
-        depends.extend(needed);
-        Ok(text)
+        crate::bind::view_text(&cx, sql)
     }
 
     /// Runs an internal statement and collects its rows.

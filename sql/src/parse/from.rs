@@ -54,7 +54,7 @@ fn joined(p: &mut Parser<'_>) -> Parse<TableWithJoins> {
     })
 }
 
-fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
+pub(super) fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
     let plain = |relation, join_operator| Join {
         relation,
         global: false,
@@ -100,7 +100,7 @@ fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
     // `a JOIN b JOIN c ON .. ON ..`: what comes before the first ON nests to the right.
     let mut nested = Vec::new();
     while !p.at(&["on"]) && !p.at(&["using"]) {
-        match join(p)? {
+        match with_stack(|| join(p))? {
             Some(j) => nested.push(j),
             None => return p.unexpected(),
         }

@@ -26,6 +26,7 @@ mod type_name;
 pub mod user_type;
 mod utility;
 
+pub(crate) use split::natural_joins;
 pub use split::{expression, query_text, split};
 pub use statement::{Parsed, Statement};
 pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

@@ -10,7 +10,7 @@ use sqlparser::ast::{
     SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions,
     WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
 };
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
@@ -360,11 +360,11 @@ fn simple_query(p: &mut Parser<'_>) -> Parse<SetExpr> {
             }))
         }
         Some("table") => {
-            p.advance();
+            let wildcard = wildcard_at(p.next_token());
             p.eat(&["only"]);
             let name = p.qualified()?;
             let mut out = bare_select(AttachedToken::empty());
-            out.projection = vec![SelectItem::Wildcard(WildcardAdditionalOptions::default())];
+            out.projection = vec![SelectItem::Wildcard(wildcard)];
             out.from = vec![super::from::plain_table(name, None)];
             Ok(SetExpr::Select(Box::new(out)))
         }
@@ -470,20 +470,31 @@ pub(super) fn target_list(p: &mut Parser<'_>) -> Parse<Vec<SelectItem>> {
     p.commas(target)
 }
 
-fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
-    let star = |wildcard_token| WildcardAdditionalOptions {
-        wildcard_token,
+/// A wildcard whose token spans the text that a view's definition replaces by the columns.
+fn wildcard_at(token: TokenWithSpan) -> WildcardAdditionalOptions {
+    WildcardAdditionalOptions {
+        wildcard_token: AttachedToken(token),
         ..WildcardAdditionalOptions::default()
+    }
+}
+
+fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
+    let start = p.peek().span;
+    let star = |p: &Parser<'_>| {
+        wildcard_at(TokenWithSpan::new(
+            Token::Mul,
+            start.union(&p.previous().span),
+        ))
     };
     if matches!(p.peek().token, Token::Mul) {
-        let token = AttachedToken(p.next_token());
-        return Ok(SelectItem::Wildcard(star(token)));
+        p.advance();
+        return Ok(SelectItem::Wildcard(star(p)));
     }
     let e = match expr(p)? {
-        Expr::QualifiedWildcard(name, token) => {
+        Expr::QualifiedWildcard(name, _) => {
             return Ok(SelectItem::QualifiedWildcard(
                 SelectItemQualifiedWildcardKind::ObjectName(name),
-                star(token),
+                star(p),
             ));
         }
         Expr::CompoundFieldAccess {
@@ -502,7 +513,7 @@ fn target(p: &mut Parser<'_>) -> Parse<SelectItem> {
             };
             return Ok(SelectItem::QualifiedWildcard(
                 SelectItemQualifiedWildcardKind::Expr(inner),
-                WildcardAdditionalOptions::default(),
+                star(p),
             ));
         }
         e => e,

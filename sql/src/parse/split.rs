@@ -1,6 +1,7 @@
 //! The parser's entry points. [`split`] splits a query string at semicolons, checks the nesting depth and
 //! parses each statement; [`expression`] and [`query_text`] parse SQL stored in the catalog.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use sqlparser::ast::{Expr, Query};
@@ -104,6 +105,20 @@ pub fn query_text(sql: &str) -> Result<Box<Query>, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
     run(sql, &tokens, super::query::query)
+}
+
+/// The character positions of each NATURAL JOIN of a query, from that keyword to the end of the right
+/// operand. The syntax tree does not have them.
+pub(crate) fn natural_joins(sql: &str) -> Result<Vec<Range<usize>>, SqlError> {
+    let tokens = lex(sql)?;
+    let join_at = |index: usize| {
+        let mut p = Parser::new(sql, tokens.get(index..)?);
+        let start = p.at(&["natural"]).then(|| p.position())?;
+        // The word can also be a label.
+        p.attempt(super::from::join)?;
+        Some(start..char_position(p.previous().span.end))
+    };
+    Ok((0..tokens.len()).filter_map(join_at).collect())
 }
 
 /// Runs a parser over all tokens of one statement.

@@ -1,0 +1,247 @@
+//! Prepares the query of a view for storage. The catalog stores it as text, and each use binds it again.
+//!
+//! The text must keep its meaning under another search path and after its tables gain columns. So the binder
+//! records what each name resolves to, as edits of the text: relations get their schema, columns their table,
+//! `*` and NATURAL their lists of columns. Positions count characters from 1; 0 is an unknown position.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use sqlparser::ast::{Ident, ObjectName, TableFactor};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::context::{BindContext, Binder};
+use super::deparse::identifier;
+use super::names::{Level, NamedColumn};
+use super::position_of;
+use super::same::same;
+use super::tree::Expr;
+use crate::catalog::desc::{CatalogSnapshot, Relation};
+use crate::catalog::names;
+use crate::catalog::temporary::TEMPORARY;
+use crate::error::SqlError;
+use crate::parse::lexer::char_position;
+use crate::parse::{natural_joins, query_text};
+use crate::types::Oid;
+
+/// The stored form of a view's query.
+pub struct ViewText {
+    /// The edited text.
+    pub sql: String,
+    /// The tables, views and sequences in its FROM clauses.
+    pub reads: Vec<Oid>,
+    /// The relations that it reads or names in literals, and the indexes of the primary keys whose presence
+    /// in GROUP BY permits ungrouped columns.
+    pub depends: Vec<Oid>,
+}
+
+/// What the binder records while it binds the query of a new view.
+#[derive(Default)]
+pub(crate) struct ViewEdits {
+    /// The new text by start and exclusive end. Equal positions mean an insertion.
+    replacements: BTreeMap<(usize, usize), String>,
+    /// The stored relations in FROM clauses.
+    relations: BTreeSet<Oid>,
+    /// The literals that name a relation, as in `nextval('s')`: its OID, the quoted literal and its position.
+    regclass_literals: Vec<(Oid, String, usize)>,
+    /// Each NATURAL JOIN, from that keyword to the end of its right operand, in the order of the text.
+    natural_joins: Vec<Range<usize>>,
+}
+
+impl ViewEdits {
+    /// Replaces the text from `start` to before `end`. The first edit of a place wins.
+    pub(super) fn replace(&mut self, start: usize, end: usize, text: String) {
+        self.replacements.entry((start, end)).or_insert(text);
+    }
+
+    /// Qualifies the name of a relation with its schema. A catalog table has no `oid` to depend on.
+    pub(super) fn qualify_relation(&mut self, name: &ObjectName, schema: &str, oid: Option<Oid>) {
+        self.relations.extend(oid);
+        if let Some(table) = name.0.last().and_then(|part| part.as_ident()) {
+            let text = format!("{}.{}", identifier(schema), identifier(&table.value));
+            self.replace(names::position(name), char_position(table.span.end), text);
+        }
+    }
+
+    /// Qualifies a column reference, unless its table is the only one in scope.
+    pub(super) fn qualify_column(&mut self, name: &Ident, bound: &Expr, level: &Level<'_>) {
+        if level.visible_tables().nth(1).is_some()
+            && let Some(alias) = table_of(&name.value, bound, level)
+        {
+            let text = format!("{alias}.{}", identifier(&name.value));
+            self.replace_name(name, text);
+        }
+    }
+
+    /// Replaces an identifier.
+    pub(super) fn replace_name(&mut self, name: &Ident, text: String) {
+        self.replace(
+            char_position(name.span.start),
+            char_position(name.span.end),
+            text,
+        );
+    }
+
+    /// Replaces a wildcard by its columns. `star` spans the whole select item, or is the keyword of `TABLE t`.
+    pub(super) fn expand_star(
+        &mut self,
+        star: &TokenWithSpan,
+        columns: &[NamedColumn],
+        level: &Level<'_>,
+    ) {
+        let qualified = columns
+            .iter()
+            .map(|c| match table_of(&c.name, &c.expr, level) {
+                Some(alias) => format!("{alias}.{}", identifier(&c.name)),
+                None => identifier(&c.name),
+            });
+        let list = qualified.collect::<Vec<_>>().join(", ");
+        let text = match star.token {
+            Token::Mul => list,
+            _ => format!("SELECT {list} FROM"),
+        };
+        self.replace(
+            char_position(star.span.start),
+            char_position(star.span.end),
+            text,
+        );
+    }
+
+    /// Turns the NATURAL JOIN with the right operand `right` into a join on `columns`.
+    pub(super) fn expand_natural(&mut self, right: &TableFactor, columns: &[Ident]) {
+        let inside = position_within(right);
+        let innermost = self
+            .natural_joins
+            .iter()
+            .rfind(|join| join.contains(&inside));
+        let Some(Range { start, end }) = innermost.cloned() else {
+            return;
+        };
+        let columns: Vec<String> = columns.iter().map(|c| identifier(&c.value)).collect();
+        let condition = match columns.as_slice() {
+            [] => " ON true".to_owned(),
+            columns => format!(" USING ({})", columns.join(", ")),
+        };
+        self.replace(start, start + "natural".len(), String::new());
+        self.replace(end, end, condition);
+    }
+
+    /// Remembers a literal that names a relation.
+    pub(super) fn note_regclass(&mut self, relation: Oid, name: &str, position: usize) {
+        self.regclass_literals
+            .push((relation, literal_of(name), position));
+    }
+
+    /// Applies the edits from the back, so that the positions of the others stay valid.
+    fn apply(&self, mut text: Vec<char>) -> String {
+        for (&(start, end), new) in self.replacements.iter().rev() {
+            if start == 0 || end < start || end - 1 > text.len() {
+                continue;
+            }
+            let before = start.checked_sub(2).and_then(|i| text.get(i));
+            let leading = separator(before.copied(), new.chars().next());
+            let trailing = separator(new.chars().next_back(), text.get(end - 1).copied());
+            text.splice(
+                start - 1..end - 1,
+                leading.into_iter().chain(new.chars()).chain(trailing),
+            );
+        }
+        text.into_iter().collect()
+    }
+}
+
+/// A blank between two characters that would merge into one token, as after an edit of `SELECT*FROM"t"`.
+fn separator(left: Option<char>, right: Option<char>) -> Option<char> {
+    let is_in_name = |c: char| c.is_alphanumeric() || c == '_' || c == '"';
+    (is_in_name(left?) && is_in_name(right?)).then_some(' ')
+}
+
+/// The quoted alias under which `level` reaches the column `name` with the value `bound`. There is none for
+/// the merged column of a FULL JOIN, or if an inner table has the same alias.
+fn table_of(name: &str, bound: &Expr, level: &Level<'_>) -> Option<String> {
+    let is_it =
+        |c: &NamedColumn| &*c.name == name && same(&c.expr, bound) && c.expr.ty() == bound.ty();
+    let table = level
+        .visible_tables()
+        .find(|t| !t.alias.is_empty() && t.columns.iter().any(is_it))?;
+    let alias = identifier(&table.alias);
+    if level.resolves_to(None, table) {
+        return Some(alias);
+    }
+    let schema = table.schema.as_deref()?;
+    level
+        .resolves_to(Some(schema), table)
+        .then(|| format!("{}.{alias}", identifier(schema)))
+}
+
+/// A position within a FROM item that is outside the right operands of the item's own joins.
+fn position_within(mut item: &TableFactor) -> usize {
+    while let TableFactor::NestedJoin {
+        table_with_joins, ..
+    } = item
+    {
+        item = &table_with_joins.relation;
+    }
+    match item {
+        TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
+            names::position(name)
+        }
+        TableFactor::Derived {
+            alias: Some(alias), ..
+        } => char_position(alias.name.span.start),
+        TableFactor::TableFunction { expr, .. } => position_of(expr),
+        _ => 0,
+    }
+}
+
+fn literal_of(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// The schema-qualified name of a permanent table, view or sequence, as a literal.
+fn qualified_literal(catalog: &CatalogSnapshot, oid: Oid) -> Option<String> {
+    let relation = catalog.relation(oid)?;
+    if matches!(relation, Relation::Index(..)) || relation.schema() == TEMPORARY {
+        return None;
+    }
+    let schema = &catalog.schemas.get(&relation.schema())?.name;
+    let name = format!("{}.{}", identifier(schema), identifier(relation.name()));
+    Some(literal_of(&name))
+}
+
+/// The position after a literal, if it starts at `position`. For some literals, such as those in later rows
+/// of VALUES, the binder has only the position of the enclosing construct.
+fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize> {
+    let literal: Vec<char> = literal.chars().collect();
+    let rest = text
+        .get(position.checked_sub(1)?..)?
+        .strip_prefix(literal.as_slice())?;
+    (rest.first() != Some(&'\'')).then_some(position + literal.len())
+}
+
+/// Validates the query of a view and returns its stored form.
+pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
+    let query = query_text(sql)?;
+    let mut binder = Binder::new(cx);
+    binder.view_edits = Some(Box::new(ViewEdits {
+        natural_joins: natural_joins(sql)?,
+        ..ViewEdits::default()
+    }));
+    binder.query(&query)?;
+    let mut edits = binder.view_edits.unwrap_or_default();
+    let chars: Vec<char> = sql.chars().collect();
+    let mut depends = &edits.relations | &binder.grouped_primary_keys;
+    for (oid, written, position) in std::mem::take(&mut edits.regclass_literals) {
+        if let Some(literal) = qualified_literal(cx.catalog, oid) {
+            depends.insert(oid);
+            if let Some(end) = end_of_literal(&chars, &written, position) {
+                edits.replace(position, end, literal);
+            }
+        }
+    }
+    Ok(ViewText {
+        sql: edits.apply(chars),
+        reads: edits.relations.into_iter().collect(),
+        depends: depends.into_iter().collect(),
+    })
+}
