@@ -383,6 +383,9 @@ impl BinaryDecoder {
             done = cursor.at;
         }
         self.buffer.drain(..done);
+        if self.end_marker_seen && !self.buffer.is_empty() {
+            return Err(format_error("received copy data after EOF marker"));
+        }
         Ok(())
     }
 
@@ -391,7 +394,7 @@ impl BinaryDecoder {
         if !self.header_seen {
             return Err(format_error("COPY file signature not recognized"));
         }
-        if !self.buffer.is_empty() && !self.end_marker_seen {
+        if !self.buffer.is_empty() {
             return Err(format_error("unexpected EOF in COPY data"));
         }
         Ok(())
@@ -528,6 +531,8 @@ mod tests {
             }
             decoder.finish().unwrap();
             assert_eq!(out, vec![vec![Some(vec![7]), None]]);
+            let second_file = decoder.push(&data, &mut out).unwrap_err();
+            assert_eq!(second_file.message, "received copy data after EOF marker");
         }
     }
 }
