@@ -400,13 +400,20 @@ fn write_roman(template: &Template, value: i64) -> String {
     out
 }
 
+/// PostgreSQL prints zeros after this many decimals of a float.
+const FLOAT_DECIMALS_MAX: usize = 350;
+
 /// `EEEE`: one digit before the point, and the exponent.
 fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
     let decimals = template.fraction_digits;
+    let float = |value: f64| {
+        let exact = decimals.min(FLOAT_DECIMALS_MAX);
+        format!("{value:.exact$e}").replace('e', &("0".repeat(decimals - exact) + "e"))
+    };
     let text = match value {
-        Datum::Int4(v) => format!("{:.decimals$e}", f64::from(*v)),
-        Datum::Float4(v) if v.is_finite() => format!("{:.decimals$e}", f64::from(*v)),
-        Datum::Float8(v) if v.is_finite() => format!("{v:.decimals$e}"),
+        Datum::Int4(v) => float(f64::from(*v)),
+        Datum::Float4(v) if v.is_finite() => float(f64::from(*v)),
+        Datum::Float8(v) if v.is_finite() => float(*v),
         Datum::Float4(_) | Datum::Float8(_) => return Ok(non_finite_placeholder(template)),
         other => {
             let number = std::slice::from_ref(other).numeric(0)?;
