@@ -33,6 +33,8 @@ mod restart;
 mod roles;
 #[path = "cluster/runaways.rs"]
 mod runaways;
+#[path = "cluster/sequences.rs"]
+mod sequences;
 #[path = "cluster/sessions.rs"]
 mod sessions;
 #[path = "cluster/statistics.rs"]

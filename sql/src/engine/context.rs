@@ -25,7 +25,7 @@ use crate::engine::node::Engine;
 use crate::engine::temporary::TemporaryObjects;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
-use crate::exec::remote::{BackendsRequest, StatisticsRequest};
+use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
@@ -317,8 +317,13 @@ impl EvalContext for StatementContext {
         self.values.is_replica
     }
 
-    fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError> {
-        self.shared.assign(name, Some(value), local)?;
+    fn set_setting(
+        &self,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<String, SqlError> {
+        self.shared.assign(name, value, local)?;
         Ok(self.show(name).unwrap_or_default())
     }
 
@@ -372,6 +377,13 @@ impl EvalContext for StatementContext {
                 called,
             },
         )?;
+        if desc.schema != TEMPORARY {
+            let storage = desc.storage;
+            wait(
+                self.shared
+                    .forget_sequence_on_peers(ForgetSequenceRequest { storage }),
+            );
+        }
         if called {
             self.shared
                 .sequences

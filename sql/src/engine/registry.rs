@@ -1,5 +1,5 @@
-//! A node's session registry, and the cluster-wide requests that count, list, cancel or terminate sessions
-//! and read or reset statement statistics.
+//! A node's session registry, and the cluster-wide requests that count, list, cancel or terminate sessions,
+//! read or reset statement statistics, and drop reserved values of sequences.
 //!
 //! Requests go directly to all live nodes that run queries, in parallel. A node that does not respond is
 //! omitted from the result and, except in a count, named in a warning.
@@ -20,7 +20,9 @@ use super::termination::Cause;
 use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
-use crate::exec::remote::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
+use crate::exec::remote::{
+    BackendsRequest, ForgetSequenceRequest, LocalSessions, SessionsRequest, StatisticsRequest,
+};
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
 use crate::types::statistics::StatementStatistics;
@@ -100,6 +102,10 @@ impl LocalSessions for Engine {
         }
         Vec::new()
     }
+
+    fn forget_sequence(&self, request: ForgetSequenceRequest) {
+        self.sequences.forget(request.storage);
+    }
 }
 
 impl Engine {
@@ -149,7 +155,7 @@ impl SharedSession {
     /// Collects the responses of all peers. Warns about each unresponsive one, naming the `effect`.
     async fn ask_others<T, F>(&self, effect: &str, ask: impl Fn(NodeId) -> F) -> Vec<T>
     where
-        F: Future<Output = Option<Vec<T>>>,
+        F: Future<Output = Option<T>>,
     {
         let others = self.engine.other_nodes();
         let requests = others.iter().map(|(node, is_alive)| {
@@ -160,7 +166,7 @@ impl SharedSession {
         let mut found = Vec::new();
         for ((node, _), answer) in others.iter().zip(join_all(requests).await) {
             match answer {
-                Some(answer) => found.extend(answer),
+                Some(answer) => found.push(answer),
                 None => self.warn(format!("node {node} does not answer: {effect}")),
             }
         }
@@ -174,7 +180,12 @@ impl SharedSession {
         let is_found = request.pid.is_some() && !found.is_empty();
         if let Some(sql_peers) = self.engine.runtime.sql_peers().filter(|_| !is_found) {
             let ask = |node| request.ask(&sql_peers, node);
-            found.extend(self.ask_others("its sessions are left out", ask).await);
+            found.extend(
+                self.ask_others("its sessions are left out", ask)
+                    .await
+                    .into_iter()
+                    .flatten(),
+            );
         }
         found.sort_by_key(|backend| backend.pid);
         found
@@ -185,9 +196,23 @@ impl SharedSession {
         let mut found = self.engine.statistics(request);
         if let Some(sql_peers) = self.engine.runtime.sql_peers() {
             let ask = |node| request.ask(&sql_peers, node);
-            found.extend(self.ask_others("its statements are left out", ask).await);
+            found.extend(
+                self.ask_others("its statements are left out", ask)
+                    .await
+                    .into_iter()
+                    .flatten(),
+            );
         }
         summed(found.into_iter())
+    }
+
+    /// Makes the other nodes continue a sequence from its stored position.
+    pub(crate) async fn forget_sequence_on_peers(&self, request: ForgetSequenceRequest) {
+        if let Some(sql_peers) = self.engine.runtime.sql_peers() {
+            let ask = |node| request.ask(&sql_peers, node);
+            self.ask_others("it may still issue the values that it has reserved", ask)
+                .await;
+        }
     }
 
     /// Signals a session on any node and, unless `wait_max` is zero, waits up to that long for it to exit.

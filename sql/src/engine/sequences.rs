@@ -219,7 +219,7 @@ impl Sequences {
         self.blocks.lock().retain(|storage, _| is_used(*storage));
     }
 
-    /// Evicts the cached block of a counter that was dropped or replaced.
+    /// Evicts the cached block of a counter that was dropped, replaced, or set on another node.
     pub(crate) fn forget(&self, storage: u32) {
         self.blocks.lock().remove(&storage);
     }

@@ -83,8 +83,9 @@ pub trait EvalContext: Send + Sync {
     fn is_replica(&self) -> bool {
         false
     }
-    /// Sets a session variable (`set_config`).
-    fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String, SqlError>;
+    /// Sets a session variable (`set_config`); `None` resets it.
+    fn set_setting(&self, name: &str, value: Option<&str>, local: bool)
+    -> Result<String, SqlError>;
     /// The next value of a sequence.
     fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError>;
     /// The last value that this session obtained from a sequence (`None`: from any).

@@ -47,8 +47,8 @@ impl EvalContext for FixedContext {
         let (known, value) = self.setting?;
         (name == known).then(|| value.to_owned())
     }
-    fn set_setting(&self, _: &str, value: &str, _: bool) -> Result<String, SqlError> {
-        Ok(value.to_owned())
+    fn set_setting(&self, _: &str, value: Option<&str>, _: bool) -> Result<String, SqlError> {
+        Ok(value.unwrap_or_default().to_owned())
     }
     fn sequence_next(&self, _: Oid) -> Result<i64, SqlError> {
         Ok(1)

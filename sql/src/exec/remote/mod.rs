@@ -48,7 +48,9 @@ pub use fetch::{PlacedFragment, RemoteFragment, gather, in_order, is_lost};
 pub use fragment::{ExchangeInput, PlanFragment};
 pub use operators::{AggregateStage, Top};
 pub use serve::{Cursors, FragmentId};
-pub(crate) use sessions::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
+pub(crate) use sessions::{
+    BackendsRequest, ForgetSequenceRequest, LocalSessions, SessionsRequest, StatisticsRequest,
+};
 pub use shuffle::shuffle;
 pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};
 

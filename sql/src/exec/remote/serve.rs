@@ -23,7 +23,9 @@ use crate::interrupt::{CancelHandle, Interrupts};
 use crate::threads::LongThreads;
 
 use super::produce::{PageResult, Progress, produce};
-use super::sessions::{BackendsRequest, LocalSessions, SessionsRequest, StatisticsRequest};
+use super::sessions::{
+    BackendsRequest, ForgetSequenceRequest, LocalSessions, SessionsRequest, StatisticsRequest,
+};
 use super::wire::{Page, Reply, decode, encode};
 use crate::exec::remote::fragment::PlanFragment;
 
@@ -60,6 +62,8 @@ pub(super) enum PeerRequest {
     Backends(BackendsRequest),
     /// Fetches or resets statement statistics.
     Statistics(StatisticsRequest),
+    /// Drops the reserved values of a sequence.
+    ForgetSequence(ForgetSequenceRequest),
 }
 
 /// Cluster-wide id of a running fragment: a random id of the gateway's process, and a counter.
@@ -152,6 +156,10 @@ impl Cursors {
             PeerRequest::Sessions(request) => Reply::Sessions(sessions.count(request)),
             PeerRequest::Backends(request) => Reply::Backends(sessions.backends(request)),
             PeerRequest::Statistics(request) => Reply::Statistics(sessions.statistics(request)),
+            PeerRequest::ForgetSequence(request) => {
+                sessions.forget_sequence(request);
+                Reply::Page(Page::default())
+            }
             PeerRequest::Next(id) => self.next(id, 0).await,
             PeerRequest::NextOfPartition(id, partition) => self.next(id, partition).await,
             PeerRequest::Close(id) => {

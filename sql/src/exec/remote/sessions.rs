@@ -1,4 +1,4 @@
-//! Inter-node requests for sessions and statement statistics.
+//! Inter-node requests for sessions and what they share: statement statistics and blocks of sequences.
 
 use pontoon_kv::NodeId;
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,8 @@ pub(crate) trait LocalSessions: Sync {
     fn backends(&self, request: BackendsRequest) -> Vec<Backend>;
     /// Returns the statistics of the node's statements; a reset request returns an empty list.
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
+    /// Drops the node's reserved values of a sequence.
+    fn forget_sequence(&self, request: ForgetSequenceRequest);
 }
 
 /// Asks for the statistics of a node's statements.
@@ -34,9 +36,8 @@ impl StatisticsRequest {
         sql_peers: &SqlPeers,
         node: NodeId,
     ) -> Option<Vec<StatementStatistics>> {
-        let peer_request = encode(&PeerRequest::Statistics(self)).ok()?;
-        match decode(&sql_peers.transport.ask(node, peer_request).await.ok()?) {
-            Ok(Reply::Statistics(statistics)) => Some(statistics),
+        match send(sql_peers, node, PeerRequest::Statistics(self)).await? {
+            Reply::Statistics(statistics) => Some(statistics),
             _ => None,
         }
     }
@@ -53,9 +54,8 @@ pub(crate) struct BackendsRequest {
 impl BackendsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
-        let peer_request = encode(&PeerRequest::Backends(self)).ok()?;
-        match decode(&sql_peers.transport.ask(node, peer_request).await.ok()?) {
-            Ok(Reply::Backends(backends)) => Some(backends),
+        match send(sql_peers, node, PeerRequest::Backends(self)).await? {
+            Reply::Backends(backends) => Some(backends),
             _ => None,
         }
     }
@@ -72,10 +72,29 @@ pub(crate) struct SessionsRequest {
 impl SessionsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<usize> {
-        let peer_request = encode(&PeerRequest::Sessions(self)).ok()?;
-        match decode(&sql_peers.transport.ask(node, peer_request).await.ok()?) {
-            Ok(Reply::Sessions(count)) => Some(count),
+        match send(sql_peers, node, PeerRequest::Sessions(self)).await? {
+            Reply::Sessions(count) => Some(count),
             _ => None,
         }
     }
+}
+
+/// Makes a node drop the values that it has reserved of a sequence, after `setval`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct ForgetSequenceRequest {
+    /// The id of the sequence's counter.
+    pub(crate) storage: u32,
+}
+
+impl ForgetSequenceRequest {
+    /// Sends the request; `None` without a valid response.
+    pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<()> {
+        let reply = send(sql_peers, node, PeerRequest::ForgetSequence(self)).await?;
+        matches!(reply, Reply::Page(_)).then_some(())
+    }
+}
+
+async fn send(sql_peers: &SqlPeers, node: NodeId, request: PeerRequest) -> Option<Reply> {
+    let request = encode(&request).ok()?;
+    decode(&sql_peers.transport.ask(node, request).await.ok()?).ok()
 }

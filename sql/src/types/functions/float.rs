@@ -345,7 +345,7 @@ fn setseed(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             "setseed parameter {seed} is out of allowed range [-1,1]"
         )));
     }
-    cx.set_setting("seed", &seed.to_string(), false)?;
+    cx.set_setting("seed", Some(&seed.to_string()), false)?;
     Ok(Datum::void())
 }
 

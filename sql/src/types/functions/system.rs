@@ -73,7 +73,7 @@ fn set_config(cx: &dyn EvalContext, a: &[Datum]) -> Value {
             "SET requires parameter name",
         ));
     }
-    let value = a.datum(1).as_str().unwrap_or("");
+    let value = a.datum(1).as_str();
     let local = a.datum(2).as_bool().unwrap_or(false);
     cx.set_setting(a.text(0)?, value, local).map(Datum::text)
 }
