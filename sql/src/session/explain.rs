@@ -43,8 +43,7 @@ impl Session {
         let (inner, prepared);
         match &explain.statement {
             Statement::Execute(execute) => {
-                prepared = self.statement_named(&execute.name)?;
-                params = self.arguments(&prepared, &execute.args).await?;
+                (prepared, params) = self.resolve_execute(execute).await?;
                 inner = StatementToRun::Prepared(Arc::clone(&prepared));
                 if !is_bindable(&prepared.parsed.statement) {
                     return Err(SqlError::unsupported("EXPLAIN of this statement"));

@@ -260,6 +260,25 @@ impl Session {
         execute: &Execute,
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
+        let (prepared, params) = self.resolve_execute(execute).await?;
+        let parsed = Arc::clone(&prepared.parsed);
+        if let Statement::Execute(_) = &parsed.statement {
+            return Err(SqlError::unsupported("EXECUTE of an EXECUTE"));
+        }
+        Box::pin(self.dispatch(
+            &parsed.statement,
+            StatementToRun::Prepared(prepared),
+            params,
+            is_whole_txn,
+        ))
+        .await
+    }
+
+    /// The statement and parameters of EXECUTE. Applies that statement's AS OF clause.
+    pub(super) async fn resolve_execute(
+        &mut self,
+        execute: &Execute,
+    ) -> Result<(Arc<Prepared>, Arc<[Datum]>), SqlError> {
         let prepared = self.statement_named(&execute.name)?;
         if prepared.params.len() != execute.args.len() {
             return Err(SqlError::new(
@@ -276,21 +295,12 @@ impl Session {
             )));
         }
         let params = self.arguments(&prepared, &execute.args).await?;
-        let parsed = Arc::clone(&prepared.parsed);
-        if let Statement::Execute(_) = &parsed.statement {
-            return Err(SqlError::unsupported("EXECUTE of an EXECUTE"));
-        }
-        Box::pin(self.dispatch(
-            &parsed.statement,
-            StatementToRun::Prepared(prepared),
-            params,
-            is_whole_txn,
-        ))
-        .await
+        Box::pin(self.apply_as_of(&prepared.parsed, &params, &prepared.params)).await?;
+        Ok((prepared, params))
     }
 
     /// Evaluates the arguments of EXECUTE.
-    pub(super) async fn arguments(
+    async fn arguments(
         &mut self,
         prepared: &Prepared,
         args: &[sqlparser::ast::Expr],

@@ -78,6 +78,18 @@ async fn rows_and_tables_as_of_the_past() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn execute_applies_the_time_of_its_statement() {
+    let mut client = connect(&engine().await);
+    client.sql("CREATE TABLE t AS SELECT 1 AS n").await;
+    let then = a_quiet_moment(&mut client).await;
+    client.sql("UPDATE t SET n = 2").await;
+    let sql = format!("SELECT n FROM t AS OF SYSTEM TIME '{then}'");
+    client.0.prepare("p", &sql, &[]).await.unwrap();
+    client.0.finish().await.unwrap();
+    client.check("EXECUTE p", "1\nSELECT 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_written_as_of_the_past() {
     let engine = engine().await;
     let mut client = connect(&engine);
