@@ -455,10 +455,17 @@ impl Ddl {
             .values()
             .filter(|t| t.schema == schema)
             .map(|t| t.oid);
+        // A sequence that a table of this schema owns is dropped with that table.
+        let is_inside = |(table, _)| {
+            catalog
+                .tables
+                .get(&table)
+                .is_some_and(|t| t.schema == schema)
+        };
         let sequences = catalog
             .sequences
             .values()
-            .filter(|s| s.schema == schema && s.owned_by.is_none());
+            .filter(|s| s.schema == schema && !s.owned_by.is_some_and(is_inside));
         let contained = tables.chain(sequences.map(|s| s.oid));
         let contained: Vec<Relation> = contained.filter_map(|oid| catalog.relation(oid)).collect();
         let types = catalog.types.values().filter(|ty| ty.schema == schema);
