@@ -510,9 +510,7 @@ impl Session {
             .run(Box::pin(exec::execute(&bound, context)))
             .await?;
         if writes && is_whole_txn {
-            // No replay: a failed commit closes the transaction, and `run_bound` restarts the statement.
-            self.transaction().replay_log = None;
-            self.commit_work().await?;
+            self.commit_sole_statement().await?;
         } else {
             self.transaction().statements += 1;
             outcome = self.record_for_replay(work, params, &runner.values, outcome);
@@ -576,9 +574,7 @@ impl Session {
             tx.has_changed_catalog = true;
         }
         if is_whole_txn {
-            let tx = self.transaction();
-            (tx.statements, tx.replay_log) = (0, None);
-            self.commit_work().await?;
+            self.commit_sole_statement().await?;
         }
         for notice in done.notices {
             self.shared.notice(notice);

@@ -379,6 +379,25 @@ async fn rollback_to_a_savepoint_fails_after_a_serialization_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restart_after_a_failed_commit_keeps_the_settings_of_its_query_string() {
+    let engine = engine().await;
+    let (mut one, mut other) = (connect(&engine), connect(&engine));
+    one.sql("CREATE SCHEMA b; CREATE TABLE b.t (n int); CREATE TABLE t AS SELECT 1 AS n")
+        .await;
+    other.sql("SELECT pg_advisory_lock(1)").await;
+    let insert =
+        "SET search_path = b; INSERT INTO t SELECT n FROM public.t, pg_advisory_xact_lock(1)";
+    let inserting = tokio::spawn(async move { one.sql(insert).await });
+    while other.sql("SELECT 1 FROM pg_locks WHERE NOT granted").await == "SELECT 0" {
+        tokio::task::yield_now().await;
+    }
+    other.sql("UPDATE t SET n = 2").await;
+    other.sql("SELECT pg_advisory_unlock(1)").await;
+    assert_eq!(inserting.await.unwrap(), "SET\nINSERT 0 1");
+    other.check("SELECT n FROM b.t", "2\nSELECT 1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_larger_than_its_memory_limit_stays_atomic() {
     let config = DbConfig {
         txn_bytes_max: 20_000,
@@ -568,6 +587,19 @@ async fn sequences() {
         "100\nSELECT 1\n101\nSELECT 1",
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schema_is_dropped_with_a_sequence_that_another_schema_owns() {
+    let mut client = connect(&engine().await);
+    client
+        .sql("CREATE TABLE t (a int); CREATE SCHEMA s; CREATE SEQUENCE s.q OWNED BY t.a")
+        .await;
+    assert!(client.sql("DROP SCHEMA s").await.starts_with("2BP01"));
+    client.sql("DROP SCHEMA s CASCADE").await;
+    client
+        .check("SELECT 1 FROM pg_class WHERE relname = 'q'", "SELECT 0")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -263,6 +263,28 @@ impl Session {
             }
             attempt += 1;
         }
+        self.close_committed().await;
+        Ok(())
+    }
+
+    /// Commits a transaction of one write or schema change, which a conflict restarts instead of replaying.
+    /// After an error the transaction stays open without its writes and locks, so that the restart keeps what
+    /// SET has changed earlier in the same query string.
+    pub(super) async fn commit_sole_statement(&mut self) -> Result<(), SqlError> {
+        let tx = self.transaction();
+        (tx.statements, tx.replay_log) = (0, None);
+        if let Some(txn) = tx.txn.clone()
+            && let Err(error) = self.commit_once(&txn).await
+        {
+            self.transaction().roll_back();
+            self.release_advisory().await;
+            return Err(error);
+        }
+        self.close_committed().await;
+        Ok(())
+    }
+
+    async fn close_committed(&mut self) {
         self.cursors.values_mut().for_each(Cursor::commit);
         if let Some(tx) = self.transaction.take() {
             if let Some(txn) = &tx.txn {
@@ -274,7 +296,6 @@ impl Session {
             }
         }
         self.release_advisory().await;
-        Ok(())
     }
 
     async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
