@@ -124,6 +124,7 @@ impl Run {
             let tables: Vec<String> = tables.iter().flat_map(Table::definition).collect();
             let tables = tables.join(";\n");
             println!("-- Seed {seed}: the tables are refused: {error}\n{tables};\n");
+            self.findings.compared += 1;
             self.findings.different += 1;
             return Ok(1);
         }

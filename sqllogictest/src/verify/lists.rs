@@ -205,8 +205,30 @@ impl<'a> ValueIndex<'a> {
             })
     }
 
+    /// Finds reads that do not end with their transaction's earlier appends.
+    fn check_own_appends(&mut self) {
+        for record in self
+            .history
+            .iter()
+            .filter(|r| r.ended.txn_outcome == TxnOutcome::Committed)
+        {
+            let mut appended: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+            for op in &record.ops {
+                match op {
+                    Op::Append(k, value) => appended.entry(*k).or_default().push(*value),
+                    Op::Read(k, list) => {
+                        if let Some(own) = appended.get(k).filter(|own| !list.ends_with(own)) {
+                            self.anomalies.insert(format!("a transaction has appended {own:?} to list {k} and then read {list:?}"));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
     /// Finds anomalies within single lists.
     fn check_lists(&mut self, level: Level) {
+        self.check_own_appends();
         for (txn, k, list) in self.reads() {
             let order = self.orders.get(&k).map_or(&[][..], Vec::as_slice);
             if !order.starts_with(list) {
@@ -437,6 +459,7 @@ mod tests {
             "lost update",
             "0-1 ok 1+1 \n 0-1 ok 1+2 \n 2-3 ok 1=1 \n 2-3 ok 1=2",
         );
+        assert_found_from(all, "and then read", "0-1 ok 1+1 1= \n 2-3 ok 1=1");
         assert_found_from(all, "twice", "0-1 ok 1+1 \n 2-3 ok 1=1,1");
         assert_found_from(
             all,
