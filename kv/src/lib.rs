@@ -49,8 +49,8 @@ pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
 pub use storage::DiskStats;
 pub use timestamp::Timestamp;
 pub use txn::{
-    CatalogCacheEntry, CommitInfo, IsolationLevel, KvBatch, LeaderSpan, LongWait, PRIVATE_TABLES,
-    ParentLookup, PrivateRows, Relationship, RequestStats, RowNumbers, Savepoint, Scan,
+    CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID, IsolationLevel, KvBatch, LeaderSpan,
+    LongWait, ParentLookup, PrivateRows, Relationship, RequestStats, RowNumbers, Savepoint, Scan,
     ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
 };
 

@@ -112,7 +112,8 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Replaces the whole state by a snapshot, durably and atomically: after a crash the state
-    /// machine opens with either the old or the new state.
+    /// machine opens with either the old or the new state. `chunks` is complete but not sealed; the
+    /// implementation seals it, and discards it at the end.
     fn install_snapshot(
         &mut self,
         state: AppliedState,
@@ -156,7 +157,8 @@ pub trait SpooledSnapshot: Send + 'static {
     /// Appends a chunk, which must not be empty. May block on the disk.
     fn append(&mut self, chunk: Bytes) -> Result<(), StorageError>;
 
-    /// Makes the snapshot durable and returns the non-zero number that identifies it.
+    /// Makes the snapshot durable and returns its non-zero id. The state machine stores the id, to find the
+    /// snapshot and resume the installation after a crash.
     fn seal(&mut self) -> Result<u64, StorageError>;
 
     /// The next chunk of a sealed snapshot, in append order.

@@ -38,7 +38,7 @@ pub(crate) struct Diagnosis {
 
 impl Diagnosis {
     /// Marks the silent nodes in the view, and finds which of `ranges` are unavailable or degraded.
-    pub(crate) fn conclude(&mut self, ranges: &[RangeVoters]) {
+    pub(crate) fn derive_availability(&mut self, ranges: &[RangeVoters]) {
         for status in &mut self.view.nodes {
             let is_silent = self.silent.contains_key(&status.row.place.node);
             status.alive = !is_silent && status.row.state != NodeState::Gone;
@@ -260,7 +260,7 @@ pub(crate) mod tests {
             tables: vec!["orders".to_owned()],
             ..Diagnosis::default()
         };
-        diagnosis.conclude(&ranges);
+        diagnosis.derive_availability(&ranges);
         let since = " not answered since 1970-01-01 00:01:01 UTC";
         diagnosis.sentence().replace(since, "")
     }

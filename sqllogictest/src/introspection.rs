@@ -75,7 +75,7 @@ pub fn replay(
             let Some(session) = client.as_mut() else {
                 continue;
             };
-            match ask(session, &entry) {
+            match replay_entry(session, &entry) {
                 Ok(()) => result.passed += 1,
                 Err((cause, detail)) => {
                     let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
@@ -124,7 +124,7 @@ fn load(client: Option<&mut Client>, schema: &str) {
 type ReplayMismatch = (String, String);
 
 /// Runs one recorded statement and compares its result with the recording.
-fn ask(client: &mut Client, entry: &Value) -> Result<(), ReplayMismatch> {
+fn replay_entry(client: &mut Client, entry: &Value) -> Result<(), ReplayMismatch> {
     let sql = entry.get("sql").and_then(Value::as_str).unwrap_or_default();
     let sql = with_oids(client, sql)?;
     let parameters: Option<Vec<Option<&str>>> = entry

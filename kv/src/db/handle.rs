@@ -145,9 +145,9 @@ impl Db {
     }
 
     /// Begins a read-only transaction at the read timestamp of a transaction on another node. It runs a
-    /// plan fragment; with `notes_reads` it records its read set, for that transaction to validate.
-    pub fn fragment_reader(&self, at: Timestamp, notes_reads: bool) -> Txn {
-        Txn::begin_at(&self.node.gateway, at, notes_reads)
+    /// plan fragment; with `records_reads` it records its read set, for that transaction to validate.
+    pub fn fragment_reader(&self, at: Timestamp, records_reads: bool) -> Txn {
+        Txn::begin_at(&self.node.gateway, at, records_reads)
     }
 
     /// A timestamp not below any issued before the call.

@@ -28,7 +28,6 @@ mod balance;
 mod colocate;
 #[cfg(test)]
 mod colocate_tests;
-mod exchange;
 mod follow_workload;
 mod full;
 mod hypothetical;
@@ -46,6 +45,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 mod unmet;
+mod voters;
 
 pub use full::FullNotice;
 pub(crate) use full::{AVOIDED_FOR, FullDisks};

@@ -19,7 +19,7 @@ impl Replica {
     /// [`Error::LowDiskSpace`], [`Error::ReplicaFull`].
     pub(super) fn admit(&self, writes: &Writes, bytes: u64) -> Result<(), Error> {
         // The default id means that no voter blocks writes.
-        let node = NodeId(self.state().full_voter.load(Ordering::Relaxed));
+        let node = NodeId(self.state().voter_with_full_disk.load(Ordering::Relaxed));
         if node != NodeId::default() && self.reserve_use(writes)?.is_none() {
             return Err(Error::ReplicaFull { node });
         }

@@ -103,13 +103,13 @@ pub(super) fn check_writes(
 ) -> Result<Checked, Error> {
     let mut replaced = Vec::with_capacity(request.writes.len());
     let mut conflict = false;
-    let quiet_from = quiet_from(state, request, timestamps);
+    let commit_ceiling = commit_ceiling(state, request, timestamps);
     let skips_check = state.planted.has(Fault::SkipsInsertCheck);
     let last = request.writes.last_key_value();
     let last = last.map_or(&[][..], |(key, _)| key);
     let mut versions = Lookup::new(&*state.engine, Space::Kv, request.writes.len(), last);
     for (key, write) in request.writes.iter() {
-        let quiet = skips_check || quiet_from.is_some_and(|from| write.base >= from);
+        let quiet = skips_check || commit_ceiling.is_some_and(|from| write.base >= from);
         if write.is_new_key && quiet {
             debug_assert!(
                 skips_check || mvcc::newest(&*state.engine, key)?.is_none(),
@@ -138,7 +138,7 @@ pub(super) fn check_writes(
 }
 
 /// A timestamp after which the range has had no write, if known and useful to `request`.
-fn quiet_from(
+fn commit_ceiling(
     state: &RangeState,
     request: &CommitRequest,
     timestamps: &dyn TimestampSource,
@@ -148,12 +148,12 @@ fn quiet_from(
     }
     let mut recent = state.recent.lock();
     // Under the lock, so that every commit applied so far is below this timestamp.
-    if recent.quiet_from().is_none()
+    if recent.commit_ceiling().is_none()
         && let Some(now) = timestamps.try_now()
     {
         recent.set_ceiling(now);
     }
-    recent.quiet_from()
+    recent.commit_ceiling()
 }
 
 /// Validates reads: fails if a span has a version newer than its read timestamp.

@@ -153,7 +153,7 @@ impl RecentWrites {
     }
 
     /// An upper bound of all commit timestamps in the range; `None` if none is known.
-    pub(crate) fn quiet_from(&self) -> Option<Timestamp> {
+    pub(crate) fn commit_ceiling(&self) -> Option<Timestamp> {
         self.unrecorded_ceiling.map(|before| before.max(self.last))
     }
 
@@ -170,7 +170,7 @@ impl RecentWrites {
 
     /// Whether the span was written after `at`; `None` if the cache does not cover `at`.
     pub(crate) fn written_after(&mut self, read: &ReadSpan, at: Timestamp) -> Option<bool> {
-        if self.quiet_from().is_some_and(|from| at >= from) {
+        if self.commit_ceiling().is_some_and(|from| at >= from) {
             return Some(false);
         }
         if self.since.is_none_or(|since| at < since) {
@@ -309,18 +309,18 @@ mod tests {
     fn writes_before_the_cache_is_enabled_are_unknown() {
         let mut recent = RecentWrites::default();
         note(&mut recent, 7, &[1]);
-        assert_eq!(recent.quiet_from(), None);
+        assert_eq!(recent.commit_ceiling(), None);
         recent.set_ceiling(Timestamp(9));
-        assert_eq!(recent.quiet_from(), Some(Timestamp(9)));
+        assert_eq!(recent.commit_ceiling(), Some(Timestamp(9)));
         // A later log entry may have an earlier timestamp.
         note(&mut recent, 8, &[1]);
-        assert_eq!(recent.quiet_from(), Some(Timestamp(9)));
+        assert_eq!(recent.commit_ceiling(), Some(Timestamp(9)));
         note(&mut recent, 12, &[1]);
-        assert_eq!(recent.quiet_from(), Some(Timestamp(12)));
+        assert_eq!(recent.commit_ceiling(), Some(Timestamp(12)));
         recent.set_ceiling(Timestamp(20));
-        assert_eq!(recent.quiet_from(), Some(Timestamp(12)));
+        assert_eq!(recent.commit_ceiling(), Some(Timestamp(12)));
         recent.forget();
-        assert_eq!(recent.quiet_from(), None);
+        assert_eq!(recent.commit_ceiling(), None);
         let point = ReadSpan::Point(key(1));
         assert_eq!(recent.written_after(&point, Timestamp(30)), None);
     }

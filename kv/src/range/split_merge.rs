@@ -101,7 +101,7 @@ impl Replica {
     /// starts before the thaw.
     pub async fn freeze(&self, frozen: &Frozen) -> Result<FrozenRange, Refusal> {
         let range = self.state().range;
-        let Ok(_guard) = self.state().change_lock.try_lock() else {
+        let Ok(_guard) = self.state().reconfiguration_lock.try_lock() else {
             return Err(unavailable(format!("range {range} is being changed")));
         };
         if self.state().planted.has(Fault::SkipFreeze) {

@@ -57,7 +57,7 @@ pub struct RangeState {
     /// The bounds that an uninitialized replica expects in its first snapshot.
     awaited: Mutex<Option<Descriptor>>,
     /// Held during a membership change, a freeze or a merge.
-    pub(crate) change_lock: tokio::sync::Mutex<()>,
+    pub(crate) reconfiguration_lock: tokio::sync::Mutex<()>,
     pub(crate) descriptor: RwLock<Descriptor>,
     /// The timestamp oracle issues timestamps only below this replicated bound, and a new leader starts at or
     /// above it, so none is issued twice. Only in range 1, whose leader runs the oracle.
@@ -82,7 +82,7 @@ pub struct RangeState {
     /// the cache.
     pub(crate) outdated: std::sync::atomic::AtomicBool,
     /// Id of another voter's node whose full disk causes writes to be rejected; 0 for none.
-    pub(crate) full_voter: AtomicU64,
+    pub(crate) voter_with_full_disk: AtomicU64,
     /// Request statistics.
     pub(crate) load: Load,
     /// The closed timestamp: every commit up to it is here, as versions or still as intents.
@@ -169,7 +169,7 @@ impl RangeState {
             intents,
             records: AtomicUsize::new(records),
             heartbeats: TxnHeartbeats::default(),
-            full_voter: AtomicU64::new(0),
+            voter_with_full_disk: AtomicU64::new(0),
             #[cfg(test)]
             proposal_delay_ms: AtomicU64::default(),
             planted: Planted::default(),
@@ -177,7 +177,7 @@ impl RangeState {
             delayed_proposals: AtomicU64::default(),
             events,
             awaited: Mutex::new(awaited),
-            change_lock: tokio::sync::Mutex::default(),
+            reconfiguration_lock: tokio::sync::Mutex::default(),
             descriptor: RwLock::new(descriptor),
             window: AtomicU64::new(window),
             catalog_changed_at: AtomicU64::new(catalog_changed_at),

@@ -3,13 +3,12 @@
 //! A request is a struct that implements [`Evaluate`], and a variant in `message.rs`. [`crate::routing`] sends
 //! any of them and returns its typed reply.
 
-mod bounds;
 mod commit;
 mod lock;
 mod message;
 mod read;
+mod split_merge;
 
-pub use bounds::{DecideMerge, Freeze, SplitRange, Unfreeze};
 pub use commit::{
     CommitInRange, Decide, FinishPrewrites, HeartbeatTxn, ProbeKey, PushTxn, RaiseMinCommit,
     RemoveRecord, ResolveIntents,
@@ -20,3 +19,4 @@ pub use message::{Request, Response};
 pub use read::{
     CloseTimestamp, Get, GetMany, LastWritten, MeasureSpan, RowPage, ScanPage, Validate,
 };
+pub use split_merge::{DecideMerge, Freeze, SplitRange, Unfreeze};

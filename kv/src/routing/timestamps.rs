@@ -197,7 +197,7 @@ impl OracleService {
     }
 
     /// Refills the window before it runs out. Never returns.
-    pub(crate) async fn refill_window(self: Arc<Self>) {
+    pub(crate) async fn run_refill_loop(self: Arc<Self>) {
         loop {
             self.refill_wake.notified().await;
             if let Err(error) = self.refill().await {

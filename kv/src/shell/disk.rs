@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pontoon_raft::log_store::forget_cached;
+use pontoon_raft::log_store::evict_from_page_cache;
 use rustix::fs::{FallocateFlags, fallocate};
 
 /// The file system on which a directory lies, with a ballast file in that directory.
@@ -112,9 +112,9 @@ pub(super) fn newest_journal(directory: &Path) -> io::Result<Option<PathBuf>> {
 /// Evicts a closed database's journals from the page cache, so that recovery does not take the pages of a
 /// failed sync for durable. Tables and manifests need no eviction: they take effect only after a successful
 /// sync.
-pub(crate) fn forget_cached_journals(directory: &Path) -> io::Result<()> {
+pub(crate) fn evict_from_page_cache_journals(directory: &Path) -> io::Result<()> {
     for number in journals(directory)? {
-        forget_cached(&File::open(directory.join(format!("{number}.jnl")))?);
+        evict_from_page_cache(&File::open(directory.join(format!("{number}.jnl")))?);
     }
     Ok(())
 }
@@ -319,7 +319,7 @@ mod tests {
         if in_memory().is_ok() && rustix::fs::fstatfs(&journal).unwrap().f_type != TMPFS {
             // The probe starts a readahead, which may finish before the probe does.
             let is_evicted = (0..100).any(|_| {
-                forget_cached_journals(directory.path()).unwrap();
+                evict_from_page_cache_journals(directory.path()).unwrap();
                 in_memory() == Err(rustix::io::Errno::AGAIN)
             });
             assert!(is_evicted);

@@ -113,7 +113,7 @@ pub(super) struct History {
 
 impl History {
     /// Allocates an event number.
-    fn event(&self) -> u64 {
+    fn next_event(&self) -> u64 {
         self.events.fetch_add(1, Ordering::SeqCst)
     }
 
@@ -306,7 +306,7 @@ impl Client {
         let Some(db) = self.cluster.db(self.node) else {
             return false;
         };
-        let began = self.history.event();
+        let began = self.history.next_event();
         let outcome = tokio::time::timeout(TIMEOUT, self.attempt(&db, &mut what)).await;
         self.last_error = match &outcome {
             Ok(Ok(_)) => None,
@@ -318,7 +318,7 @@ impl Client {
             Ok(Err(Error::Ambiguous)) | Err(_) => End::Unknown,
             Ok(Err(_)) => End::Failed,
         };
-        let ended = self.history.event();
+        let ended = self.history.next_event();
         self.history.records.lock().push(Record {
             what,
             began,

@@ -106,7 +106,7 @@ pub struct Sample {
 
 /// What to do with the ballast.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BallastMove {
+pub enum BallastAction {
     /// Nothing.
     Keep,
     /// Delete the file, to free space for waiting writes.
@@ -276,7 +276,7 @@ impl DiskBudget {
     }
 
     /// Processes a sample: opens or closes admission, and returns the action for the ballast.
-    pub fn observe(&self, sample: Sample) -> BallastMove {
+    pub fn observe(&self, sample: Sample) -> BallastAction {
         let floor = self.floor(&sample);
         let admitted = self.admitted.swap(0, Ordering::Relaxed);
         // Recently admitted commits may not have reached the disk yet.
@@ -334,7 +334,7 @@ impl DiskBudget {
         }
     }
 
-    fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastMove {
+    fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastAction {
         let needed = match sample.reclaims && !self.is_contested() {
             true => sample.headroom.saturating_add(self.soft_reserve() / 2),
             false if sample.busy => self.soft_reserve() / 2,
@@ -343,16 +343,16 @@ impl DiskBudget {
         let tight = sample.free < needed;
         if sample.ballast > 0 {
             return if sample.starved || tight {
-                BallastMove::Release
+                BallastAction::Release
             } else {
-                BallastMove::Keep
+                BallastAction::Keep
             };
         }
         // The floor includes the missing ballast, so recreating it keeps admission open.
         if self.reserve.ballast > 0 && !sample.starved && sample.free > reopens_at {
-            return BallastMove::Restore;
+            return BallastAction::Restore;
         }
-        BallastMove::Keep
+        BallastAction::Keep
     }
 
     /// Whether the budget of the last sample is no larger than the reserve, or a rejected commit does not fit
@@ -370,7 +370,7 @@ impl DiskBudget {
     }
 
     /// Whether background writes must wait even if the ballast is released.
-    pub fn is_tight_without_ballast(&self) -> bool {
+    pub fn is_tight_after_ballast_release(&self) -> bool {
         let free = self.free.load(Ordering::Relaxed);
         self.is_contested()
             || free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
@@ -444,9 +444,9 @@ mod tests {
             reclaims: true,
             ..sample(0)
         };
-        assert_eq!(disk_budget.observe(reclaiming), BallastMove::Keep);
+        assert_eq!(disk_budget.observe(reclaiming), BallastAction::Keep);
         for _ in 0..CONTESTED_SAMPLES {
-            assert!(disk_budget.is_tight() && disk_budget.is_tight_without_ballast());
+            assert!(disk_budget.is_tight() && disk_budget.is_tight_after_ballast_release());
             disk_budget.observe(sample(20 * MIB));
         }
         assert!(disk_budget.stats().refuses && !disk_budget.is_tight());
@@ -522,9 +522,9 @@ mod tests {
             reclaims,
             ..sample(50 * MIB)
         };
-        assert_eq!(disk_budget.observe(sample(false)), BallastMove::Keep);
-        assert!(disk_budget.is_tight() && !disk_budget.is_tight_without_ballast());
-        assert_eq!(disk_budget.observe(sample(true)), BallastMove::Release);
+        assert_eq!(disk_budget.observe(sample(false)), BallastAction::Keep);
+        assert!(disk_budget.is_tight() && !disk_budget.is_tight_after_ballast_release());
+        assert_eq!(disk_budget.observe(sample(true)), BallastAction::Release);
     }
 
     #[test]
@@ -611,27 +611,27 @@ mod tests {
     #[test]
     fn the_ballast_is_released_under_pressure_and_restored() {
         let disk_budget = disk_budget();
-        assert_eq!(disk_budget.observe(sample(0)), BallastMove::Keep);
+        assert_eq!(disk_budget.observe(sample(0)), BallastAction::Keep);
         let starved = Sample {
             starved: true,
             ..sample(0)
         };
-        assert_eq!(disk_budget.observe(starved), BallastMove::Release);
+        assert_eq!(disk_budget.observe(starved), BallastAction::Release);
         let without_ballast = |free| Sample {
             ballast: 0,
             ..sample(free)
         };
         assert_eq!(
             disk_budget.observe(without_ballast(32 * MIB)),
-            BallastMove::Keep
+            BallastAction::Keep
         );
         assert!(disk_budget.stats().refuses);
         assert_eq!(
             disk_budget.observe(without_ballast(69 * MIB)),
-            BallastMove::Restore
+            BallastAction::Restore
         );
         assert!(!disk_budget.stats().refuses);
-        assert_eq!(disk_budget.observe(sample(37 * MIB)), BallastMove::Keep);
+        assert_eq!(disk_budget.observe(sample(37 * MIB)), BallastAction::Keep);
         assert!(!disk_budget.stats().refuses, "open as it was before");
     }
 

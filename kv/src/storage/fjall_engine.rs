@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
-use crate::shell::disk::{JournalSpace, forget_cached_journals, is_full, restart_journal};
+use crate::shell::disk::{JournalSpace, evict_from_page_cache_journals, is_full, restart_journal};
 use crate::shell::flush_space::FlushSpace;
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
@@ -201,7 +201,7 @@ impl FjallEngine {
     pub fn open(path: &Path, config: FjallConfig) -> Result<Self, Error> {
         let fail = |error| storage_error(path, "open", &error);
         if path.exists() {
-            forget_cached_journals(path).map_err(|error| fail(error.into()))?;
+            evict_from_page_cache_journals(path).map_err(|error| fail(error.into()))?;
         }
         let open = || {
             Database::builder(path)
@@ -342,7 +342,7 @@ impl FjallEngine {
 
     /// Makes fjall recompute its watermark, and returns a sequence number below which no open or future
     /// snapshot reads.
-    fn oldest_snapshot(&self) -> u64 {
+    fn advance_watermark(&self) -> u64 {
         // fjall updates its watermark when it seals a memtable, which needs disk space, or after a fixed
         // number of snapshots. Computing it here would race with a snapshot being opened, and the lock
         // against that is private to fjall. So this opens and closes that many snapshots.
@@ -492,7 +492,7 @@ impl Engine for FjallEngine {
         let Spaces { kv, history, meta } = &self.spaces;
         let has_former = |space: &&Keyspace| space.tree.version_free_list_len() > 0;
         for space in [kv, history, meta].into_iter().filter(has_former) {
-            let oldest = self.oldest_snapshot();
+            let oldest = self.advance_watermark();
             // `maintenance` keeps the tree version that a snapshot at `oldest` reads, and all later ones.
             let mut versions = space.tree.get_version_history_lock();
             let dropped = versions.maintenance(space.path(), oldest);
@@ -511,7 +511,7 @@ impl Engine for FjallEngine {
         }
         // Called to advance the watermark: the flush drops overwritten entries only below it, and may start
         // before fjall has advanced it itself.
-        self.oldest_snapshot();
+        self.advance_watermark();
         let sealed = rows.rotate_memtable();
         sealed.map_err(|error| storage_error(&self.path, "flush", &error))
     }

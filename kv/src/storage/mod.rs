@@ -24,7 +24,7 @@ mod scratch;
 mod shadowed;
 
 pub use disk_budget::{
-    BallastMove, COMMIT_AMPLIFICATION, DiskBudget, DiskStats, Reserve, ReserveUse, Sample,
+    BallastAction, COMMIT_AMPLIFICATION, DiskBudget, DiskStats, Reserve, ReserveUse, Sample,
 };
 pub use engine::{Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch};
 pub use fjall_engine::{FjallConfig, FjallEngine};

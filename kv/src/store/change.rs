@@ -38,7 +38,7 @@ impl Store {
         }
         // The range may have been quiescent, and a proposal needs a lease.
         replica.await_leadership().await?;
-        let Ok(_guard) = replica.state().change_lock.try_lock() else {
+        let Ok(_guard) = replica.state().reconfiguration_lock.try_lock() else {
             return Err(refuse("the range is being changed"));
         };
         // Invariant: the membership of a range that is frozen for a merge does not change.

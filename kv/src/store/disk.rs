@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::shell::Volume;
-use crate::storage::{BallastMove, DiskBudget, Sample};
+use crate::storage::{BallastAction, DiskBudget, Sample};
 use crate::store::Store;
 
 /// The sampling interval.
@@ -75,11 +75,11 @@ impl Store {
 }
 
 /// Deletes or recreates the ballast file.
-fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastMove) {
+fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastAction) {
     let bytes = match what {
-        BallastMove::Keep => return,
-        BallastMove::Release => 0,
-        BallastMove::Restore => disk_budget.reserve().ballast,
+        BallastAction::Keep => return,
+        BallastAction::Release => 0,
+        BallastAction::Restore => disk_budget.reserve().ballast,
     };
     match volume.set_ballast(bytes) {
         Ok(()) if bytes == 0 => {

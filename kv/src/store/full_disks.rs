@@ -123,7 +123,10 @@ impl Store {
                 .filter(|node| *node != self.router.id());
             // 0 stands for none.
             let number = full_node.unwrap_or_default().0;
-            replica.state().full_voter.store(number, Ordering::Relaxed);
+            replica
+                .state()
+                .voter_with_full_disk
+                .store(number, Ordering::Relaxed);
             replica
                 .group()
                 .pause_following(disks.pauses(self.router.id(), &configs));

@@ -54,7 +54,7 @@ impl Store {
     ) -> Vec<JoinHandle<()>> {
         let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
         let mut tasks = vec![
-            runtime.spawn(Arc::clone(&self.oracle).refill_window()),
+            runtime.spawn(Arc::clone(&self.oracle).run_refill_loop()),
             runtime.spawn(sync_periodically(store())),
             runtime.spawn(gc::collect_garbage(store())),
             runtime.spawn(memory::maintain_memtables(store())),

@@ -117,7 +117,7 @@ impl Store {
     /// # Errors
     /// [`Error::DiskFull`] when even that is too little.
     async fn with_space(&self, job: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-        if self.disk_budget.is_tight_without_ballast() {
+        if self.disk_budget.is_tight_after_ballast_release() {
             return Err(Error::DiskFull);
         }
         self.reclaim.running.fetch_add(1, Ordering::AcqRel);

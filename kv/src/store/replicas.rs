@@ -102,7 +102,7 @@ pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<StoredReplica>, Error> {
             Some((range, meta::JOINED)) => {
                 let is_same_range = |stored: &StoredReplica| matches!(stored, StoredReplica::Initialized(d) if d.range == range);
                 if !found.last().is_some_and(is_same_range) {
-                    found.push(StoredReplica::AwaitsSnapshot(joined(&value)?.1));
+                    found.push(StoredReplica::AwaitsSnapshot(decode_joined(&value)?.1));
                 }
             }
             _ => {}
@@ -112,7 +112,7 @@ pub(super) fn stored(engine: &dyn Engine) -> Result<Vec<StoredReplica>, Error> {
 }
 
 /// Decodes the value at [`meta::joined`]: the replica id, and the descriptor that it waits for.
-fn joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
+fn decode_joined(mut stored: &[u8]) -> Result<(ReplicaId, Descriptor), Error> {
     let replica = stored.try_get_u64().map_err(|_| Malformed)?;
     Ok((ReplicaId(replica), Descriptor::decode(stored)?))
 }
@@ -163,7 +163,7 @@ pub(super) async fn open(
     let range = descriptor.range;
     let engine = &opener.engine;
     let stored = engine.get(Space::Meta, &meta::joined(range))?;
-    let joined = stored.map(|stored| joined(&stored)).transpose()?;
+    let joined = stored.map(|stored| decode_joined(&stored)).transpose()?;
     let initial_members = engine.get(Space::Meta, &meta::initial_members(range))?;
     // All replicas of a split-off range store the same initial members, so any of them can
     // initialize the group.

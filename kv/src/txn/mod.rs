@@ -54,7 +54,7 @@ pub(crate) use gateway::sweep_abandoned;
 pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
 pub use numbers::RowNumbers;
-pub use private::{PRIVATE_TABLES, PrivateRows};
+pub use private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use references::{ParentLookup, Relationship, SpanGuard};
 pub use request_stats::RequestStats;
 pub use scan::Scan;

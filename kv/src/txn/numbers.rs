@@ -18,7 +18,7 @@ const RESERVED_MAX: u32 = 4_096;
 
 /// The unused row ids of a transaction.
 #[derive(Debug)]
-pub(super) struct Numbers {
+pub(super) struct UnusedRowNumbers {
     /// Its start timestamp, available during the first statement only.
     start: Option<Timestamp>,
     reserved: Range<u64>,
@@ -26,7 +26,7 @@ pub(super) struct Numbers {
     block_size: u32,
 }
 
-impl Numbers {
+impl UnusedRowNumbers {
     pub(super) fn of(start_ts: Timestamp) -> Self {
         Self {
             start: Some(start_ts),

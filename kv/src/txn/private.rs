@@ -1,7 +1,7 @@
 //! Private keys: the rows of temporary tables, which one session keeps across transactions, outside any
 //! range.
 //!
-//! Table ids from [`PRIVATE_TABLES`] on are private. A transaction reads and writes them as usual, savepoints
+//! Table ids from [`FIRST_PRIVATE_TABLE_ID`] on are private. A transaction reads and writes them as usual, savepoints
 //! included, but in separate write buffers that never commit: the caller passes these on to its next
 //! transaction. Large buffers spill to local files.
 //!
@@ -17,7 +17,7 @@ use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::transaction::Txn;
 
 /// The first id of a private table.
-pub const PRIVATE_TABLES: u32 = 1 << 31;
+pub const FIRST_PRIVATE_TABLE_ID: u32 = 1 << 31;
 /// Bytes of one session's private rows in memory before the largest index moves to a file.
 const MEMORY_BYTES_MAX: usize = if cfg!(test) { 4_096 } else { 32 << 20 };
 
@@ -27,7 +27,7 @@ pub(super) type PrivateIndex = (u32, u32);
 /// The index of a private key; `None` for any other key.
 pub(super) fn private_index(mut key: &[u8]) -> Option<PrivateIndex> {
     let index = decode_table_prefix(&mut key).ok();
-    index.filter(|(table, _)| *table >= PRIVATE_TABLES)
+    index.filter(|(table, _)| *table >= FIRST_PRIVATE_TABLE_ID)
 }
 
 /// A write of a private key, which conflicts with nothing.
@@ -125,7 +125,9 @@ mod tests {
     use crate::txn::tests::begin;
 
     fn key(n: u8) -> Key {
-        [table_prefix(PRIVATE_TABLES, 1), vec![n]].concat().into()
+        [table_prefix(FIRST_PRIVATE_TABLE_ID, 1), vec![n]]
+            .concat()
+            .into()
     }
 
     async fn values(txn: &Txn) -> Vec<u8> {
@@ -134,7 +136,10 @@ mod tests {
             limit: None,
             batch_rows: 7,
         };
-        let (mut scan, mut values) = (txn.scan(index_span(PRIVATE_TABLES, 1), options), Vec::new());
+        let (mut scan, mut values) = (
+            txn.scan(index_span(FIRST_PRIVATE_TABLE_ID, 1), options),
+            Vec::new(),
+        );
         while let Some(batch) = scan.next_batch().await.unwrap() {
             values.extend(batch.iter().map(|(_, value)| value[0]));
         }
@@ -151,14 +156,14 @@ mod tests {
         }
         first.delete(key(0)).unwrap();
         let (savepoint, before) = (first.savepoint(), first.with_current_writes());
-        first.drop_private(PRIVATE_TABLES, None);
+        first.drop_private(FIRST_PRIVATE_TABLE_ID, None);
         assert_eq!(
             (values(&first).await.len(), values(&before).await.len()),
             (0, 199)
         );
         first.rollback_to(savepoint).unwrap();
         first.commit().await.unwrap();
-        assert!(first.inner.state.lock().private.0[&(PRIVATE_TABLES, 1)].is_spilled());
+        assert!(first.inner.state.lock().private.0[&(FIRST_PRIVATE_TABLE_ID, 1)].is_spilled());
         let next = begin(&db).await;
         assert_eq!(next.written_at(&key(1)).await.unwrap(), None);
         next.set_private_rows(&first.private_rows());

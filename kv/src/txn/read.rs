@@ -38,7 +38,7 @@ impl Txn {
             Some(value) => value,
             None => self.get_stored(key, read).await?,
         };
-        if self.notes_reads() {
+        if self.records_reads() {
             self.inner.state.lock().reads.add_point(key, read);
         }
         Ok(value)
@@ -144,7 +144,7 @@ impl Txn {
 
     /// Adds the reads that another transaction made on behalf of this one.
     pub fn note_reads(&self, entries: Vec<ReadEntry>) -> Result<(), Error> {
-        if !self.notes_reads() {
+        if !self.records_reads() {
             return Ok(());
         }
         let mut state = self.inner.state.lock();
@@ -183,7 +183,7 @@ impl Txn {
     /// Adds keys to the read set, except those flagged in `own`: they have a buffered write, so the write
     /// conflict check covers them.
     pub(super) fn note_gets(&self, keys: &[Key], own: &[bool], read: Timestamp) {
-        if !self.notes_reads() {
+        if !self.records_reads() {
             return;
         }
         let mut state = self.inner.state.lock();
@@ -339,7 +339,7 @@ impl Txn {
 
     /// Adds `span`, scanned at `at` on any node, to the read set.
     pub fn note_scan(&self, span: Span, at: Timestamp) -> Result<(), Error> {
-        if self.notes_reads() {
+        if self.records_reads() {
             let mut state = self.inner.state.lock();
             if state.finished {
                 return Err(Error::Finished);

@@ -17,7 +17,7 @@ use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::long_wait::WaitObserver;
-use crate::txn::numbers::Numbers;
+use crate::txn::numbers::UnusedRowNumbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
@@ -63,7 +63,7 @@ pub(super) struct State {
     /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
     /// Unused row ids for tables without a primary key.
-    pub(super) numbers: Numbers,
+    pub(super) numbers: UnusedRowNumbers,
     pub(super) finished: bool,
 }
 
@@ -159,7 +159,7 @@ pub(super) struct Inner {
 }
 
 impl Inner {
-    pub(super) fn notes_reads(&self) -> bool {
+    pub(super) fn records_reads(&self) -> bool {
         self.validates || self.validates_now.load(Ordering::Relaxed)
     }
 

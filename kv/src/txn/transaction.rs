@@ -21,7 +21,7 @@ use crate::txn::Gateway;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
-use crate::txn::numbers::Numbers;
+use crate::txn::numbers::UnusedRowNumbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
@@ -112,9 +112,9 @@ impl Txn {
     }
 
     /// A read-only transaction that does part of another transaction's work, at that one's read timestamp.
-    /// Each protects the timestamp from garbage collection on its own node. With `notes_reads` it records its
+    /// Each protects the timestamp from garbage collection on its own node. With `records_reads` it records its
     /// reads for the other to validate.
-    pub(crate) fn begin_at(gateway: &Arc<Gateway>, at: Timestamp, notes_reads: bool) -> Self {
+    pub(crate) fn begin_at(gateway: &Arc<Gateway>, at: Timestamp, records_reads: bool) -> Self {
         gateway.active.enter(|| Some(at));
         let options = TxnOptions {
             read_only: true,
@@ -128,7 +128,7 @@ impl Txn {
             false,
         );
         let notes = &txn.inner.validates_now;
-        notes.store(notes_reads, Ordering::Relaxed);
+        notes.store(records_reads, Ordering::Relaxed);
         txn
     }
 
@@ -165,7 +165,7 @@ impl Txn {
             absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
-            numbers: Numbers::of(start),
+            numbers: UnusedRowNumbers::of(start),
             finished: false,
         };
         let inner = Inner {
@@ -296,7 +296,7 @@ impl Txn {
         if state.finished || !matches!(state.writes.get(keys::CATALOG_VERSION), Ok(None)) {
             return None;
         }
-        if self.inner.notes_reads() {
+        if self.inner.records_reads() {
             state.depend_on_catalog();
         }
         Some(OracleReading {
@@ -338,8 +338,8 @@ impl Txn {
     }
 
     /// Whether reads are recorded for validation at commit.
-    pub fn notes_reads(&self) -> bool {
-        self.is_validated && self.inner.notes_reads()
+    pub fn records_reads(&self) -> bool {
+        self.is_validated && self.inner.records_reads()
     }
 
     /// The owner of its locks.

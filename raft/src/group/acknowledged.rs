@@ -58,7 +58,12 @@ impl Acknowledged {
 
     /// A peer answers the leader of `term` that it lacks the entry at `missing`; returns whether it had
     /// acknowledged that entry, and if so marks the peer for [`Self::lost_by`].
-    pub(super) fn contradicts(&self, term: u64, peer: ReplicaId, missing: LogPosition) -> bool {
+    pub(super) fn note_missing_entry(
+        &self,
+        term: u64,
+        peer: ReplicaId,
+        missing: LogPosition,
+    ) -> bool {
         let mut state = self.state.lock();
         if state.term != term {
             return false;
@@ -95,18 +100,18 @@ mod tests {
         let known = Acknowledged::default();
         known.note(3, a, at(7));
         known.note(3, a, at(5));
-        assert!(!known.contradicts(3, a, at(8)), "never acknowledged");
-        assert!(!known.contradicts(3, b, at(1)));
+        assert!(!known.note_missing_entry(3, a, at(8)), "never acknowledged");
+        assert!(!known.note_missing_entry(3, b, at(1)));
         assert!(
-            !known.contradicts(4, a, at(7)),
+            !known.note_missing_entry(4, a, at(7)),
             "another leader came between"
         );
         assert_eq!(known.lost_by(3, a), None);
-        assert!(known.contradicts(3, a, at(7)));
+        assert!(known.note_missing_entry(3, a, at(7)));
         assert_eq!(known.lost_by(3, a), Some(at(7)));
         known.forget(a);
         assert_eq!(known.lost_by(3, a), None);
         known.note(4, b, at(9));
-        assert!(!known.contradicts(3, b, at(9)));
+        assert!(!known.note_missing_entry(3, b, at(9)));
     }
 }

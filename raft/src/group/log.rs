@@ -149,7 +149,7 @@ impl RaftLogStorage<Types> for LogAdapter {
         // A follower (`led_term` is 0) cannot respond before the sync, so it writes inline. A leader leaves
         // the write to the log thread and replicates meanwhile.
         if self.cell.led_term() == 0 {
-            self.log.append_later(entries, Box::new(done));
+            self.log.append_without_wake(entries, Box::new(done));
             self.log.write_inline();
         } else {
             self.log.append(entries, Box::new(done));

@@ -168,7 +168,8 @@ impl Connection {
     /// Handles an append conflict: records and logs a loss if the peer has acknowledged the `missing` entry.
     fn note_missing(&self, term: u64, missing: Option<LogPosition>) {
         let peer = self.to.replica;
-        if missing.is_some_and(|missing| self.acknowledged.contradicts(term, peer, missing)) {
+        if missing.is_some_and(|missing| self.acknowledged.note_missing_entry(term, peer, missing))
+        {
             tracing::error!(
                 "{} lacks writes that it has acknowledged: its data directory is an old copy. \
                  Decommission it, and join a node with an empty directory.",

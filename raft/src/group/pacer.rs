@@ -116,7 +116,7 @@ where
                 } else {
                     first
                 };
-                let has_backlog = is_full(&request);
+                let has_backlog = suggests_backlog(&request);
                 Some((request, (requests, has_backlog)))
             }
         },
@@ -126,7 +126,7 @@ where
 }
 
 /// Whether the request is so large that more entries are probably waiting to be sent.
-fn is_full(request: &RaftAppendRequest) -> bool {
+fn suggests_backlog(request: &RaftAppendRequest) -> bool {
     let bytes = request.entries.iter().map(|entry| match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,

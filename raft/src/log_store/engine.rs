@@ -59,7 +59,7 @@ pub trait GroupLog: Send + Sync + 'static {
 
     /// Like [`Self::append`], but the entries may stay queued until [`Self::write_inline`], which the caller
     /// must call next.
-    fn append_later(&self, entries: Vec<Entry>, done: Done) {
+    fn append_without_wake(&self, entries: Vec<Entry>, done: Done) {
         self.append(entries, done);
     }
 

@@ -64,7 +64,7 @@ impl Disk for FileDisk {
             .open(self.directory.join(name))
         {
             Ok(file) => {
-                forget_cached(&file);
+                evict_from_page_cache(&file);
                 Ok(Some(self.file(name, file)))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -113,7 +113,7 @@ impl Disk for FileDisk {
 ///
 /// After a failed sync, Linux keeps the unwritten pages and marks them clean: a restarted process would read
 /// them, sync successfully and take them for durable. Dirty pages are not evicted.
-pub fn forget_cached(file: &File) {
+pub fn evict_from_page_cache(file: &File) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed) {
         tracing::debug!(%error, "the page cache cannot be dropped");

@@ -33,7 +33,7 @@ mod store;
 mod wal;
 
 pub use engine::{Done, GroupLog, LogEngine, LogState, LogStats};
-pub use file::forget_cached;
+pub use file::evict_from_page_cache;
 pub use shared::LogOptions;
 pub use sim_disk::{PlantedBug, SimDisk};
 pub use wal::{OnLogFailure, RaftLog};

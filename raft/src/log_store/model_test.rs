@@ -175,7 +175,7 @@ impl Run {
                     self.models[group].entries.insert(index, (term, bytes));
                 }
                 if self.rng.random_bool(0.3) {
-                    log.append_later(entries, done);
+                    log.append_without_wake(entries, done);
                     log.write_inline();
                 } else {
                     log.append(entries, done);
@@ -662,7 +662,7 @@ fn a_caller_writes_what_fits_and_leaves_a_new_segment_to_the_thread() {
             result.unwrap();
             durable.fetch_add(1, Ordering::SeqCst);
         };
-        logs[0].append_later(vec![entry], Box::new(done));
+        logs[0].append_without_wake(vec![entry], Box::new(done));
         logs[0].write_inline();
     };
     disk.limit_space(0);

@@ -199,7 +199,7 @@ impl Recovery<'_> {
         manifest_file: Arc<dyn DiskFile>,
         manifest: Manifest,
     ) -> Result<Recovered, LogOpenError> {
-        let sequences = self.sequences(&manifest)?;
+        let sequences = self.slots_by_sequence(&manifest)?;
         let mut replay = Replay {
             groups: BTreeMap::new(),
             lsn: None,
@@ -251,7 +251,7 @@ impl Recovery<'_> {
     }
 
     /// The slots of the segments that are needed, by sequence number.
-    fn sequences(&self, manifest: &Manifest) -> Result<BTreeMap<u64, u64>, LogOpenError> {
+    fn slots_by_sequence(&self, manifest: &Manifest) -> Result<BTreeMap<u64, u64>, LogOpenError> {
         let mut sequences = BTreeMap::new();
         for (number, slot) in &self.slots {
             let Ok(head) = slot.head else { continue };

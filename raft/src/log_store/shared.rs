@@ -324,7 +324,7 @@ impl GroupLog for WalGroup {
         self.queue_append(entries, done, Urgency::Thread);
     }
 
-    fn append_later(&self, entries: Vec<Entry>, done: Done) {
+    fn append_without_wake(&self, entries: Vec<Entry>, done: Done) {
         let urgency = match self.shared.inline_writer.get() {
             Some(_) => Urgency::Caller,
             None => Urgency::Thread,

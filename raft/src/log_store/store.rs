@@ -360,7 +360,7 @@ impl Store {
                 self.lsn,
                 self.pending_frame.count,
             );
-            self.fill_block();
+            self.pad_to_block();
             self.pending_frame.sealed = true;
         }
         let at = self.tail;
@@ -375,7 +375,7 @@ impl Store {
     }
 
     /// Pads the buffer to a block boundary.
-    fn fill_block(&mut self) {
+    fn pad_to_block(&mut self) {
         let whole = self.padded_len(self.buffer.len());
         self.buffer.resize(whole, 0);
     }
@@ -535,7 +535,7 @@ impl Store {
             count += 1;
         }
         frame::finish(&mut self.buffer, start, checksum_seed, self.lsn, count);
-        self.fill_block();
+        self.pad_to_block();
         let needed = SEGMENT_HEAD_BYTES
             + self.buffer.len()
             + self.padded_len(bytes)

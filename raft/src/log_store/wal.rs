@@ -70,7 +70,8 @@ impl RaftLog {
         let log = Self::on_disk(disk, options, nonce, true, on_failure)?;
         log.let_callers_write(options);
         let (shared, writer) = (Arc::clone(&log.shared), Arc::clone(&log.writer));
-        let thread = crate::shell::spawn_thread("raftlog", move || work(&shared, &writer));
+        let thread =
+            crate::shell::spawn_thread("raftlog", move || run_log_thread(&shared, &writer));
         let thread = thread.map_err(|source| LogOpenError::Io {
             action: "start a thread for",
             path: directory.to_owned(),
@@ -230,7 +231,7 @@ fn create(disk: &dyn Disk, options: LogOptions, nonce: u64) -> Result<Recovered,
 }
 
 /// The log thread.
-fn work(shared: &Shared, writer: &Mutex<Writer>) {
+fn run_log_thread(shared: &Shared, writer: &Mutex<Writer>) {
     loop {
         while !wait_for_work(shared) {
             mark_end(shared, &mut writer.lock());

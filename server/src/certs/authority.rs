@@ -64,7 +64,7 @@ impl Authority {
         let failed = |e| format!("cannot make a certificate authority: {e}");
         let key = KeyPair::generate().map_err(failed)?;
         let mut params = ca_params(cluster);
-        (params.not_before, params.not_after) = validity_period(after(AUTHORITY_LIFETIME));
+        (params.not_before, params.not_after) = validity_period(from_now(AUTHORITY_LIFETIME));
         let certificate = params.self_signed(&key).map_err(failed)?;
         Ok(Self {
             cluster,
@@ -112,16 +112,16 @@ impl Authority {
     ///
     /// # Errors
     /// A message, if signing fails.
-    pub(crate) fn certify(
+    pub(crate) fn issue_certificate(
         &self,
         node: pontoon_raft::NodeId,
         key: &PublicKey,
     ) -> Result<CertificateDer<'static>, String> {
-        self.certify_until(node, key, after(NODE_LIFETIME))
+        self.issue_certificate_until(node, key, from_now(NODE_LIFETIME))
     }
 
-    /// [`Self::certify`] with an explicit expiry time.
-    pub(super) fn certify_until(
+    /// [`Self::issue_certificate`] with an explicit expiry time.
+    pub(super) fn issue_certificate_until(
         &self,
         node: pontoon_raft::NodeId,
         key: &PublicKey,
@@ -167,7 +167,7 @@ fn distinguished_name(common_name: &str) -> DistinguishedName {
 }
 
 /// The instant `time` from now.
-fn after(time: Duration) -> SystemTime {
+fn from_now(time: Duration) -> SystemTime {
     let now = SystemTime::now();
     now.checked_add(time).unwrap_or(now)
 }

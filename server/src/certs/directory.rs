@@ -79,7 +79,7 @@ impl CertDir {
     }
 
     /// Loads the node's private key; if there is none, generates one and writes it to the directory.
-    pub(crate) fn key(&self) -> Result<KeyPair, String> {
+    pub(crate) fn load_or_generate_key(&self) -> Result<KeyPair, String> {
         let path = self.0.join(KEY);
         if path.exists() {
             let key =

@@ -34,6 +34,6 @@ pub(crate) use explain::explain;
 pub(crate) use keyring::{Credentials, Keyring, LoadedCertificate};
 pub(crate) use name::NodeName;
 pub(crate) use pin::Pin;
-pub(crate) use renew::{certify, renew_periodically};
+pub(crate) use renew::{ensure_certificate, renew_periodically};
 pub(crate) use request::SigningRequest;
 pub(crate) use token::JoinToken;

@@ -25,7 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// A message that tells the operator what to do.
-pub(crate) async fn certify(
+pub(crate) async fn ensure_certificate(
     db: &Db,
     cluster: u64,
     directory: &CertDir,
@@ -80,9 +80,9 @@ async fn renew(
         }
     };
     let authority = Authority::decode(&stored)?;
-    let key = directory.key()?;
+    let key = directory.load_or_generate_key()?;
     let public = PublicKey(key.public_key_raw().to_vec());
-    let certificate = authority.certify(node.id(), &public)?;
+    let certificate = authority.issue_certificate(node.id(), &public)?;
     directory.save(&certificate, authority.certificate())?;
     let authority = authority.certificate().clone();
     keyring.install(LoadedCertificate::new(certificate, authority, key.into())?);
@@ -140,7 +140,9 @@ mod tests {
     async fn certified() -> (tempfile::TempDir, Db, CertDir, Arc<Keyring>, Authority) {
         let (folder, db) = (tempfile::tempdir().unwrap(), Db::in_memory());
         let (directory, keyring) = (CertDir::of_data_dir(folder.path()), Arc::default());
-        certify(&db, 7, &directory, &keyring).await.unwrap();
+        ensure_certificate(&db, 7, &directory, &keyring)
+            .await
+            .unwrap();
         let stored = db.node().coordinator.authority().await.unwrap().unwrap();
         let authority = Authority::decode(&stored).unwrap();
         (folder, db, directory, keyring, authority)
@@ -158,7 +160,9 @@ mod tests {
         // A later start finds the same CA and the saved certificate.
         let kept = directory.load().unwrap().unwrap();
         assert_eq!(kept.authority(), authority.certificate());
-        certify(&db, 7, &directory, &keyring).await.unwrap();
+        ensure_certificate(&db, 7, &directory, &keyring)
+            .await
+            .unwrap();
         assert!(Arc::ptr_eq(&loaded_cert, &keyring.loaded_cert().unwrap()));
     }
 
@@ -204,11 +208,15 @@ mod tests {
     async fn a_single_node_replaces_its_expired_certificate() {
         let (_folder, db, directory, keyring, authority) = certified().await;
         keyring.install(valid_until(&authority, db.node().id(), an_hour_ago()));
-        certify(&db, 7, &directory, &keyring).await.unwrap();
+        ensure_certificate(&db, 7, &directory, &keyring)
+            .await
+            .unwrap();
         assert!(!keyring.loaded_cert().unwrap().expires_within(LONG));
         // Another node's certificate is rejected.
         keyring.install(valid_until(&authority, NodeId(5), SystemTime::now() + LONG));
-        let error = certify(&db, 7, &directory, &keyring).await.unwrap_err();
+        let error = ensure_certificate(&db, 7, &directory, &keyring)
+            .await
+            .unwrap_err();
         assert!(error.contains("is that of n5"), "{error}");
     }
 }

@@ -30,7 +30,9 @@ pub(crate) fn valid_until(
     until: SystemTime,
 ) -> LoadedCertificate {
     let key = KeyPair::generate().unwrap();
-    let certificate = authority.certify_until(node, &public(&key), until).unwrap();
+    let certificate = authority
+        .issue_certificate_until(node, &public(&key), until)
+        .unwrap();
     LoadedCertificate::new(certificate, authority.certificate().clone(), key.into()).unwrap()
 }
 
@@ -69,7 +71,7 @@ fn mismatched_credentials_are_rejected() {
         Authority::generate(7).unwrap(),
     );
     let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
-    let certificate = one.certify(NodeId(3), &public(&key)).unwrap();
+    let certificate = one.issue_certificate(NodeId(3), &public(&key)).unwrap();
     let load_with = |authority: &Authority, key: &KeyPair| {
         let key = KeyPair::try_from(key.serialized_der()).unwrap();
         let authority = authority.certificate().clone();
@@ -94,7 +96,7 @@ fn a_decoded_authority_signs_certificates() {
     let decoded = Authority::decode(&stored).unwrap();
     assert_eq!(decoded.certificate(), authority.certificate());
     let key = KeyPair::generate().unwrap();
-    let certificate = decoded.certify(NodeId(2), &public(&key)).unwrap();
+    let certificate = decoded.issue_certificate(NodeId(2), &public(&key)).unwrap();
     assert!(
         LoadedCertificate::new(certificate, authority.certificate().clone(), key.into()).is_ok()
     );
@@ -108,15 +110,17 @@ fn the_key_is_owner_only_and_load_errors_name_the_file() {
     let folder = tempfile::tempdir().unwrap();
     let directory = CertDir::of_data_dir(folder.path());
     assert!(directory.load().unwrap().is_none());
-    let key = directory.key().unwrap();
+    let key = directory.load_or_generate_key().unwrap();
     // The key is generated once; without a certificate there is nothing to load.
     assert_eq!(
-        directory.key().unwrap().serialized_der(),
+        directory.load_or_generate_key().unwrap().serialized_der(),
         key.serialized_der()
     );
     assert!(directory.load().unwrap().is_none());
     let authority = Authority::generate(7).unwrap();
-    let certificate = authority.certify(NodeId(4), &public(&key)).unwrap();
+    let certificate = authority
+        .issue_certificate(NodeId(4), &public(&key))
+        .unwrap();
     directory
         .save(&certificate, authority.certificate())
         .unwrap();

@@ -89,7 +89,7 @@ impl Monitor {
         diagnosis.node = self.db.node().id();
         diagnosis.view = self.db.node().router.view();
         self.note_disks(&mut diagnosis);
-        diagnosis.conclude(&[]);
+        diagnosis.derive_availability(&[]);
         diagnosis
     }
 
@@ -125,7 +125,7 @@ struct MonitorTask {
 impl MonitorTask {
     async fn run(mut self) {
         loop {
-            if !self.ask_suspects().await {
+            if !self.ping_suspects().await {
                 self.monitor.removed.send_replace(true);
                 return;
             }
@@ -140,7 +140,7 @@ impl MonitorTask {
     }
 
     /// Pings the nodes whose liveness is in doubt. Returns false if this node has been removed.
-    async fn ask_suspects(&mut self) -> bool {
+    async fn ping_suspects(&mut self) -> bool {
         let node = self.monitor.db.node();
         let (me, view) = (node.id(), node.router.view());
         let mut rows = view.nodes.iter().map(|status| &status.row);
@@ -185,8 +185,8 @@ impl MonitorTask {
         };
         self.monitor.note_disks(&mut diagnosis);
         match silent.is_empty() {
-            true => diagnosis.conclude(&[]),
-            false => diagnosis.conclude(&node.router.range_voters()),
+            true => diagnosis.derive_availability(&[]),
+            false => diagnosis.derive_availability(&node.router.range_voters()),
         }
         diagnosis.tables = match diagnosis.unavailable == before.unavailable {
             true => before.tables.clone(),

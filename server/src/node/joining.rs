@@ -108,7 +108,7 @@ impl JoinClient for TokenJoin {
 /// Returns a TLS configuration that trusts only the token's CA, and the certificate signing request. Persists
 /// the node's private key before any request is sent, so that a retry uses the same key.
 fn prepare(token: &JoinToken, directory: &CertDir) -> Result<(Arc<Pin>, Bytes), String> {
-    let key = directory.key()?;
+    let key = directory.load_or_generate_key()?;
     let request = SigningRequest::write(&key, token.secret())?;
     Ok((Arc::new(Pin::new(token.clone())?), request))
 }
@@ -125,7 +125,7 @@ fn install_certificate(
         return Err("the cluster has sent another authority than that of the token".into());
     }
     // Verify before saving: the next start depends on these files.
-    let key = directory.key()?;
+    let key = directory.load_or_generate_key()?;
     let loaded_cert = LoadedCertificate::new(certificate.clone(), authority.clone(), key.into())?;
     directory.save(&certificate, &authority)?;
     keyring.install(loaded_cert);

@@ -153,7 +153,7 @@ impl Peers {
     ///
     /// # Errors
     /// The node cannot obtain one.
-    pub(super) async fn certify(
+    pub(super) async fn ensure_certificate(
         &self,
         db: &Db,
         shutdown: watch::Receiver<bool>,
@@ -162,7 +162,7 @@ impl Peers {
             return Ok(());
         };
         let cluster = self.identity.cluster();
-        certs::certify(db, cluster, directory, keyring)
+        certs::ensure_certificate(db, cluster, directory, keyring)
             .await
             .map_err(Failure::Certificates)?;
         let (directory, keyring) = (directory.clone(), Arc::clone(keyring));
@@ -301,7 +301,9 @@ impl RpcDispatcher {
         let stored = node.coordinator.authority().await?;
         let stored = stored.ok_or_else(|| unavailable("the cluster has no authority".into()))?;
         let authority = Authority::decode(&stored).map_err(unavailable)?;
-        let certificate = authority.certify(joined.node, &key).map_err(unavailable)?;
+        let certificate = authority
+            .issue_certificate(joined.node, &key)
+            .map_err(unavailable)?;
         Ok(Answer::Certified {
             joined,
             certificate: certificate.to_vec().into(),

@@ -215,7 +215,7 @@ async fn open(
     };
     tokio::spawn(memory::release_when_idle(Arc::downgrade(db.node())));
     if let Some(peers) = &peers {
-        peers.certify(&db, shutdown.clone()).await?;
+        peers.ensure_certificate(&db, shutdown.clone()).await?;
         peers.check_cluster(data_dir).await?;
     }
     let (network, slot) = (peers.as_ref().map(Peers::network), EngineSlot::default());

@@ -139,7 +139,10 @@ impl<S: Stream> Connection<S> {
                     break;
                 }
             }
-            match AssertUnwindSafe(Box::pin(self.work())).catch_unwind().await {
+            match AssertUnwindSafe(Box::pin(self.process_frames()))
+                .catch_unwind()
+                .await
+            {
                 // A client may wait for the error before it sends Sync, and its Flush has been dropped.
                 Ok(Next::Continue) if self.skipping => self.io.flush().await,
                 Ok(Next::Continue) => self.io.shrink(),
@@ -210,7 +213,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Processes all complete frames in the input buffer.
-    async fn work(&mut self) -> Next {
+    async fn process_frames(&mut self) -> Next {
         let mut frame_count = 0_usize;
         loop {
             if self.io.closed {

@@ -180,10 +180,10 @@ async fn a_node_of_another_cluster_is_refused() {
     for other in [&theirs, &forged] {
         let folder = tempfile::tempdir().unwrap();
         let directory = CertDir::at(folder.path());
-        let key = directory.key().unwrap();
+        let key = directory.load_or_generate_key().unwrap();
         let request = SigningRequest::write(&key, b"").unwrap();
         let public = SigningRequest::check(&request, b"").unwrap();
-        let certificate = other.certify(ME, &public).unwrap();
+        let certificate = other.issue_certificate(ME, &public).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(ours.certificate().clone()).unwrap();
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))

@@ -102,10 +102,10 @@ pub(crate) async fn serve(
     let serving = socket::server().serve_with_incoming_shutdown(
         service,
         socket::accept(listener, identity),
-        wait_for(shutdown.clone()),
+        wait_until_set(shutdown.clone()),
     );
     let deadline = async {
-        wait_for(shutdown).await;
+        wait_until_set(shutdown).await;
         tokio::time::sleep(SHUTDOWN_WORK_TIMEOUT + SHUTDOWN_FLUSH_TIMEOUT).await;
     };
     tokio::select! {
@@ -116,7 +116,7 @@ pub(crate) async fn serve(
 }
 
 /// Waits until the flag is true or its sender is dropped.
-pub(super) async fn wait_for(mut shutdown: watch::Receiver<bool>) {
+pub(super) async fn wait_until_set(mut shutdown: watch::Receiver<bool>) {
     let _ = shutdown.wait_for(|down| *down).await;
 }
 
@@ -241,7 +241,7 @@ impl AcceptedStream {
         let status = tokio::select! {
             status = self.listen(&mut requests) => status,
             () = self.wait_for_decommission() => Some(handshake::decommissioned_status(self.hello.from)),
-            () = wait_for(self.rpc_listener.shutdown.clone()) => {
+            () = wait_until_set(self.rpc_listener.shutdown.clone()) => {
                 self.finish().await;
                 Some(Status::unavailable("the node shuts down"))
             }
@@ -334,7 +334,7 @@ impl AcceptedStream {
                 // A plan fragment has no deadline and no side effects, so it is cancelled with its stream.
                 RpcRequest::Sql(rpc_request) => tokio::select! {
                     answer = handler.sql(rpc_request) => Answer::Sql(answer),
-                    () = wait_for(ended) => Answer::Failed,
+                    () = wait_until_set(ended) => Answer::Failed,
                 },
                 RpcRequest::Operate(operation) => Answer::Operate(handler.operate(operation).await),
                 RpcRequest::Relay { to, rpc_request } => {

@@ -227,7 +227,7 @@ impl Binder<'_> {
                 let left = self.expr(left, level)?;
                 let right = self.expr(right, level)?;
                 if let (Expr::Row(a, None), Expr::Row(b, None)) = (&left, &right) {
-                    return self.row_compare_bound(&name, a.clone(), b.clone(), at);
+                    return self.compare_bound_rows(&name, a.clone(), b.clone(), at);
                 }
                 // `x = NULL` keeps its operator: NULL takes the other side's type.
                 self.apply_operator(&name, Some(left), right, [at, lp, rp])
@@ -477,7 +477,7 @@ impl Binder<'_> {
             for e in bound {
                 out.push(self.coerce(e, array, context, at)?);
             }
-            let ty = PgType::made_of(array.oid, out.iter().map(Expr::ty));
+            let ty = PgType::with_padding_of(array.oid, out.iter().map(Expr::ty));
             return Ok(Expr::Array { items: out, ty });
         }
         let (out, element) = match element {
@@ -506,7 +506,7 @@ impl Binder<'_> {
         };
         match array_of(element) {
             Some(array) => {
-                let ty = PgType::made_of(array, out.iter().map(Expr::ty));
+                let ty = PgType::with_padding_of(array, out.iter().map(Expr::ty));
                 Ok(Expr::Array { items: out, ty })
             }
             None => Err(SqlError::new(
@@ -613,7 +613,7 @@ impl Binder<'_> {
             }
         }
         let result = if slice { ty } else { element };
-        let ty = PgType::made_of(result, [array.ty()]);
+        let ty = PgType::with_padding_of(result, [array.ty()]);
         Ok(Expr::Subscript {
             array: Box::new(array),
             bounds,

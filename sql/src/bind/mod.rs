@@ -41,7 +41,7 @@ pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
 pub use key_values::KeyColumn;
-pub use stored::{StoredKind, canonical, default_value, expression_text};
+pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;
 pub(crate) use type_name::type_named;
 pub use view_text::{ViewText, view_text};

@@ -451,7 +451,7 @@ impl Binder<'_> {
             };
             out.push(arg);
         }
-        let result = PgType::made_of(result, out.iter().map(Expr::ty));
+        let result = PgType::with_padding_of(result, out.iter().map(Expr::ty));
         if let Some(ty) = targets
             .first()
             .filter(|_| found.function.has_type_argument())

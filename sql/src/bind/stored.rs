@@ -13,7 +13,7 @@ use crate::types::PgType;
 
 /// Binds a stored expression (a check, a generated column) against the columns of its table. The caller
 /// assigns their column ids.
-pub fn expression_text(
+pub fn bind_stored_expression(
     cx: &BindContext<'_>,
     sql: &str,
     columns: &[Column],

@@ -114,7 +114,7 @@ impl Binder<'_> {
                 ),
             ));
         };
-        let ty = PgType::made_of(array, [column.ty]);
+        let ty = PgType::with_padding_of(array, [column.ty]);
         Ok(Expr::Subquery(Box::new(Subquery {
             id: self.new_subquery(),
             rel: bound.rel,
@@ -401,7 +401,7 @@ impl Binder<'_> {
             return Err(wrong_width(bound.columns.len(), left.len()).at(at));
         }
         let right = self.row_of(bound)?;
-        self.row_compare_bound(name, left, right, at)
+        self.compare_bound_rows(name, left, right, at)
     }
 
     /// The values of the one row of a subquery, which is run once for all of them.
@@ -467,11 +467,11 @@ impl Binder<'_> {
             .iter()
             .map(|e| self.expr(e, level))
             .collect::<Result<Vec<_>, _>>()?;
-        self.row_compare_bound(name, left, right, at)
+        self.compare_bound_rows(name, left, right, at)
     }
 
     /// Compares two rows whose fields are already bound.
-    pub(crate) fn row_compare_bound(
+    pub(crate) fn compare_bound_rows(
         &mut self,
         name: &str,
         left: Vec<Expr>,
@@ -502,12 +502,12 @@ impl Binder<'_> {
                 let each = |binder: &mut Self, name: &str| each(binder, name, &left, &right);
                 let strict = if name.starts_with('<') { "<" } else { ">" };
                 let equal = each(self, "=")?;
-                let less = each(self, strict)?;
+                let strict_tests = each(self, strict)?;
                 let mut last = each(self, name)?;
                 let Some(last) = last.pop() else {
                     return Ok(Expr::Const(Datum::Null, PgType::new(Oid::BOOL)));
                 };
-                let leading = equal.into_iter().zip(less).take(left.len() - 1);
+                let leading = equal.into_iter().zip(strict_tests).take(left.len() - 1);
                 Ok(by_first_difference(leading.collect(), last))
             }
             _ => Err(SqlError::new(

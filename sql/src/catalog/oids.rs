@@ -2,7 +2,7 @@
 //! if the requesting transaction rolls back.
 
 use parking_lot::Mutex;
-use pontoon_kv::{Db, PRIVATE_TABLES, TxnOptions};
+use pontoon_kv::{Db, FIRST_PRIVATE_TABLE_ID, TxnOptions};
 
 use super::desc::FIRST_USER_OID;
 use super::rows;
@@ -36,7 +36,7 @@ impl OidAllocator {
     }
 }
 
-/// Reserves the next block. OIDs also serve as table ids in keys, so they stay below `PRIVATE_TABLES`, where
+/// Reserves the next block. OIDs also serve as table ids in keys, so they stay below `FIRST_PRIVATE_TABLE_ID`, where
 /// the ids of temporary tables start.
 async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
     let key = rows::oid_key();
@@ -49,7 +49,7 @@ async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
         };
         let end = start
             .checked_add(BLOCK_SIZE)
-            .filter(|end| *end < PRIVATE_TABLES)
+            .filter(|end| *end < FIRST_PRIVATE_TABLE_ID)
             .ok_or_else(|| {
                 SqlError::new(
                     SqlState::PROGRAM_LIMIT_EXCEEDED,

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use pontoon_kv::{Key, PRIVATE_TABLES, Span, Txn, keys};
+use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, Span, Txn, keys};
 
 use super::cache::POSTGRES_ROLE;
 use super::desc::{CatalogSnapshot, SchemaDesc};
@@ -20,22 +20,22 @@ use crate::types::Oid;
 pub const TEMPORARY: Oid = Oid(15_998);
 
 /// The storage id (the table id in keys) for a new object in this schema, made from a newly allocated OID.
-/// Ids from `PRIVATE_TABLES` on are session-local.
+/// Ids from `FIRST_PRIVATE_TABLE_ID` on are session-local.
 pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
     match schema {
-        TEMPORARY => PRIVATE_TABLES | number.0,
+        TEMPORARY => FIRST_PRIVATE_TABLE_ID | number.0,
         _ => number.0,
     }
 }
 
 /// Key of the version row, which every DDL on a temporary object updates. The temporary catalog is stored
-/// under the table id `PRIVATE_TABLES` itself: this row as index 0, descriptors as one index per kind.
+/// under the table id `FIRST_PRIVATE_TABLE_ID` itself: this row as index 0, descriptors as one index per kind.
 pub(crate) fn version_key() -> Key {
-    keys::table_prefix(PRIVATE_TABLES, 0).into()
+    keys::table_prefix(FIRST_PRIVATE_TABLE_ID, 0).into()
 }
 
 fn prefix(kind: RowKind) -> Vec<u8> {
-    keys::table_prefix(PRIVATE_TABLES, kind.byte().into())
+    keys::table_prefix(FIRST_PRIVATE_TABLE_ID, kind.byte().into())
 }
 
 /// The row of one object.

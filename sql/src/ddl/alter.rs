@@ -351,13 +351,7 @@ impl Ddl {
         let touches = |i: &crate::catalog::desc::IndexDesc| {
             i.columns.iter().any(|c| c.column == position) || i.include.contains(&position)
         };
-        let dropped_indexes: Vec<_> = table
-            .indexes
-            .iter()
-            .filter(|i| touches(i))
-            .map(Arc::clone)
-            .collect();
-        new.indexes.retain(|i| !touches(i));
+        let dropped_indexes: Vec<_> = new.indexes.extract_if(.., |i| touches(i)).collect();
         let Some(column) = new.columns.get_mut(position) else {
             return Err(SqlError::internal("a column vanished"));
         };

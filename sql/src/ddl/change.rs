@@ -6,13 +6,13 @@
 //! the older catalog can detect the change.
 //!
 //! A `storage` is the id under which the keys of a table or sequence are stored; unlike the OID, it changes
-//! when the data is replaced, as by TRUNCATE. Ids from `PRIVATE_TABLES` on belong to temporary objects, whose
+//! when the data is replaced, as by TRUNCATE. Ids from `FIRST_PRIVATE_TABLE_ID` on belong to temporary objects, whose
 //! keys exist only in their session.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pontoon_kv::{Key, LockStrength, LockWait, PRIVATE_TABLES, Txn, keys};
+use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, LockStrength, LockWait, Txn, keys};
 
 use super::constraint::PRIMARY_INDEX_ID;
 use crate::catalog::cache::UNCOMMITTED_VERSIONS;
@@ -277,7 +277,7 @@ impl CatalogChange {
         }
         if new
             .as_ref()
-            .is_some_and(|(storage, _)| *storage >= PRIVATE_TABLES)
+            .is_some_and(|(storage, _)| *storage >= FIRST_PRIVATE_TABLE_ID)
         {
             return Err(SqlError::unsupported("placement of a temporary table"));
         }
@@ -334,7 +334,7 @@ impl CatalogChange {
 
     /// Marks the storage of a table for removal after the commit.
     pub(crate) fn drop_storage(&mut self, storage: u32) -> Result<(), SqlError> {
-        if storage >= PRIVATE_TABLES {
+        if storage >= FIRST_PRIVATE_TABLE_ID {
             self.txn.drop_private(storage, None);
             return Ok(());
         }
@@ -350,7 +350,7 @@ impl CatalogChange {
                 "dropping the primary index would delete the table's rows",
             ));
         }
-        if storage >= PRIVATE_TABLES {
+        if storage >= FIRST_PRIVATE_TABLE_ID {
             self.txn.drop_private(storage, Some(index));
             return Ok(());
         }
@@ -359,7 +359,7 @@ impl CatalogChange {
     }
 
     fn drop_sequence_storage(&mut self, storage: u32) -> Result<(), SqlError> {
-        if storage >= PRIVATE_TABLES {
+        if storage >= FIRST_PRIVATE_TABLE_ID {
             // The session discards the counter of a temporary sequence.
             return Ok(());
         }

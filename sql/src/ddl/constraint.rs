@@ -8,7 +8,7 @@ use sqlparser::ast::Ident;
 use super::change::choose_relation_name;
 use super::create_table::row_id_column;
 use super::execute::Ddl;
-use super::index::NewIndex;
+use super::index::ConstraintIndex;
 use super::options;
 use crate::catalog::desc::{CheckDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::foreign_key::ForeignKeyDesc;
@@ -64,7 +64,7 @@ pub(crate) fn key_columns(
 }
 
 /// The index that a PRIMARY KEY or UNIQUE constraint asks for.
-fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<NewIndex, SqlError> {
+fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<ConstraintIndex, SqlError> {
     let (columns, include, kind, what, nulls_not_distinct) = match &constraint.kind {
         ConstraintKind::PrimaryKey { columns, include } => {
             (columns, include, IndexKind::Primary, "primary key", false)
@@ -82,7 +82,7 @@ fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<NewIndex, SqlEr
         ),
         _ => return Err(SqlError::internal("a constraint without an index")),
     };
-    Ok(NewIndex {
+    Ok(ConstraintIndex {
         name: constraint.name.as_ref().map(|n| n.value.clone()),
         columns: key_columns(table, columns, what)?,
         include: key_columns(table, include, what)?,
@@ -136,7 +136,7 @@ impl Ddl {
     async fn add_initial_key(
         &mut self,
         table: &mut TableDesc,
-        new: NewIndex,
+        new: ConstraintIndex,
     ) -> Result<(), SqlError> {
         let is_plain = new.name.is_none() && new.include.is_empty() && !new.nulls_not_distinct;
         let same = |i: &Arc<IndexDesc>| i.positions() == new.columns && i.deferral == new.deferral;
@@ -198,7 +198,7 @@ impl Ddl {
     pub(crate) async fn constraint_index(
         &mut self,
         table: &TableDesc,
-        new: NewIndex,
+        new: ConstraintIndex,
         id: u32,
         used: &[String],
     ) -> Result<IndexDesc, SqlError> {

@@ -66,14 +66,7 @@ impl Ddl {
             ..TableDesc::default()
         };
         if let Some(text) = &create.view_text {
-            if self.runner.source_as_of.is_some() {
-                return Err(SqlError::unsupported(
-                    "a materialized view AS OF SYSTEM TIME",
-                ));
-            }
-            let stored = reader.view_text(source_catalog, text)?;
-            (table.view, table.depends) = (Some(stored.sql), stored.depends);
-            self.check_permanent(&table)?;
+            self.store_query(&mut table, text, &source)?;
             table.is_unpopulated = !create.with_data;
         }
         let table = self.change.put_table(table)?;
@@ -83,6 +76,23 @@ impl Ddl {
         }
         let count = self.fill(&table, create.query.clone(), &source).await?;
         Ok(format!("SELECT {count}"))
+    }
+
+    /// Makes `table` a materialized view of the query `text`.
+    fn store_query(
+        &self,
+        table: &mut TableDesc,
+        text: &str,
+        (reader, source_catalog): &QuerySource,
+    ) -> Result<(), SqlError> {
+        if self.runner.source_as_of.is_some() {
+            return Err(SqlError::unsupported(
+                "a materialized view AS OF SYSTEM TIME",
+            ));
+        }
+        let stored = reader.view_text(source_catalog, text)?;
+        (table.view, table.depends) = (Some(stored.sql), stored.depends);
+        self.check_permanent(table)
     }
 
     /// REFRESH MATERIALIZED VIEW writes the rows under a new storage id (key prefix). Readers use the old one

@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 
 use super::execute::Ddl;
 use crate::bind::tree::{ColId, Column, Expr};
-use crate::bind::{BindContext, StoredKind, canonical, default_value, expression_text};
+use crate::bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use crate::catalog::named_relations::to_store;
 use crate::catalog::names;
@@ -222,7 +222,7 @@ impl Ddl {
             eval: eval.as_ref(),
             virtual_table,
         };
-        let bound = expression_text(&cx, text, &columns)?;
+        let bound = bind_stored_expression(&cx, text, &columns)?;
         Ok(bound.columns().into_iter().map(|c| c.0 as usize).collect())
     }
 }

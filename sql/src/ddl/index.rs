@@ -15,7 +15,7 @@ use crate::types::NoUserTypes;
 use crate::types::{Oid, format_type};
 
 /// The index to create for a PRIMARY KEY or UNIQUE constraint. Columns are positions in the table.
-pub(crate) struct NewIndex {
+pub(crate) struct ConstraintIndex {
     pub(crate) name: Option<String>,
     pub(crate) columns: Vec<usize>,
     pub(crate) include: Vec<usize>,

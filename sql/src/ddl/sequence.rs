@@ -323,11 +323,11 @@ impl Ddl {
                 position.last
             )));
         }
-        self.move_sequence(new, position).await
+        self.replace_counter(new, position).await
     }
 
     /// Writes a sequence under a new storage id, with its counter (`last_value`, `is_called`) at `position`.
-    pub(crate) async fn move_sequence(
+    pub(crate) async fn replace_counter(
         &mut self,
         mut sequence: SequenceDesc,
         position: Position,

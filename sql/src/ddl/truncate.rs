@@ -48,7 +48,7 @@ impl Ddl {
                         last: sequence.start,
                         called: false,
                     };
-                    self.move_sequence(SequenceDesc::clone(&sequence), position)
+                    self.replace_counter(SequenceDesc::clone(&sequence), position)
                         .await?;
                 }
             }

@@ -22,7 +22,7 @@ use super::explain_dist::{self, DistReport};
 use super::prepared::Executable;
 use super::remote::FragmentStats;
 use super::rows::Executor;
-use super::vector::places::assign_fragments;
+use super::vector::explain_fragments::assign_fragments;
 
 /// Options of EXPLAIN.
 #[derive(Clone, Copy, Debug, Default)]

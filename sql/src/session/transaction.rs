@@ -598,7 +598,7 @@ impl Session {
             tx.has_changed_catalog = entry.has_changed_catalog;
             tx.read_only = entry.read_only;
             shared.settings.lock().restore(&entry.settings);
-            shared.deferred.return_to(&entry.deferred);
+            shared.deferred.roll_back_to(&entry.deferred);
         }
         tx.savepoints.truncate(position + 1);
         // The log does not track rolled-back statements, so replay is disabled.

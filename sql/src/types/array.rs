@@ -12,7 +12,7 @@ use crate::memory_limit;
 /// Maximum bytes of the elements of an array, or of the fields of a row value.
 const ITEMS_BYTES_MAX: usize = 1 << 30;
 /// Maximum number of elements in the result of `array_fill`.
-pub(super) const FILLED_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64;
+pub(super) const ARRAY_FILL_ITEMS_MAX: i64 = (ITEMS_BYTES_MAX / size_of::<Datum>()) as i64;
 
 /// Checks the total size of the items of a new array or record. Items may share one large value in memory,
 /// which is copied per item when the whole is stored, compared or sent.

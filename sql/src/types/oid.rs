@@ -48,7 +48,7 @@ impl PgType {
     /// The type `oid` for a result that is computed from `values` and declares no typmod. A `bpchar` result,
     /// or an array of it, inherits the padding of the `bpchar` types among `values` if they all have one
     /// width.
-    pub fn made_of(oid: Oid, values: impl IntoIterator<Item = Self>) -> Self {
+    pub fn with_padding_of(oid: Oid, values: impl IntoIterator<Item = Self>) -> Self {
         let mut widths = values.into_iter().filter_map(|ty| match ty.oid {
             Oid::BPCHAR | Oid::BPCHAR_ARRAY => {
                 Some(ty.padded_width().map_or(0, |width| width as i32))
@@ -67,7 +67,7 @@ impl PgType {
     /// The common type of a result that passes values of these types through unchanged.
     pub fn with_mixed_typmods(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
-        let common = Self::made_of(oid, values.clone());
+        let common = Self::with_padding_of(oid, values.clone());
         let is_padded = |ty: Self| ty.padded_width().is_some() || ty.typmod == KEEPS_BLANKS_TYPMOD;
         match common.typmod == -1 && oid == Oid::BPCHAR && values.clone().any(is_padded) {
             true => Self::with_typmod(oid, KEEPS_BLANKS_TYPMOD),

@@ -62,7 +62,7 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
         if matches!(record, Record::Halt { .. }) {
             break;
         }
-        let Some((line, sql)) = counted(&record, engine.label()) else {
+        let Some((line, sql)) = counted_line_and_sql(&record, engine.label()) else {
             // Comments, directives and records for another engine are not tallied.
             let _ = runner.run(record);
             continue;
@@ -89,7 +89,7 @@ fn run_file(path: &Path, target: &mut Target, result: &mut FileResult) {
 
 /// The line number and SQL of a record that counts in the tally: a statement or query that `skipif` and
 /// `onlyif` admit for the engine named `label`.
-fn counted<T: ColumnType>(record: &Record<T>, label: &str) -> Option<(u32, String)> {
+fn counted_line_and_sql<T: ColumnType>(record: &Record<T>, label: &str) -> Option<(u32, String)> {
     let (loc, conditions, sql) = match record {
         Record::Statement {
             loc,

@@ -145,17 +145,17 @@ impl Tree {
     /// The node with this number, counted in preorder from 0.
     pub(super) fn at_mut(&mut self, index: usize) -> Option<&mut Self> {
         let mut to_skip = index;
-        self.after(&mut to_skip)
+        self.nth_in_preorder(&mut to_skip)
     }
 
     /// The node reached by skipping `to_skip` nodes in preorder; decrements it for each node skipped.
-    fn after(&mut self, to_skip: &mut usize) -> Option<&mut Self> {
+    fn nth_in_preorder(&mut self, to_skip: &mut usize) -> Option<&mut Self> {
         if *to_skip == 0 {
             return Some(self);
         }
         *to_skip -= 1;
         self.parts.iter_mut().find_map(|part| match part {
-            Part::Tree(tree) => tree.after(to_skip),
+            Part::Tree(tree) => tree.nth_in_preorder(to_skip),
             Part::Text(_) => None,
         })
     }

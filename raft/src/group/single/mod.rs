@@ -417,7 +417,7 @@ impl Shared {
         *next = index + 1;
         let shared = Arc::clone(self);
         let done = move |result| shared.synced(index, result);
-        self.log.append_later(vec![entry], Box::new(done));
+        self.log.append_without_wake(vec![entry], Box::new(done));
         true
     }
 

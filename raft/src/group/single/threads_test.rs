@@ -61,11 +61,11 @@ impl GroupLog for QuickLog {
     }
 
     fn append(&self, entries: Vec<Entry>, done: Done) {
-        self.append_later(entries, done);
+        self.append_without_wake(entries, done);
         let _ = self.thread.lock().send(());
     }
 
-    fn append_later(&self, entries: Vec<Entry>, done: Done) {
+    fn append_without_wake(&self, entries: Vec<Entry>, done: Done) {
         let mut content = self.content.lock();
         content.state.last = entries.last().map(|entry| entry.position);
         content.entries.extend(entries);

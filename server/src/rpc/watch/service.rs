@@ -14,7 +14,7 @@ use tonic::{Status, body::Body, codegen::http, server::Grpc};
 use super::message::{MessageCodec, Request, Response};
 use crate::certs::Credentials;
 use crate::rpc::handshake::decommissioned_status;
-use crate::rpc::server::{RpcListener, wait_for};
+use crate::rpc::server::{RpcListener, wait_until_set};
 use crate::rpc::socket::{Caller, PeerAuthentication};
 
 /// The service and its one method.
@@ -110,7 +110,7 @@ impl WatchCursor {
         }
         let response = tokio::select! {
             response = self.ask() => response,
-            () = wait_for(self.rpc_listener.shutdown.clone()) => {
+            () = wait_until_set(self.rpc_listener.shutdown.clone()) => {
                 Err(Status::unavailable("the node shuts down: go on at another"))
             }
         };

@@ -123,7 +123,7 @@ impl Deferred {
     }
 
     /// Rolls back to a savepoint.
-    pub(crate) fn return_to(&self, mark: &DeferredMark) {
+    pub(crate) fn roll_back_to(&self, mark: &DeferredMark) {
         let backlog = &mut *self.0.lock();
         backlog.lists.truncate(mark.lists);
         backlog.modes = mark.modes.clone();

@@ -156,7 +156,7 @@ impl DistributedScan {
             sql_peers,
             rows_read: read,
             read_at,
-            returns_read_set: led.through_index && cx.txn.notes_reads(),
+            returns_read_set: led.through_index && cx.txn.records_reads(),
             exchange_inputs,
             runs: led.runs,
             fragment_stats,

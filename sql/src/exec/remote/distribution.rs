@@ -104,7 +104,7 @@ pub async fn distribution(
 
 fn empty_broadcasts(executor: &Executor) -> Broadcasts {
     let cx = &executor.cx;
-    Broadcasts::new(cx.txn.notes_reads(), cx.broadcast_max)
+    Broadcasts::new(cx.txn.records_reads(), cx.broadcast_max)
 }
 
 /// A dry run of distribution, for EXPLAIN: records the fragments in the statistics and returns the plans of

@@ -13,7 +13,7 @@ use pontoon_kv::NodeId;
 use crate::error::SqlError;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
-use crate::exec::vector::leaf::CustomExec;
+use crate::exec::vector::custom::CustomExec;
 
 use super::fetch::{Batches, Cursor, Pages, SharedReadState};
 use super::serve::FragmentId;

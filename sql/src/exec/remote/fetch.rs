@@ -19,7 +19,7 @@ use crate::error::{Recovery, SqlError, SqlState};
 use crate::exec::context::Runtime;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
-use crate::exec::vector::leaf::CustomExec;
+use crate::exec::vector::custom::CustomExec;
 
 use super::SqlPeers;
 use super::distributed_scan::DistributedScan;

@@ -22,7 +22,7 @@ use crate::error::SqlError;
 use crate::exec::context::Runtime;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
-use crate::exec::vector::leaf::CustomExec;
+use crate::exec::vector::custom::CustomExec;
 
 use super::SqlPeers;
 use super::distributed_scan::{DistributedScan, Placement};

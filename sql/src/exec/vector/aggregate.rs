@@ -24,8 +24,8 @@ use crate::plan::node::{Op, Plan};
 use crate::types::Oid;
 use crate::types::registry::FunctionBody;
 
+use super::custom::schema_of;
 use super::expr::{Form, VectorExpr};
-use super::leaf::schema_of;
 use super::lower::{
     Lowered, bridge_unary, compares_natively, lower, physical, prepare_exprs, remote_fragments,
     unexpected,

@@ -22,7 +22,7 @@ use crate::exec::error::into_datafusion;
 use crate::types::Datum;
 use crate::types::arrow::value_offsets;
 
-use super::leaf::CustomExec;
+use super::custom::CustomExec;
 use super::lower::unexpected;
 
 /// Rows per batch; fewer if the rows are wide.

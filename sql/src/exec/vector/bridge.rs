@@ -24,7 +24,7 @@ use crate::types::Datum;
 use crate::types::arrow::build_array;
 
 use super::batch_size::{BATCH_ROWS, leading_rows};
-use super::leaf::{CustomExec, schema_of};
+use super::custom::{CustomExec, schema_of};
 use super::stream::rows_of;
 
 /// The id of the next synthetic CTE. The top bit sets these ids apart from those of the query's own CTEs.

@@ -16,7 +16,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 
-use super::leaf::CustomExec;
+use super::custom::CustomExec;
 
 /// A slice is copied if its buffers exceed its size by this factor.
 const SLACK_MAX: usize = 2;

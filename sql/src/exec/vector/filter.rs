@@ -12,7 +12,7 @@ use datafusion::physical_plan::filter::batch_filter;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, future, stream};
 
-use super::leaf::CustomExec;
+use super::custom::CustomExec;
 
 /// The rows of `input` that satisfy `predicate`.
 pub(super) fn filter(

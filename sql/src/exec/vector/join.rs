@@ -21,9 +21,9 @@ use crate::types::Oid;
 use super::batch_size::with_batch_limit;
 use super::bridge::{Input, detach};
 use super::compact::compacted;
+use super::custom::schema_of;
 use super::evaluate::Evaluator;
 use super::expr::{Form, VectorExpr};
-use super::leaf::schema_of;
 use super::lower::{
     Lowered, compares_natively, lower, on_row_engine, prepare_exprs, single_expr, unexpected,
 };

@@ -32,12 +32,12 @@ use crate::types::{Oid, sort_key};
 
 use super::aggregate::aggregate;
 use super::bridge::{Input, bridge, detach};
+use super::custom::schema_of;
 use super::evaluate::{Evaluator, SubqueryResults};
 use super::expr::{Form, VectorExpr};
 use super::filter::filter;
+use super::interruptible::interruptible;
 use super::join::join;
-use super::leaf::schema_of;
-use super::pass::interruptible;
 use super::scan::scan;
 use super::sets::{distinct_on, distinct_rows, key_positions, set_operation};
 use super::sort::{sort, sort_lowered};

@@ -19,8 +19,8 @@ use crate::plan::node::{Access, TableScan};
 use crate::scheduling;
 
 use super::columns::{ColumnReader, Columns};
+use super::custom::{CustomExec, schema_of};
 use super::evaluate::Evaluator;
-use super::leaf::{CustomExec, schema_of};
 
 /// The operator of a scan. `limit` may be given only if the scan has no filter.
 pub fn scan(

@@ -20,7 +20,7 @@ use crate::exec::rows::{Executor, RowFilter, Slots, Values};
 use crate::scheduling;
 use crate::types::KEEPS_BLANKS_TYPMOD;
 
-use super::leaf::{CustomExec, schema_of};
+use super::custom::{CustomExec, schema_of};
 use super::lower::{Lowered, compares_natively};
 use super::sort::distinct;
 use super::stream::rows_of;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::bind::expression_text;
+use crate::bind::bind_stored_expression;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
@@ -59,7 +59,7 @@ fn bind_text(text: &str, table: &TableDesc, cx: &ExecContext) -> Result<Expr, Sq
         .into_iter()
         .map(|(_, c)| c)
         .collect();
-    expression_text(&cx.for_stored_expressions(), text, &columns)
+    bind_stored_expression(&cx.for_stored_expressions(), text, &columns)
 }
 
 /// Fails if `row`, which has a value for each of `table.columns`, violates NOT NULL or CHECK.

@@ -20,8 +20,8 @@ use crate::types::Datum;
 use super::batches::BatchedWrite;
 use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
-use super::number::RowIds;
 use super::returning::{Returned, outcome};
+use super::row_id::RowIds;
 
 /// Runs INSERT.
 pub async fn insert(

@@ -6,8 +6,8 @@ mod batches;
 mod change;
 mod constraint;
 mod insert;
-mod number;
 mod returning;
+mod row_id;
 mod storage;
 mod update;
 

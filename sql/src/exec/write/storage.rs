@@ -14,7 +14,7 @@ use crate::types::Datum;
 
 use super::change::{RowChange, apply, rows_per_batch, values_at, values_text};
 use super::constraint::check_row;
-use super::number::RowIds;
+use super::row_id::RowIds;
 
 /// Inserts complete rows: one value per live column, in descriptor order and of the column's type. Returns
 /// the row count.

@@ -7,7 +7,7 @@ use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::types::array::check_dimensions;
-use crate::types::array::{ArrayValue, FILLED_MAX};
+use crate::types::array::{ARRAY_FILL_ITEMS_MAX, ArrayValue};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::compare::compare;
 use crate::types::datum::Datum;
@@ -298,10 +298,10 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
     if lengths.is_empty() || count == 0 {
         return Ok(make(io::type_of(a.datum(0)), Vec::new(), Vec::new()));
     }
-    if !(0..=FILLED_MAX).contains(&count) {
+    if !(0..=ARRAY_FILL_ITEMS_MAX).contains(&count) {
         return Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!("array size exceeds the maximum allowed ({FILLED_MAX})"),
+            format!("array size exceeds the maximum allowed ({ARRAY_FILL_ITEMS_MAX})"),
         ));
     }
     let dims = lengths.into_iter().zip(lowers).collect();

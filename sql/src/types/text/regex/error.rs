@@ -28,7 +28,7 @@ pub(super) enum PatternError {
     /// A quantifier without an operand.
     Quantifier,
     /// Options that exclude each other.
-    Argument,
+    ConflictingOptions,
     /// `(?z)`.
     Option,
     /// The automaton would be larger than the limits.
@@ -50,7 +50,7 @@ impl PatternError {
             Self::Bound => "invalid repetition count(s)",
             Self::Range => "invalid character range",
             Self::Quantifier => "quantifier operand invalid",
-            Self::Argument => "invalid argument to regex function",
+            Self::ConflictingOptions => "invalid argument to regex function",
             Self::Option => "invalid embedded option",
             Self::TooComplex => "regular expression is too complex",
         }

@@ -127,7 +127,7 @@ impl<'a> Lexer<'a> {
     /// `***=`, `***:` and `(?letters)`.
     fn prefixes(&mut self) -> Result<(), PatternError> {
         if self.options.contradict() {
-            return Err(PatternError::Argument);
+            return Err(PatternError::ConflictingOptions);
         }
         if self.options.syntax == Syntax::Literal {
             return Ok(());

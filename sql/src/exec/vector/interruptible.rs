@@ -15,7 +15,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::error::into_datafusion;
 use crate::scheduling;
 
-use super::leaf::CustomExec;
+use super::custom::CustomExec;
 
 /// Wraps `exec` with a yield and interrupt check per batch.
 pub fn interruptible(cx: &ExecContext, exec: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
