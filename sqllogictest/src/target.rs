@@ -155,14 +155,15 @@ impl Target {
             ..self.address.clone()
         };
         let mut client = Client::connect(&admin)?;
-        if self.address.database.starts_with("slt_") {
+        let own_prefix = format!("slt_{}_", std::process::id());
+        if self.address.database.starts_with(&own_prefix) {
             let old = format!(
                 "DROP DATABASE IF EXISTS {} WITH (FORCE)",
                 self.address.database
             );
             client.query(&old)?;
         }
-        let name = format!("slt_{}_{}", std::process::id(), self.files);
+        let name = format!("{own_prefix}{}", self.files);
         client.query(&format!("CREATE DATABASE {name} TEMPLATE template0"))?;
         self.address.database = name;
         Ok(Client::connect(&self.address)?)
