@@ -362,9 +362,13 @@ impl Binder<'_> {
         out: &mut Vec<TargetEntry>,
     ) -> Result<(), SqlError> {
         let position = position_of(e);
-        // A column takes precedence over a table of its name.
+        // A record column takes precedence over a table of its name.
         if let Ast::Identifier(i) = strip_parens(e)
-            && !level.ns.columns.iter().any(|c| *c.name == i.value)
+            && !level
+                .ns
+                .columns
+                .iter()
+                .any(|c| *c.name == i.value && c.expr.ty().oid == Oid::RECORD)
             && let Ok(columns) = level.star(None, i)
         {
             self.note_star(star, &columns, level);

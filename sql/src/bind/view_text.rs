@@ -89,13 +89,9 @@ impl ViewEdits {
         columns: &[NamedColumn],
         level: &Level<'_>,
     ) {
-        let qualified = columns
-            .iter()
-            .map(|c| match table_of(&c.name, &c.expr, level) {
-                Some(alias) => format!("{alias}.{}", identifier(&c.name)),
-                None => identifier(&c.name),
-            });
-        let list = qualified.collect::<Vec<_>>().join(", ");
+        let Some(list) = column_list(columns, level) else {
+            return;
+        };
         let text = match star.token {
             Token::Mul => list,
             _ => format!("SELECT {list} FROM"),
@@ -154,6 +150,23 @@ impl ViewEdits {
 fn separator(left: Option<char>, right: Option<char>) -> Option<char> {
     let is_in_name = |c: char| c.is_alphanumeric() || c == '_' || c == '"';
     (is_in_name(left?) && is_in_name(right?)).then_some(' ')
+}
+
+/// A select list of `columns`. `None` if it would be empty or ambiguous; the wildcard then stays.
+fn column_list(columns: &[NamedColumn], level: &Level<'_>) -> Option<String> {
+    let mut list = Vec::new();
+    for NamedColumn { name, expr, .. } in columns {
+        let reference = match table_of(name, expr, level) {
+            Some(alias) => format!("{alias}.{}", identifier(name)),
+            None if columns.iter().filter(|c| c.name == *name).count() > 1 => return None,
+            None => identifier(name),
+        };
+        if list.contains(&reference) {
+            return None;
+        }
+        list.push(reference);
+    }
+    (!list.is_empty()).then(|| list.join(", "))
 }
 
 /// The quoted alias under which `level` reaches the column `name` with the value `bound`. There is none for

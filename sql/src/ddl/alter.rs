@@ -437,7 +437,7 @@ impl Ddl {
         })
     }
 
-    /// Drops the table's dependent views that may use the column: their text has its name or a `.*`. Fails
+    /// Drops the table's dependent views that may use the column: their text has its name or a `*`. Fails
     /// without `cascade` if there is one.
     async fn drop_views_of_column(
         &mut self,
@@ -452,7 +452,7 @@ impl Ddl {
         let mut using = Vec::new();
         for view in views {
             let text = view.view.as_deref().unwrap_or_default();
-            if super::expression::may_name_column(text, &name.value)? || text.contains(".*") {
+            if super::expression::may_name_column(text, &name.value)? || text.contains('*') {
                 using.push(view);
             }
         }

@@ -2,7 +2,7 @@
 
 use super::fixture::{FIXED_CONTEXT, Fixture};
 use crate::bind::tree::BoundStatement;
-use crate::bind::{Binder, deparse};
+use crate::bind::{Binder, ViewText, deparse};
 use crate::types::NoUserTypes;
 use crate::types::{Oid, format_type};
 
@@ -160,10 +160,11 @@ fn the_text_of_a_view_does_not_depend_on_the_search_path() {
         ),
         (
             "with c as (select id from t) select * from c where id in (select id from u)",
-            "with c as (select id from public.t) select c.id from c where id in (select id from public.u)",
+            "with c as (select id from public.t) select c.id from c where id in (select u.id from public.u)",
         ),
     ] {
-        let (_, text) = crate::bind::view_text(&cx, sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
+        let ViewText { sql: text, .. } =
+            crate::bind::view_text(&cx, sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         assert_eq!(text, expected);
         crate::bind::view_text(&cx, &text).unwrap_or_else(|e| panic!("{text}: {e}"));
     }
