@@ -1,7 +1,8 @@
 //! From an accepted socket to a session: encryption, cancel requests, protocol version, user and database.
 //!
 //! Input that is not a start-up packet (wrong length, another protocol) closes the socket without a response,
-//! as in PostgreSQL, so a scanner learns nothing. Other failures get a FATAL error.
+//! as in PostgreSQL, so a scanner learns nothing. So do a timeout, a failed TLS negotiation, and eviction by
+//! newer connections. A start-up packet that is rejected gets a FATAL error.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -124,11 +125,11 @@ async fn read_opening(
     if has_tls && socket.peek(&mut byte).await.ok()? == 1 && byte == [TLS_HANDSHAKE] {
         return Some(ConnectionOpening::Tls { is_direct: true });
     }
-    negotiate(socket, input, has_tls).await
+    negotiate_encryption(socket, input, has_tls).await
 }
 
 /// Answers encryption requests until TLS starts or another packet arrives.
-async fn negotiate(
+async fn negotiate_encryption(
     socket: &mut Socket,
     input: &mut BytesMut,
     has_tls: bool,
@@ -226,7 +227,7 @@ async fn session<S: Stream>(
     }
     let mut io = Io::new(socket, input, sql_listener.shutdown.clone());
     let pid = sql_listener.cancels.next_pid();
-    let opened = match read_startup(&packet) {
+    let opened = match parse_startup(&packet) {
         Ok(startup) => open(startup, pid, peer, sql_listener, &mut io.out).await,
         Err(e) => Err(e),
     };
@@ -308,7 +309,7 @@ async fn open(
     Ok((session, secret, slot))
 }
 
-fn read_startup(packet: &Packet) -> Result<Startup, SqlError> {
+fn parse_startup(packet: &Packet) -> Result<Startup, SqlError> {
     let (major, minor) = (packet.code >> 16, packet.code & 0xffff);
     if major != 3 {
         return Err(SqlError::new(
@@ -419,7 +420,7 @@ mod tests {
     use super::*;
 
     fn read(code: u32, body: &'static [u8]) -> Result<Startup, SqlError> {
-        read_startup(&Packet {
+        parse_startup(&Packet {
             code,
             body: Bytes::from_static(body),
         })

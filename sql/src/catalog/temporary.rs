@@ -21,7 +21,7 @@ pub const TEMPORARY: Oid = Oid(15_998);
 
 /// The storage id (the table id in keys) for a new object in this schema, made from a newly allocated OID.
 /// Ids from `FIRST_PRIVATE_TABLE_ID` on are session-local.
-pub(crate) fn storage_in(schema: Oid, number: Oid) -> u32 {
+pub(crate) fn storage_id(schema: Oid, number: Oid) -> u32 {
     match schema {
         TEMPORARY => FIRST_PRIVATE_TABLE_ID | number.0,
         _ => number.0,

@@ -11,7 +11,7 @@ use super::options;
 use super::temporary::on_commit_in;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
-use crate::catalog::temporary::storage_in;
+use crate::catalog::temporary::storage_id;
 use crate::engine::run::{Runner, output_of, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
@@ -58,7 +58,7 @@ impl Ddl {
             schema_name,
             storage_key: vec![columns.len() - 1],
             columns,
-            storage: storage_in(schema, oid),
+            storage: storage_id(schema, oid),
             on_commit: on_commit_in(schema, create.on_commit)?,
             next_index: 2, // Index 1 holds the rows.
             owner: POSTGRES_ROLE,

@@ -14,7 +14,7 @@ use crate::catalog::desc::{
     ColumnDesc, Identity, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
 };
 use crate::catalog::names;
-use crate::catalog::temporary::storage_in;
+use crate::catalog::temporary::storage_id;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{
     ColumnDef, Constraint, ConstraintKind, CreateTable, Deferral, IdentityDef, LikeClause,
@@ -209,7 +209,7 @@ impl Ddl {
             schema,
             schema_name,
             kind: RelationKind::Table,
-            storage: storage_in(schema, oid),
+            storage: storage_id(schema, oid),
             on_commit: on_commit_in(schema, create.on_commit)?,
             next_index: 2, // Index 1 holds the rows.
             owner: POSTGRES_ROLE,

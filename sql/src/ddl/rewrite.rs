@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::execute::Ddl;
 use crate::catalog::desc::TableDesc;
 use crate::catalog::names;
-use crate::catalog::temporary::storage_in;
+use crate::catalog::temporary::storage_id;
 use crate::engine::run::rows_of;
 use crate::error::SqlError;
 use crate::exec;
@@ -30,7 +30,7 @@ impl Ddl {
                 },
             )
             .collect();
-        new.storage = storage_in(new.schema, self.new_oid().await?);
+        new.storage = storage_id(new.schema, self.new_oid().await?);
         for column in &mut new.columns {
             // Every new row stores all columns, so none needs the value for rows older than ADD COLUMN.
             column.missing = None;

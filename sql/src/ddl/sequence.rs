@@ -6,7 +6,7 @@ use crate::bind::resolve_type;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc, TableDesc};
 use crate::catalog::named_relations::uses_sequence;
-use crate::catalog::temporary::storage_in;
+use crate::catalog::temporary::storage_id;
 use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
@@ -157,7 +157,7 @@ impl Ddl {
             cycle: false,
             owned_by: None,
             owner: POSTGRES_ROLE,
-            storage: storage_in(schema, oid),
+            storage: storage_id(schema, oid),
             comment: None,
         };
         apply(&mut sequence, options, true, self)?;
@@ -332,7 +332,7 @@ impl Ddl {
         mut sequence: SequenceDesc,
         position: Position,
     ) -> Result<(), SqlError> {
-        sequence.storage = storage_in(sequence.schema, self.new_oid().await?);
+        sequence.storage = storage_id(sequence.schema, self.new_oid().await?);
         let sequences = self.runner.shared.sequences_of(&sequence);
         sequences
             .initialize(&self.engine().db, &sequence, position)

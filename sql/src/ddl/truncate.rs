@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::alter::not_a_table;
 use super::execute::Ddl;
 use crate::catalog::desc::{Relation, SequenceDesc, TableDesc};
-use crate::catalog::temporary::storage_in;
+use crate::catalog::temporary::storage_id;
 use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Truncate;
@@ -28,7 +28,7 @@ impl Ddl {
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
-            new.storage = storage_in(new.schema, self.new_oid().await?);
+            new.storage = storage_id(new.schema, self.new_oid().await?);
             // `missing` is the value for rows older than the column, and no such row remains.
             for column in &mut new.columns {
                 column.missing = None;

@@ -46,7 +46,7 @@ struct ChangedRows(Option<HashSet<Key>>);
 
 impl ChangedRows {
     /// Whether a row is seen for the first time.
-    fn is_new(&mut self, table: &TableDesc, row: &[Datum]) -> Result<bool, SqlError> {
+    fn insert_if_new(&mut self, table: &TableDesc, row: &[Datum]) -> Result<bool, SqlError> {
         match &mut self.0 {
             Some(seen) => Ok(seen.insert(key::row_key(table, row)?)),
             None => Ok(true),
@@ -117,7 +117,7 @@ fn changes_of(
     for source in sources {
         steps.steps(source.len())?;
         let old = row_of(table, &update.old, slots, &source);
-        if !seen.is_new(table, &old)? {
+        if !seen.insert_if_new(table, &old)? {
             continue;
         }
         let mut new = old.clone();
@@ -188,7 +188,7 @@ pub async fn delete(
         let mut changes = Vec::with_capacity(sources.len());
         for source in sources {
             let old = row_of(table, &delete.old, &slots, &source);
-            if !seen.is_new(table, &old)? {
+            if !seen.insert_if_new(table, &old)? {
                 continue;
             }
             if let Some(returning) = &delete.returning {

@@ -248,18 +248,18 @@ impl Json {
             Self::Array(items) if items.is_empty() => out.push(1),
             scalar if scalar.is_scalar() => {
                 out.push(2);
-                scalar.append_nested(out);
+                scalar.append_nested_sort_key(out);
             }
             container => {
                 out.push(3);
-                container.append_nested(out);
+                container.append_nested_sort_key(out);
             }
         }
     }
 
     /// Appends a tag that orders the kinds (null < string < number < boolean < array < object), then the
     /// content. Arrays and objects compare by their length first.
-    fn append_nested(&self, out: &mut Vec<u8>) {
+    fn append_nested_sort_key(&self, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.push(5),
             Self::String(s) => {
@@ -275,7 +275,7 @@ impl Json {
                 out.push(9);
                 out.extend_from_slice(&(items.len() as u32).to_be_bytes());
                 for item in items {
-                    item.append_nested(out);
+                    item.append_nested_sort_key(out);
                 }
             }
             Self::Object(pairs) => {
@@ -283,7 +283,7 @@ impl Json {
                 out.extend_from_slice(&(pairs.len() as u32).to_be_bytes());
                 for (key, value) in pairs {
                     append_bytes(key.as_bytes(), out);
-                    value.append_nested(out);
+                    value.append_nested_sort_key(out);
                 }
             }
         }

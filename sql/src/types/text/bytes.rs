@@ -289,7 +289,7 @@ fn quote_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     io::quote_identifier(a.text(0)?, cx, &mut out);
     Ok(Datum::text(out))
 }
-/// A string literal.
+/// Quotes `text` as an SQL string literal.
 pub(super) fn literal(text: &str) -> String {
     let mut out = String::from(if text.contains('\\') { "E'" } else { "'" });
     let escape = |c| Some(c).filter(|c| matches!(c, '\'' | '\\'));
