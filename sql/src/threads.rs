@@ -4,8 +4,9 @@
 //!
 //! [`LongThreads`] gives each runnable task a dedicated thread, and the operating system schedules them as it
 //! does PostgreSQL's backends. A task that never yields, such as a join without matches, therefore blocks no
-//! other task. A waiting task holds no thread. On Linux these threads have a lower priority than the rest of
-//! the process; other systems have per-process priorities only.
+//! other task, unless `RUNNING_TASKS_MAX` tasks are running: further ones then queue. A waiting task holds no
+//! thread. On Linux these threads have a lower priority than the rest of the process; other systems have
+//! per-process priorities only.
 //!
 //! The pool is the blocking pool of a current-thread Tokio runtime. That runtime's own thread runs no
 //! statements: it drives the timers, sockets and `tokio::spawn` tasks that statements create, so they

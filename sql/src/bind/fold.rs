@@ -1,10 +1,10 @@
 //! Constant folding of bound statements, by the rules of PostgreSQL's eval_const_expressions.
 //!
 //! A strict function of a constant NULL is NULL; its other arguments are not evaluated, so they cannot fail.
-//! AND, OR, CASE and COALESCE drop the operands that constants make irrelevant. Calls with only constant
-//! arguments are already evaluated during binding. This pass runs after the whole statement is checked,
-//! because eliminated expressions must still be valid (an ungrouped column is an error even if its value is
-//! unused).
+//! AND, OR, CASE and COALESCE drop the operands that constants make irrelevant. Immutable calls with only
+//! constant arguments are usually evaluated earlier, during binding. This pass runs after the whole statement
+//! is checked, because eliminated expressions must still be valid (an ungrouped column is an error even if
+//! its value is unused).
 
 use super::tree::{BoundStatement, ColId, Expr, Rel, Returning};
 use super::walk::{children_mut, parts_mut};

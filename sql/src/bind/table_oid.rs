@@ -1,8 +1,8 @@
 //! The system column `tableoid`: which table a row comes from.
 //!
-//! Every scan in FROM reserves a column id for it. If the column is referenced, it is projected as a constant
-//! directly above the scan. The constant cannot replace the reference itself, because it must be NULL in the
-//! unmatched rows of an outer join.
+//! A scan in FROM that has columns reserves a column id for it. If the column is referenced, it is projected
+//! as a constant directly above the scan. The constant cannot replace the reference itself, because it must
+//! be NULL in the unmatched rows of an outer join.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -6,7 +6,8 @@
 //!
 //! With each timestamp, the timestamp oracle reports when the catalog last changed. If it has not changed
 //! since the cached snapshot was loaded, nothing is read. Otherwise the *version row*, a counter that every
-//! catalog change increments, is read, and the descriptors are scanned only if the version differs.
+//! change of a permanent object increments, is read, and the descriptors are scanned only if the version
+//! differs.
 
 use std::collections::HashMap;
 use std::sync::Arc;

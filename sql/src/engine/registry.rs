@@ -1,8 +1,9 @@
 //! A node's session registry, and the cluster-wide requests that count, list, cancel or terminate sessions,
 //! read or reset statement statistics, and drop reserved values of sequences.
 //!
-//! Requests go directly to all live nodes that run queries, in parallel. A node that does not respond is
-//! omitted from the result and, except in a count, named in a warning.
+//! Requests go directly to all live nodes that run queries, in parallel; a request for the pid of a local
+//! session is not sent. A node that does not respond is omitted from the result and, except in a count, named
+//! in a warning.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

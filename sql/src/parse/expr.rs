@@ -3,10 +3,11 @@
 //! A custom Pratt parser, because sqlparser's has different precedences and backtracks. PostgreSQL's forms
 //! map to the AST as follows:
 //! - operators: `BinaryOp` with `PGCustomBinaryOperator([name, position])`, prefix operators as `Prefixed`
-//!   with the name as prefix; only AND, OR and NOT use sqlparser's variants;
+//!   with the name as prefix; AND, OR, NOT and predicates such as IS NULL use sqlparser's variants;
 //! - LIKE, SIMILAR TO, AT TIME ZONE, EXTRACT, SUBSTRING, POSITION, OVERLAY, TRIM and the like are rewritten
 //!   to operators and functions, as in PostgreSQL's grammar;
-//! - typed literals and every type name: `DataType::Custom`; ROW(...): `Struct`; `(a, b)`: `Tuple`;
+//! - typed literals and type names: `DataType::Custom` or an `Array` of it; ROW(...): `Struct`; `(a, b)`:
+//!   `Tuple`;
 //! - VARIADIC arguments: named arguments with the operator `Value`.
 
 use sqlparser::ast::{

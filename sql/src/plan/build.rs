@@ -2,7 +2,7 @@
 //!
 //! Conditions are pushed down as conjuncts; correlated subqueries among them become semi joins where
 //! possible. Joins are planned in the `join` module. Row estimates are table sizes scaled by fixed guesses,
-//! and affect only speed.
+//! and affect speed and memory use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,9 +5,9 @@
 //! conflict: if the same statements return the same results at a new timestamp, the transaction simply
 //! serializes later. If any result differs, the client receives the conflict.
 //!
-//! Results are stored as digests. Row order counts only under ORDER BY: there the same rows can come in
-//! another order if a sort key outside the result has changed. Sequence values from the first attempt are
-//! reused.
+//! Results are stored as digests. Row order counts only under an outermost ORDER BY: there the same rows can
+//! come in another order if a sort key outside the result has changed. Sequence values from the first attempt
+//! are reused.
 //!
 //! Invariant: a replay covers the whole transaction. It is refused if the log lacks a statement, such as a
 //! schema change or COPY FROM, or if the client has not read a result to its end.

@@ -7,7 +7,8 @@
 //!
 //! A row has a slot for each attnum from 1 to `n`, dropped columns included (they hold NULL). A row written
 //! under an older schema has fewer slots, and the rest are filled from [`ColumnDesc::missing`]. A column's
-//! type never changes in place. Key columns are also stored in the value, so keys never need decoding.
+//! type changes in place only if its stored values stay valid, as from varchar to text. Key columns are also
+//! stored in the value, so reading a row does not decode its key.
 //!
 //! A *position* is an index into the columns of the table's descriptor. The *hidden row id*, the generated
 //! key of a table created without a primary key, has a position but no slot.

@@ -1,8 +1,9 @@
 //! Records a server's results as the expectations of a case file.
 //!
-//! Run it only against PostgreSQL, the reference, and review the diff of the file. Every record becomes
-//! `statement ok`, `statement error (SQLSTATE)` or `query` with the received rows; comments, conditions,
-//! connections and `rowsort` stay. Records that `skipif` or `onlyif` exclude for the server stay as they are.
+//! Run it only against PostgreSQL, the reference, and review the diff of the file. Each statement or query
+//! becomes `statement ok`, `statement error (SQLSTATE)` or `query` with the received rows; comments,
+//! conditions, connections and `rowsort` stay. Records that `skipif` or `onlyif` exclude for the server stay
+//! as they are.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Which records of a large suite are run when time is short.
 //!
-//! The choice depends on the number of queries in each file only, so it is the same on every
-//! machine. Statements are always run: later queries need what they made.
+//! The choice depends only on the query budget and the number of queries in each file, so it is the same on
+//! every machine. Statements are always run: later queries need what they made.
 
 use super::record::{Kind, Record};
 

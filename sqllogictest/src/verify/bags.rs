@@ -1,4 +1,5 @@
-//! Checks inserts into a set: it contains every acknowledged value and no failed one.
+//! Checks inserts into a set: it contains no failed value and, at REPEATABLE READ or above, every
+//! acknowledged one.
 //!
 //! A value (a "thing") becomes a row of `things`, or is appended to the list in a row of `bags`.
 

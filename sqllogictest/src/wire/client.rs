@@ -1,7 +1,7 @@
 //! One session: start-up, simple and extended requests, COPY, cancel.
 //!
-//! Every request ends at ReadyForQuery or marks the session dead; a dead session must be replaced
-//! ([`Client::is_dead`]). Nothing here retries.
+//! A simple or extended request ends at ReadyForQuery or marks the session dead; a dead session must be
+//! replaced ([`Client::is_dead`]). Nothing here retries.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};

@@ -1,8 +1,8 @@
 //! Limits batches by bytes, those of DataFusion's joins and sorts included.
 //!
 //! DataFusion limits batches by row count. A join copies a value once per match, so 8,192 rows that match one
-//! 1 MB document take 8 GB. An operator therefore starts only after its row width is measured, over the whole
-//! build side and the first streamed batch.
+//! 1 MB document take 8 GB. An operator with variable-length input columns therefore starts only after its
+//! row width is measured, over the whole build side and the first streamed batch.
 
 use std::sync::Arc;
 

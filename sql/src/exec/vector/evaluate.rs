@@ -1,8 +1,8 @@
 //! Evaluates a bound expression on a batch of columns.
 //!
-//! Comparisons, logic and functions with kernels work on whole columns; everything else goes row
-//! by row through [`crate::eval`]. CASE, COALESCE, AND and OR evaluate an operand only on
-//! the rows that need it, so an error that PostgreSQL would not raise is not raised here.
+//! Comparisons, logic and functions with kernels work on whole columns; everything else goes row by row
+//! through [`crate::eval`]. CASE, COALESCE, AND and OR evaluate an operand that can fail only on the rows
+//! that need it, so an error that PostgreSQL would not raise is not raised here.
 
 use std::sync::Arc;
 
