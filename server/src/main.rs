@@ -2,8 +2,7 @@
 //!
 //! [`cli`] runs the commands and builds the node's configuration, [`node`] opens and shuts down the data
 //! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
-//! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster. Every startup error tells
-//! the operator what to do.
+//! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

@@ -1,10 +1,10 @@
-//! Full disks in a cluster: a full node notifies all others, and each decides by [`FullDisks`] which of its
-//! replicas reject row writes or stop taking log entries. A full node still has its *reserve*, the space
+//! Full disks in a cluster: a full node notifies the live nodes, and each decides by [`FullDisks`] which of
+//! its replicas reject row writes or stop taking log entries. A full node still has its *reserve*, the space
 //! kept for compactions and for commits that free space, until that is *exhausted* too.
 //!
 //! The notice is a separate RPC, since a node of an older release could not decode a heartbeat that carries
-//! it. Range 1, the cluster metadata, is never blocked or paused: it is small, and every statement needs
-//! it.
+//! it. Range 1, the cluster metadata, is not blocked or paused by a notice: it is small, and every statement
+//! needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;

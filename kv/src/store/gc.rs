@@ -1,9 +1,10 @@
-//! The MVCC garbage collection task: advances the safe point of the ranges that this node leads,
-//! and removes obsolete versions below the safe point from every local replica.
+//! The MVCC garbage collection task: advances the safe point of the ranges that this node leads, and removes
+//! obsolete versions below the safe point from the local replicas. It skips ranges that are frozen for a
+//! merge, and pauses while disk space is tight.
 //!
-//! Versions that an open transaction on any node may read are kept, however old it is: each pass
-//! asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored; if one of
-//! their transactions needs removed history, its read fails.
+//! Versions that an open transaction on any node may read are kept, however old it is: before it advances a
+//! safe point, a pass asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored;
+//! if one of their transactions needs removed history, its read fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;

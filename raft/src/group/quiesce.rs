@@ -4,11 +4,11 @@
 //! same. A member agrees if its state matches. If any does not, the leader resumes, and its heartbeats wake
 //! the others.
 //!
-//! A group wakes on a request to the leader, on any Raft message other than this module's, or on a request to
-//! a follower, which asks the leader to wake. If the leader does not respond, the follower campaigns at once.
-//! So a group whose leader fails while quiescent elects a new one on first use; or sooner, when the layer
-//! above detects the dead node and wakes the groups it led, or when a follower probes the leader, about once
-//! a minute.
+//! A group wakes on a request to the leader, on an append, vote, snapshot or transfer that it handles, or on
+//! a request to a follower, which asks the leader to wake. If the leader does not respond, the follower
+//! campaigns at once. So a group whose leader fails while quiescent elects a new one on first use; or sooner,
+//! when the layer above detects the dead node and wakes the groups it led, or when a follower probes the
+//! leader, about once a minute.
 //!
 //! A quiescent replica refuses a pre-vote and wakes instead. Having had no recent heartbeat, it would
 //! otherwise grant it, and a restarting node would take over every quiescent group.

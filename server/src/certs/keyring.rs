@@ -1,7 +1,8 @@
 //! A node's TLS credentials and the verification of its peers.
 //!
-//! All connections use TLS 1.3, with node certificates on both sides. Session resumption is off: connections
-//! are few, and each is fully authenticated.
+//! Connections use TLS 1.3. Both sides present node certificates, except that a client, such as a joining
+//! node, may have none; the RPC server then restricts its requests. Session resumption is off: connections
+//! are few, and each performs a full handshake.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

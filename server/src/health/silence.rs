@@ -1,9 +1,10 @@
 //! The failure detector: which nodes are unresponsive ("silent"), and since when.
 //!
 //! The coordinator (the raft leader of range 1) answers each heartbeat with a view: the nodes and their
-//! liveness. A node that a fresh view reports alive does not become a suspect. Every other node does, and is
-//! pinged directly. A new coordinator initially reports all nodes alive, so its first view makes all of them
-//! suspects, and only a response clears a suspect. This module takes time as an argument and does no I/O.
+//! liveness. A node that a fresh view reports alive does not become a suspect. Every other peer does, unless
+//! it is decommissioned, and is pinged directly. A new coordinator initially reports all nodes alive, so its
+//! first view makes all of them suspects, and a later view that reports a suspect alive does not clear it: a
+//! response does. This module takes time as an argument and does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

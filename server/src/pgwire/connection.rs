@@ -4,8 +4,9 @@
 //! freed afterwards, so an idle connection costs only its two small buffers and its session. A panic during a
 //! pass ends just this session, with `XX000`.
 //!
-//! `Invariant:` after an error in the extended protocol every frame up to the next Sync is dropped;
-//! ReadyForQuery follows each Query and each Sync exactly once.
+//! `Invariant:` after an error in the extended protocol every frame but Terminate is dropped up to the next
+//! Sync. Unless the session ends, one ReadyForQuery follows each Query and each Sync that is processed; `COPY
+//! FROM STDIN` ignores Sync.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
