@@ -3,6 +3,17 @@
 //!
 //! The layer above holds one [`Db`] per node and opens a [`Txn`] for each transaction. This crate
 //! knows nothing of SQL: keys and values are bytes.
+//!
+//! * `store`: a node's replicas. `storage`: the storage engine below them.
+//! * `cluster`: the types of the cluster metadata. `metadata`: delivers its changes to the nodes.
+//! * `coordinator`: tracks node liveness and moves replicas.
+//! * `shell`: the interface to the operating system and the async runtime.
+//! * `fault`: injected bugs that the simulator (`sim`) must detect.
+//! * `Watch`: records the keys written in a span, for cache invalidation.
+//! * `LeaderSpan`: the part of a span that lies in one range.
+//! * `PrivateRows`: the rows of temporary tables. `RowNumbers`: row ids for tables without a primary key.
+//! * `Relationship`, `ParentLookup`, `SpanGuard`: enforce foreign keys between concurrent transactions.
+//! * `SessionLock`: an advisory lock. `LongWait`: a long lock wait, reported to a `WaitObserver`.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

@@ -14,6 +14,12 @@
 //!
 //! Time, randomness, network and disk are reached through [`Clock`], a seed, [`Transport`] and [`LogEngine`],
 //! so that a simulation can replace them. [`shell`] holds the system clock and starts threads and tasks.
+//!
+//! * `Host`: runs the replicas of one store (a data directory).
+//! * `Peer`: a replica with its `Place` (node and store).
+//! * `Committed`: a committed command. `Proposed`: a command that is also applied.
+//! * `SnapshotSpool`: holds the chunks of an incoming snapshot.
+//! * `Link`: the properties of a one-way connection in the simulated `MemoryNetwork`.
 
 #![cfg_attr(
     test,

@@ -5,6 +5,9 @@
 //! rules into the tree of [`bind::tree`], and that is run either by `exec::point` (reads and writes by unique
 //! key, without a plan) or by `plan` and `exec` (row by row, or through DataFusion). `session` owns
 //! transactions, prepared statements and portals, and is the server's entry point.
+//!
+//! * `engine`: the state that a node's sessions share. `table`: encodes rows as keys and values.
+//! * `threads`: the thread pool for long statements. `scheduling`: moves sessions to and from it.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

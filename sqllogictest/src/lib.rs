@@ -7,6 +7,8 @@
 //! runs.
 //!
 //! It uses only the wire protocol and the binary's command line, so its checks also run against PostgreSQL 15.
+//!
+//! `target` is the database that a suite runs against.
 
 pub mod cases;
 pub mod corpus;

@@ -10,6 +10,18 @@
 //! The durable state is the rows of the system range (range 1). Each node persists its last [`View`], held in
 //! its [`ViewCache`], to find its peers after a restart. Liveness is not durable: a new coordinator treats
 //! every node as live until one heartbeat timeout has passed.
+//!
+//! * A *watch* delivers the changes of chosen kinds of `Metadata` rows (`Topic`s) since a timestamp.
+//! * `Call`, `Answer`: a request to a node, and its response.
+//! * `Denial`: the cluster's reason to reject a join permanently. `NotJoined`: any failed attempt, classified
+//!   by whether to retry. `Secret`: the secret of a join token.
+//! * `Overview`: the `View` plus the ranges and their changes in progress (`Move`s).
+//! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
+//! * `Usage`: a node's disk capacity and usage.
+//! * `Address`: a range's bounds and members. `Peer`: a replica with its `Place` (node and store).
+//! * `Peers`: the transport to other nodes.
+//! * `Constraint`: the locality that a placement `Rule` requires of a node.
+//! * `Blocked`: a session that waits for a row lock.
 
 mod coordinator_hint;
 mod message;

@@ -8,6 +8,10 @@
 //!
 //! Both are in memory and independent of MVCC, the timestamp oracle and replication. [`Waits`] is per node:
 //! it tracks the locks that the node's transactions are waiting for.
+//!
+//! * `compressed`: compact storage for the locks of requests of at least `RUN_MIN` rows.
+//! * `LockWait`: the policy on a lock conflict. `LockTicket`: a position in a row's wait queue.
+//! * `MovedLocks`: locks in transfer to a new leader, or to the new range of a split.
 
 mod compressed;
 mod latches;

@@ -1,6 +1,11 @@
 //! Cluster coordination. Every node sends heartbeats to the leader of range 1, the system range that holds
 //! the cluster metadata. That node's [`Coordinator`] tracks liveness, admits nodes, and sends range leaders
 //! the changes that [`crate::placement`] plans or that an operator requests.
+//!
+//! * `rounds`, `coordinate`: the periodic planning loop.
+//! * `reports`: the in-memory state built from heartbeats.
+//! * `load_history`: keeps a range's load statistics across leader changes.
+//! * `token`: stores join tokens and the certificate authority.
 
 mod heartbeat;
 mod join;

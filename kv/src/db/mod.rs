@@ -11,6 +11,11 @@
 //! A cluster starts with range 1 (its metadata) and range 2 (all user keys), or several user ranges
 //! ([`DbConfig::initial_splits`]). A range is found by its bounds ([`crate::range::LocalReplicas`]).
 //! Reads, read validation and commits may span any number of ranges.
+//!
+//! * `NodeParts`: a node's dependencies. `Bootstrap`: its role in creating the initial ranges.
+//! * `discard`: erases all versions of a span at once, to free disk space.
+//! * `ranges`: explicit splits and merges.
+//! * `watch`: the client that follows changes of the cluster metadata.
 
 mod discard;
 mod dispatch;

@@ -31,6 +31,9 @@
 //!
 //! This module is pure and knows neither versions nor SQL types: the SQL layer encodes numerics and intervals
 //! as comparable bytes first.
+//!
+//! * `space`: the prefixes above; `PROBE` is 0x06, `ADMISSION` 0x09 and `PINNED_SPLIT` 0x0a.
+//! * `after`: the immediate successor of a key.
 
 mod decode;
 mod encode;

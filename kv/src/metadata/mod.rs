@@ -1,6 +1,10 @@
 //! Watches of the cluster metadata: node rows, range addresses, settings, pinned splits and placement rules.
 //!
 //! The leader of range 1 serves watches (`serve`). Every node keeps a copy that a watch updates (`cache`).
+//!
+//! * A *watch* delivers the changes since a timestamp; each request waits up to `WAIT_MAX` for one.
+//! * `follow`: the task that updates the node's copy.
+//! * A *pinned split* is a range boundary that automatic merging keeps.
 
 mod cache;
 mod serve;

@@ -24,6 +24,11 @@
 //! Invariant: in a batch, the copy of a replaced version precedes its replacement.
 //!
 //! This module knows nothing of ranges, latches or replication.
+//!
+//! * `Record`, `Outcome`: the record of a multi-range transaction, and how the transaction ends.
+//! * `Mark`: the variant of two-phase commit that an intent's transaction uses; not a tombstone mark.
+//! * `Changes`: the writes between two timestamps, in commit order.
+//! * `stage`: adds a new version to a batch. `collect`: one step of garbage collection.
 
 mod changes;
 mod gc;

@@ -23,6 +23,11 @@
 //!
 //! By design, a range never reduces its voter count because nodes have died; it waits for
 //! replacements. Only range 1 shrinks from five voters to three.
+//!
+//! * `hypothetical`: simulated range states, to check that the planner would not undo a move.
+//! * `objection`: the reason to reject an operator's request.
+//! * `stuck`: explains an under-replicated range for which no node can take a replica.
+//! * `AVOIDED_FOR`: how long the planner avoids a node that reports a full disk (`FullNotice`).
 
 mod balance;
 mod colocate;

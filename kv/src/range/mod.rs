@@ -17,6 +17,17 @@
 //! By design a range never reads another range, and never waits for one while it holds latches.
 //!
 //! A multi-range transaction writes intents in each range and records its outcome at one key ([`two_phase`]).
+//!
+//! * `admission`: admission control by free disk space. `erase`: removes all versions without a commit.
+//! * `closed`: follower reads at closed timestamps. `many`: multi-key reads.
+//! * `install`: installs Raft snapshots. `stored`: the storage size of a span.
+//! * `recent`: a cache of recently written keys. `Watch`: records a span's written keys, to invalidate
+//!   caches.
+//! * `push`: determines another transaction's `Status`. `ForeignIntent`: another transaction's intent.
+//! * `DecidedBy`: a transaction's commit point. `Probe`: the result of checking one key of an async commit.
+//! * `Body`, `Outcome`: a command's operation and result. `Refusal`: why a range rejects a request.
+//! * `Frozen`: the pending merge for which a range stops serving.
+//! * `commit_reading`: takes a commit timestamp from the oracle.
 
 mod admission;
 mod changes;

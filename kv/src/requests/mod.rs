@@ -2,6 +2,13 @@
 //!
 //! A request is a struct that implements [`Evaluate`], and a variant in `message.rs`. [`crate::routing`] sends
 //! any of them and returns its typed reply.
+//!
+//! * `Leader`: the replica that evaluates a request, with its source of timestamps.
+//! * `Validate`: checks that a read set is unchanged.
+//! * `Decide`: commits a multi-range transaction by writing its record.
+//! * `ProbeKey`: finds an intent of an async commit, or prevents it from being written.
+//! * `RaiseMinCommit`: raises a transaction's minimum commit timestamp, so that reads below skip its intents.
+//! * `Freeze`: stops a range from serving before a merge.
 
 mod commit;
 mod lock;

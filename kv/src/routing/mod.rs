@@ -15,6 +15,10 @@
 //!
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
 //! lock costs at most a conflict. The leader releases a transaction's locks if the node that runs it dies.
+//!
+//! * `direct`: routes reads, validation and single-range commits.
+//! * `SweepTimes`: the times of recent sweeps for abandoned intents.
+//! * `unambiguous`: turns an unknown result of resolving another transaction's intents into a definite error.
 
 mod deadline;
 mod direct;

@@ -1,6 +1,11 @@
 //! The interface to the operating system and the async runtime: the only module of this crate that spawns
 //! tasks and threads, draws entropy or accesses files directly (the engine does so through fjall). This file
 //! has [`Runtime`], for tasks and timers, and the lock and format check of the data directory.
+//!
+//! * `completion`: futures that finish even if their caller is cancelled.
+//! * `Volume`: the store's file system. `flush_space`: blocks writes whose flush would not fit on it.
+//! * `journal`: repairs the engine's write-ahead log after a power failure.
+//! * `scratch`: temporary files for spilled data. `spool`: the files of incoming Raft snapshots.
 
 #![expect(
     clippy::disallowed_methods,

@@ -27,6 +27,10 @@
 //! are sharded over several test cases, so that the test runner uses every core.
 //!
 //! Each test named `..._found` injects a bug and asserts that the checks detect it.
+//!
+//! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
+//! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
+//! * `cached_span` checks span watches, which record the keys written in a span.
 
 #![expect(
     clippy::disallowed_methods,

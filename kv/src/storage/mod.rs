@@ -11,6 +11,12 @@
 //!
 //! This module knows nothing of versions or ranges. Except for [`Engine::get`] and short scans, call an
 //! engine only from threads that may block for long.
+//!
+//! * `Space`: a keyspace. `Lookup`: reads nearby sorted keys with one scan.
+//! * `Reserve`: the disk space that commits leave free; part of it is the *ballast*, a preallocated file.
+//! * `Sample`: one measurement of the disk. `DiskNeeds`: the space that accepted writes may still need.
+//! * `shadowed`: counts the overwritten memtable entries that scans skip.
+//! * `estimate`: the approximate size of a span. `scratch`: in-memory temporary files.
 
 mod block_cache;
 mod disk_budget;

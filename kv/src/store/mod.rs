@@ -3,6 +3,13 @@
 //!
 //! It decides what one range needs, such as a split by size. [`crate::coordinator`] decides which nodes
 //! hold the replicas.
+//!
+//! * `change`: executes changes of a range's membership, leader and bounds.
+//! * `drain`: transfers leaderships before shutdown.
+//! * `vacate`: logs progress while replicas move off a node without the `data` role.
+//! * `discard`: erases all versions of a span. `reclaim`: returns space to the file system.
+//! * `sizes`: splits by size and load. `report`: the payload of the node's heartbeat.
+//! * `FullNodes`: the nodes that report a full disk.
 
 mod change;
 mod discard;

@@ -10,6 +10,15 @@
 //! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED advances its read
 //! timestamp with every statement. Every level detects write conflicts and changes to dependencies that the
 //! caller declares ([`Txn::require_catalog`], [`Txn::validate_reads`], [`references`]).
+//!
+//! * `backlog`: delays large transactions while compaction is behind.
+//! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
+//! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
+//! * `private`: the rows of temporary tables. `numbers`: row ids for tables without a primary key.
+//! * `Relationship`, `ParentLookup`, `SpanGuard`: enforce foreign keys between concurrent transactions.
+//! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
+//! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
+//! * `LeaderSpan`: the part of a span that lies in one range.
 
 mod active;
 mod api;

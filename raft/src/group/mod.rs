@@ -9,6 +9,13 @@
 //!                                                     committed --> machine --> StateMachine
 //! ```
 //! A replica that is the only member of its group runs without openraft ([`single`]).
+//!
+//! * `Core`: a replica's openraft instance. `Running`: whether the replica runs with or without one.
+//! * `Committed`: a committed command. `Proposed`: a command that is also applied.
+//! * `acknowledged`, `unanswered`: each follower's acknowledged position, and how long it is unresponsive.
+//! * `unsynced`: appends that are not yet durable. `pacer`: paces append requests.
+//! * `Suspensions`: detects that the operating system resumes from a suspend.
+//! * `watch`: a watch channel that wakes its receivers in FIFO order.
 
 mod acknowledged;
 mod applier;

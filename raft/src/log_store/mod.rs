@@ -12,6 +12,9 @@
 //! `direct` (direct I/O).
 //!
 //! `docs/internals/raft-log.md` explains why the log is not kept in an embedded key-value store.
+//!
+//! * `Done`: the callback of an operation that is durable or has failed.
+//! * `PlantedBug`: a bug that a test injects to verify that it is detected.
 
 mod direct;
 mod disk;

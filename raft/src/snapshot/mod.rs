@@ -1,4 +1,8 @@
 //! Snapshots: their representation for openraft, reassembly and spooling.
+//!
+//! * A *spool* holds the chunks of an incoming snapshot until it is installed.
+//! * `Staging`: a replica's transfer and installation (`Install`) in progress.
+//! * `Received`: how to handle a received chunk.
 
 mod data;
 mod receive;

@@ -7,6 +7,10 @@
 //!
 //! A message is addressed to (node, store, group, replica); the receiver checks all four, so that a message
 //! to a removed replica never reaches a later replica of the same group on that store.
+//!
+//! * `Quiesce`: the state on which the replicas of an idle group must agree to stop heartbeats.
+//! * `LogLost`: notifies a follower that it has lost acknowledged entries.
+//! * `Refusal`: why the receiver does not handle a message.
 
 mod message;
 

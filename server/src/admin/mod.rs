@@ -1,4 +1,6 @@
 //! The admin HTTP endpoint: health checks, metrics and status pages.
+//!
+//! `Phase` is the node's startup phase.
 
 pub(crate) mod cluster;
 pub(crate) mod http;

@@ -6,6 +6,8 @@
 //!
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
 //! each then gets a new address, and mimalloc's map of all addresses ever used grows to gigabytes.
+//!
+//! `before_replica` pauses huge pages before a replica opens, so its unused queues do not become resident.
 
 mod huge_pages;
 

@@ -14,6 +14,10 @@
 //! secret.
 //!
 //! This module opens no connections. rcgen generates certificates and rustls verifies them.
+//!
+//! * `Keyring`: holds the node's current certificate.
+//! * `Pin`: a TLS client configuration that trusts one CA, identified by its fingerprint.
+//! * `explain`: describes a failed TLS handshake for operators.
 
 mod authority;
 mod directory;

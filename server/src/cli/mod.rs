@@ -1,5 +1,8 @@
 //! The command line: `pontoon start`, `pontoon demo`, `pontoon node`, `pontoon range`, `pontoon
 //! watch`, `pontoon verify`, `pontoon --version`.
+//!
+//! * `contact`: the RPC client of the operator commands.
+//! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
 mod args;
 mod config;

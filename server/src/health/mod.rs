@@ -5,6 +5,8 @@
 //! and [`monitor`] runs both once a second. The CLI, the admin pages, the metrics and the log all show the
 //! monitor's diagnosis. It has no influence on leases or replica placement. [`logged`] debounces the log
 //! lines.
+//!
+//! `EngineSlot` holds the SQL engine once it is open, which requires a quorum.
 
 mod logged;
 mod monitor;

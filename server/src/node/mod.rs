@@ -1,4 +1,9 @@
 //! A node: opening its data directory and listeners, and shutting them down in order.
+//!
+//! * `BoundNode`: a starting node, with its data directory locked and its ports bound.
+//! * `clients`: the SQL front end. `peers`: the connections to other nodes.
+//! * `FileShares`: the node's file descriptor budget.
+//! * `Failure`: an error that ends the process.
 
 mod bound;
 mod clients;

@@ -11,6 +11,8 @@
 //! Frame lengths are validated before memory is reserved.
 //!
 //! This module must not inspect the text of a statement.
+//!
+//! `starting`, unlike `startup`, concerns the node: it answers clients with `57P03` until the node is ready.
 
 pub(crate) mod admission;
 pub(crate) mod cancel;

@@ -24,6 +24,8 @@
 //! [`watch`] is a separate service, which streams changes of the cluster's metadata to external tools.
 //!
 //! This module does not interpret messages, beyond their class and whether they need a certificate.
+//!
+//! An `Operation` is an administrator's request that any node can serve.
 
 mod class;
 mod codec;

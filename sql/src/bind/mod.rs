@@ -1,5 +1,11 @@
 //! The binder: resolves names, types, operators and parameters by PostgreSQL's rules and produces the bound
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
+//!
+//! * `conflict`: ON CONFLICT. `key_values`: the split points of SPLIT AT.
+//! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
+//! * `stored`, `canonical`: expressions that the catalog stores as text, such as defaults and checks.
+//! * `presence`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
+//! * `Assignee`: the target of an assignment, named in type errors.
 
 mod aggregate;
 mod call;

@@ -1,5 +1,12 @@
 //! The catalog: descriptors of schemas, tables, indexes, sequences, views and types, stored as rows in the
 //! transactional store, and the snapshot of them that a transaction sees.
+//!
+//! * `desc`: the descriptors and the snapshot. `descriptor`: how each kind is stored, loaded and removed.
+//! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
+//! * `stored_only`: descriptor fields that are stored but not sent between nodes.
+//! * `type_scope`: finds user-defined types. `advisory`: the stored names of advisory locks.
+//! * `placement`: derives the number and location of a table's replicas from its storage parameters.
+//! * `Catalogs`: a node's catalog caches, one per database in use.
 
 pub(crate) mod advisory;
 pub mod cache;

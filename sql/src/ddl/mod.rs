@@ -3,6 +3,9 @@
 //!
 //! A change is visible to its own transaction at once and to others after the commit. The data of dropped or
 //! rewritten tables and indexes is marked for deletion in the same transaction and deleted after the commit.
+//!
+//! * `change`: the catalog writes of one statement. `options`: storage parameters.
+//! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
 
 pub(crate) mod alter;
 mod alter_column;

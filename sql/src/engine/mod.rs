@@ -3,6 +3,11 @@
 //! [`Engine`] holds a node's catalog cache, sequences and query runtime. `run` binds a statement and builds its
 //! execution context, and `context` answers the SQL functions that depend on the session. Transactions, portals
 //! and cursors belong to [`crate::session`].
+//!
+//! * `registry`: the node's sessions. `Termination`: a request to end one.
+//! * `fragments`: serves other nodes' requests, such as for plan fragments.
+//! * `removal`: deletes the data of dropped objects in the background.
+//! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 
 pub(crate) mod advisory;
 pub(crate) mod cancel;

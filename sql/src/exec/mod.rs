@@ -5,6 +5,10 @@
 //! and a write is such a query whose rows are materialised first and then applied ([`write`]).
 //! After a write, [`integrity`] checks foreign keys and deferrable unique keys against its row changes
 //! ("events"). Nothing here begins or ends transactions.
+//!
+//! * `Executable`: a bound statement with its cached key access and plan.
+//! * `Runtime`: the memory pool, spill files and caches that a node's statements share.
+//! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 
 pub mod context;
 pub mod error;

@@ -1,5 +1,11 @@
 //! The parser: PostgreSQL's lexical rules and grammar. Produces sqlparser's AST for queries and expressions,
 //! and this module's structs for all other statements.
+//!
+//! * `split`: the entry point; parses a query string into its statements, each a `Parsed`.
+//! * `command`: chooses a statement's grammar rule. `cursor`: the token cursor. `depth`: nesting limits.
+//! * `primary`: operands, such as names and calls. `special`: expressions that start with a keyword.
+//! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
+//! * `normal`: removes constants for `pg_stat_statements`. `past`: `AS OF SYSTEM TIME`.
 
 mod command;
 mod constraint;

@@ -8,6 +8,10 @@
 //! functions that print definitions (`pg_get_indexdef` etc.).
 //!
 //! This module reads no rows of user tables.
+//!
+//! * `registered`: the rows of types, functions, operators and casts.
+//! * `objects`: the rows of schemas, databases, comments, collations and similar objects.
+//! * `key_text`, `NamedSpan`: store keys and spans, formatted for display.
 
 mod activity;
 mod cluster;

@@ -1,5 +1,10 @@
 //! The server's interface to the SQL layer: one [`Session`] per connection, with its transaction, variables,
 //! prepared statements and portals. [`crate::result`] defines the types they exchange.
+//!
+//! * `activity`: reports statements to `pg_stat_activity`, `pg_stat_statements` and the log.
+//! * `operator`: serves the administrative tools. `ranges`: statements that split and merge ranges.
+//! * `past`: reads at a past timestamp. `prefetch`: reads rows ahead for pipelined statements.
+//! * `replay`: runs a transaction's statements again after a conflict.
 
 mod activity;
 mod constraints;

@@ -5,6 +5,8 @@
 //! [`key`] encodes keys. Nothing here reads or writes the store.
 //!
 //! `<storage>` is the id of a table in keys; TRUNCATE assigns a new one.
+//!
+//! `stored` encodes each type within a row; `damaged` builds the error for a corrupt row.
 
 pub mod columns;
 #[cfg(test)]

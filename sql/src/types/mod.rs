@@ -5,6 +5,15 @@
 //! vectorized kernel. Rows of pg_type, pg_proc, pg_operator and pg_cast are PostgreSQL's (`rows/*.tsv`),
 //! joined with the implementations ("bodies") by `prosrc`, or by `sql_<OID>` for a function that PostgreSQL
 //! defines in SQL. A row without a body is omitted.
+//!
+//! * `other`, `OtherValue`: types without a dedicated `Datum` variant (inet, cidr, enums). `TypeOps`: their
+//!   conversions and functions.
+//! * `Representation`: maps a type to its `Datum` variant. `load`: builds the registry.
+//! * `user`: user-defined types. `reference`: how SQL text in the catalog refers to them.
+//! * `elements`: hash lookup in a constant array. `search`: text search. `fault`: common errors.
+//! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
+//! * `stored`: the objects whose size the catalog reports.
+//! * `KEEPS_BLANKS_TYPMOD`: marks a `bpchar` expression of mixed widths, whose values keep trailing blanks.
 
 #![expect(
     clippy::cast_possible_truncation,

@@ -3,6 +3,8 @@
 //! The same files run against Pontoon and against PostgreSQL 15. Values are written as in
 //! [`crate::corpus`]'s row dialect (`NULL`, `(empty)`, COPY escapes, tabs between columns) and are
 //! compared exactly. `connection NAME` lines open further sessions.
+//!
+//! `rewrite` records a server's results as a file's expectations.
 
 mod database;
 mod rewrite;

@@ -3,6 +3,9 @@
 //!
 //! The two formats differ only in how results are written, so they share the parser and the runner; the
 //! [`Dialect`] selects how results are compared. A failed record does not stop its file.
+//!
+//! * `Record`: a statement or query with its expected result.
+//! * `Exclusions`: the records that PostgreSQL itself fails. `sample`: selects the records of a short run.
 
 mod compare;
 mod exclude;

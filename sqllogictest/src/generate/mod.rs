@@ -9,6 +9,8 @@
 //! Each statement has exactly one correct result. The generator avoids unspecified behaviour, such as the order
 //! without ORDER BY or which of several equal values min returns, so the comparison is strict. No expression
 //! has an error that depends on the plan.
+//!
+//! `whole` generates top-level statements; `nan` clears the sign of NaNs before the comparison.
 
 #![expect(
     clippy::indexing_slicing,

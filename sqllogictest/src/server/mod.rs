@@ -2,6 +2,8 @@
 //!
 //! Dropping a server's handle kills it and removes its directory, unless the caller supplied that.
 //! This module touches only servers that it started. [`SmallDisk`] is a file system for disk-full tests.
+//!
+//! `Engine` selects PostgreSQL or Pontoon; `Server` is a running server of either kind.
 
 mod disk;
 mod engine;

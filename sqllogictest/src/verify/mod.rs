@@ -8,6 +8,14 @@
 //! The central one is [`lists`], after Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
 //! from Experimental Observations", VLDB 2020). The others look for one anomaly each in the form in
 //! which applications meet it.
+//!
+//! * `accounts`: transfers keep the total balance.
+//! * `bags`: a set contains every acknowledged insert and no failed one.
+//! * `chains`: a reader that sees a client's write sees its earlier ones.
+//! * `counts`: numbers allocated as `max + 1` are unique and increase.
+//! * `forks`: no two readers see two writes in opposite orders.
+//! * `pairs`: no write skew. `registers`: no lost update or stale read.
+//! * `schemas`: index and table scans agree during schema changes.
 
 mod accounts;
 mod bags;

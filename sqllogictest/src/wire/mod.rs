@@ -3,6 +3,8 @@
 //! It exists beside the real drivers because tests need what drivers hide: raw frames, the
 //! transaction status byte, COPY in the simple protocol, a deadline on every read. It knows text
 //! format only and no authentication but "trust" and a clear-text password.
+//!
+//! `Address` holds the connection parameters; `Outcome` is the answer to one statement.
 
 mod client;
 mod error;

@@ -13,6 +13,8 @@
 //! exist, and `children` handles the rows that reference a removed key. Events are handled breadth first,
 //! like PostgreSQL's triggers, and batched per constraint. The KV layer handles conflicts with concurrent
 //! transactions ([`pontoon_kv::Relationship`]).
+//!
+//! `link` is a foreign key with both of its tables; `DeferredMark` is the state of `Deferred` at a savepoint.
 
 mod action;
 mod children;

@@ -21,6 +21,11 @@
 //!
 //! Anything that depends on the session (time zone, settings, uncommitted writes, current time) runs on the
 //! gateway.
+//!
+//! * `draft`: the parallel part of a plan, before nodes are assigned. `Distribution`: the same, afterwards.
+//! * `portable`: decides which expressions evaluate identically on every node.
+//! * `Placement`: a fragment and its node. `Top`: a fragment's top-N. `Measured`: its execution statistics.
+//! * `Cursors`: the fragments that this node runs for other nodes.
 
 mod distributed_scan;
 mod distribution;

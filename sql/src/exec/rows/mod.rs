@@ -4,6 +4,12 @@
 //! row; the latter are memoized by the outer values they use. It runs statements that touch few rows,
 //! where DataFusion's set-up would cost more than the work, and the operators of larger ones that DataFusion
 //! cannot express. Buffered rows count against the statement's memory limit (53200).
+//!
+//! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
+//! * `diff`: compares a table at two timestamps.
+//! * `Deep`: a future that grows the stack for nested plans.
+//! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
+//! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
 
 mod aggregate;
 mod computed;

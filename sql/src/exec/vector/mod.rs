@@ -6,6 +6,11 @@
 //! and sorts use an order-preserving byte encoding for types that Arrow does not compare as PostgreSQL does.
 //! Grouping by such types, and operators that DataFusion lacks, run on the row-at-a-time engine ([`bridge`]).
 //! Scans read through a cache of decoded columns ([`cache`]).
+//!
+//! * `chunk`: an entry of the column cache.
+//! * `compact`: copies slices out of large shared buffers before an operator retains them.
+//! * `custom`: the generic DataFusion operator behind Pontoon's operators.
+//! * `keys`: widens integer types to a common hash key.
 
 pub mod aggregate;
 pub mod batch_size;

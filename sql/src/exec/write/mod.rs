@@ -1,6 +1,10 @@
 //! Writes: turns a statement's source rows into [`change::RowChange`]s and applies them in batches of thousands
 //! ([`batches`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
 //! statement that must be retried leaves no writes behind.
+//!
+//! * `storage`: bulk writes for COPY and schema changes.
+//! * `ByPosition`: a row in descriptor order, with positions as column ids.
+//! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
 
 mod batches;
 mod change;

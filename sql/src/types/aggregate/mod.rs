@@ -1,5 +1,7 @@
 //! Aggregate functions. A state accumulates the rows of one group. It can export itself as a list of datums,
 //! the *partial state*, which another state merges, so that plan fragments can aggregate separately.
+//!
+//! `collect` has string_agg, array_agg and the JSON aggregates; `extreme` has min and max.
 
 mod collect;
 mod count;

@@ -3,6 +3,10 @@
 //! A date is an `i32` of days and a timestamp an `i64` of microseconds since 1970-01-01; the least and
 //! greatest integers are the infinities. Texts are read by PostgreSQL's token rules with DateStyle "ISO, MDY"
 //! and written in ISO form.
+//!
+//! * `Civil`: a Gregorian date and time of day. `fields`: `extract`, `date_part` and `date_trunc`.
+//! * A *template* is the format string of `to_char`, `to_date` or `to_timestamp`.
+//! * `words`: the tokens of date and time texts, such as month names and `ordinal` suffixes.
 
 pub mod arith;
 pub mod civil;

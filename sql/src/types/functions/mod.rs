@@ -1,6 +1,10 @@
 //! The implementations (*bodies*) of scalar and set-returning functions, keyed by PostgreSQL's
 //! `pg_proc.prosrc`. A function that PostgreSQL defines in SQL has the key `sql_<oid>`. Window functions
 //! map to DataFusion's by name.
+//!
+//! * `access`: ACL functions. `array_sets`: set-returning functions such as `unnest`.
+//! * `cluster`: Pontoon's functions that query the cluster.
+//! * `number_read`, `number_write`: `to_number`, and `to_char` for numbers.
 
 mod access;
 mod advisory;

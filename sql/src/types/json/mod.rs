@@ -3,6 +3,8 @@
 //!
 //! A json value keeps its text as written; a jsonb value is text too, in the canonical form that
 //! PostgreSQL prints (keys sorted by length and bytes, last duplicate kept, numbers as numerics).
+//!
+//! `Json` is a parsed jsonb value; `Raw` is a parsed value with its source text.
 
 mod build;
 mod ops;

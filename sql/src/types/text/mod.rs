@@ -1,4 +1,7 @@
 //! Functions on text and bytes, pattern matching, regular expressions.
+//!
+//! `regex` is the regular expression engine, `regexp` caches compiled patterns and parses flags, and
+//! `regexp_find` has the `regexp_*` SQL functions.
 
 mod basic;
 mod bytes;

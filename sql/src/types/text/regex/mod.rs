@@ -11,6 +11,8 @@
 //! ```
 //!
 //! `matcher` is the entry point; `quick` is its fast path through the `regex` crate.
+//!
+//! `alphabet` groups the characters that a pattern treats alike; `Groups` holds the offsets of the captures.
 
 mod alphabet;
 mod automaton;
