@@ -157,7 +157,7 @@ pub enum Denial {
     OtherCluster,
 }
 
-/// The cluster as the coordinator sees it.
+/// The coordinator's view of the nodes, together with the ranges, for operators.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Overview {
     /// The nodes.

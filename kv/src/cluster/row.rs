@@ -173,7 +173,7 @@ pub struct NodeStatus {
     pub leads: u64,
 }
 
-/// The cluster as the coordinator sees it.
+/// The nodes as the coordinator sees them; its response to a heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct View {
     /// The coordinator that produced the view; zero in the default view.

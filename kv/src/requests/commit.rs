@@ -108,7 +108,8 @@ impl Evaluate for ProbeKey {
     }
 }
 
-/// Records that a large transaction has written all intents and is about to take its commit timestamp.
+/// Records that a transaction too large for memory has written all intents and is about to take its commit
+/// timestamp. From then on, readers cannot skip its intents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FinishPrewrites {
     pub(crate) primary: Bytes,

@@ -82,7 +82,7 @@ async fn compact_log(core: &Core, host_context: &HostContext) -> Result<(), Core
         core.raft.trigger().snapshot().await?;
     }
     let first_kept = if too_many_bytes {
-        core.log.newest(bytes_kept)
+        core.log.first_index_of_suffix(bytes_kept)
     } else {
         0
     };

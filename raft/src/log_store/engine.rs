@@ -90,7 +90,7 @@ pub trait GroupLog: Send + Sync + 'static {
     fn bytes(&self) -> u64;
 
     /// The first index of the longest log suffix that fits in `bytes`.
-    fn newest(&self, bytes: u64) -> u64;
+    fn first_index_of_suffix(&self, bytes: u64) -> u64;
 
     /// The position of the entry at `index`, if the log holds it or it is the last one purged.
     fn position(&self, index: u64) -> Option<LogPosition>;

@@ -241,7 +241,7 @@ impl GroupIndex {
     }
 
     /// The first index of the longest log suffix that fits in `bytes`.
-    pub(super) fn newest(&self, bytes: u64) -> u64 {
+    pub(super) fn first_index_of_suffix(&self, bytes: u64) -> u64 {
         let mut left = bytes;
         let mut first = self.end();
         for slot in self.slots.iter().rev() {

@@ -388,8 +388,8 @@ impl GroupLog for WalGroup {
         self.index.lock().bytes()
     }
 
-    fn newest(&self, bytes: u64) -> u64 {
-        self.index.lock().newest(bytes)
+    fn first_index_of_suffix(&self, bytes: u64) -> u64 {
+        self.index.lock().first_index_of_suffix(bytes)
     }
 
     fn position(&self, index: u64) -> Option<LogPosition> {

@@ -1,4 +1,5 @@
 //! Checks transfers between bank accounts: every snapshot shows the same total balance.
+//! REPEATABLE READ and SERIALIZABLE guarantee this.
 
 use std::sync::Mutex;
 

@@ -1,4 +1,5 @@
 //! Checks rows that one client writes in sequence (a chain): a reader that sees one sees all earlier ones.
+//! REPEATABLE READ and SERIALIZABLE guarantee this.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -1,4 +1,5 @@
 //! Checks for long forks: two readers never see two independent writes in opposite orders.
+//! REPEATABLE READ and SERIALIZABLE guarantee this.
 
 #![expect(clippy::indexing_slicing, reason = "a permutation of two indexes")]
 

@@ -82,7 +82,8 @@ impl Graph {
         }
     }
 
-    /// One cycle of each strongly connected component.
+    /// Searches in passes that admit more and more kinds of edges. Each pass returns one cycle of each
+    /// strongly connected component that contains no cycle of an earlier pass.
     pub(super) fn cycles(&self) -> Vec<Cycle> {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();

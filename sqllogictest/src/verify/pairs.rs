@@ -1,4 +1,5 @@
 //! Checks for write skew: a transaction takes one of two rows off duty only if both are on, so one stays on.
+//! SERIALIZABLE guarantees this.
 
 use std::sync::Mutex;
 

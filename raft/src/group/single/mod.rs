@@ -368,7 +368,7 @@ impl SingleReplica {
             upto = upto.max(last - kept_entries);
         }
         if log.bytes() > kept_bytes + kept_bytes / 4 {
-            upto = upto.max(log.newest(kept_bytes).saturating_sub(1));
+            upto = upto.max(log.first_index_of_suffix(kept_bytes).saturating_sub(1));
         }
         // Invariant: only entries that are durable in the state machine are purged.
         let upto = upto.min(durable);

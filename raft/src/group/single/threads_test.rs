@@ -1,5 +1,5 @@
 //! Single-replica mode with proposers on several threads, over an in-memory log that a proposer or the log's
-//! thread writes. Every proposal must complete and be applied once, in order.
+//! thread writes. Every proposal must succeed, and as many commands be applied as were proposed.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -105,7 +105,7 @@ impl GroupLog for QuickLog {
         0
     }
 
-    fn newest(&self, _bytes: u64) -> u64 {
+    fn first_index_of_suffix(&self, _bytes: u64) -> u64 {
         0
     }
 
@@ -139,16 +139,19 @@ fn every_concurrent_proposal_completes() {
                 let clients = (0..CLIENTS).map(|client| {
                     let single = Arc::clone(&single);
                     tokio::spawn(async move {
+                        // With the current term, a proposal is answered before it is applied; with 0, after.
                         let early_ack_term = if round % 5 == 0 { single.term() } else { 0 };
                         let command = Bytes::from(format!("{client} {round}"));
                         single.submit(command, early_ack_term).await.unwrap();
                     })
                 });
-                futures::future::join_all(clients.collect::<Vec<_>>()).await;
+                futures::future::try_join_all(clients.collect::<Vec<_>>())
+                    .await
+                    .unwrap();
             }
         };
         let done = tokio::time::timeout(Duration::from_secs(60), rounds).await;
-        assert!(done.is_ok(), "somebody waits for ever");
+        assert!(done.is_ok(), "a proposal never completed");
         let drained = tokio::time::timeout(Duration::from_secs(60), single.drain()).await;
         drained.expect("it ends").unwrap();
         assert_eq!(data.commands().len() as u64, CLIENTS * ROUNDS);
