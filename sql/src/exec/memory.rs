@@ -9,7 +9,8 @@
 //! * unspillable operators can use at least half of the pool, even while sorts hold more than the other half:
 //!   the sorts spill at their next request.
 //!
-//! Usage therefore exceeds the pool by at most a quarter, plus the per-operator guarantees.
+//! The pool's size is therefore a soft limit: the guarantees are granted beyond it, and an operator whose
+//! share shrinks because others start or grow keeps its memory until its next request.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -7,9 +7,9 @@ use crate::error::SqlError;
 use crate::interrupt::catch_interrupt;
 use crate::memory_limit::{self, Reservation};
 
-/// Calls a scalar function on values. A call with a large argument, or of a function that may be slow on any
-/// (`is_long`), is interrupted when its statement is cancelled. With a large argument, memory for the result
-/// is reserved first.
+/// Calls a scalar function on values. Cancelling the statement interrupts the call if an argument is large,
+/// or if the function may run long even on small arguments (`is_long`). With a large argument, memory for the
+/// result is reserved first.
 ///
 /// # Errors
 /// Those of the function, of [`catch_interrupt`] and of [`memory_limit::reserve`].

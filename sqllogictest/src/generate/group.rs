@@ -248,6 +248,7 @@ impl Generator<'_> {
         }
     }
 
+    /// A GROUP BY clause over the keys `names`, sometimes with ROLLUP, CUBE or GROUPING SETS.
     fn grouping(&mut self, names: Vec<Tree>) -> Tree {
         let form = match self.random.below(12) {
             0 => " GROUP BY ROLLUP ({})",

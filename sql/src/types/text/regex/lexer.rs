@@ -319,7 +319,7 @@ impl<'a> Lexer<'a> {
         bracket::parse(self).map(Token::Set)
     }
 
-    /// A quantifier of one character.
+    /// The token for the quantifier `*`, `+` or `?`.
     fn repeat(&mut self, min: u32, max: Option<u32>) -> Token {
         let greedy = self.greedy();
         Token::Repeat(Repeat { min, max, greedy })
