@@ -20,10 +20,10 @@ use crate::txn::transaction::Txn;
 
 /// Maximum bytes of writes committed with one command per range; leaves room for per-row overhead.
 const SINGLE_COMMAND_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
-/// Maximum bytes committed with one command per range while small transactions commit on this node, since
-/// those wait while the store applies a command.
+/// While small transactions commit on this node, a transaction with more bytes of writes commits in batches:
+/// the small ones would wait while the store applies one large command.
 const BUSY_NODE_BYTES_MAX: usize = 16 << 20;
-/// Maximum keys committed that way on such a node: tens of milliseconds of apply time.
+/// The same threshold for the number of written keys: tens of milliseconds of apply time.
 const BUSY_NODE_KEYS_MAX: usize = 16_384;
 
 impl State {

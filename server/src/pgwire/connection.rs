@@ -44,7 +44,7 @@ pub(crate) enum Portal {
     Bound(Vec<Format>),
     /// Some rows were sent, more are to come.
     Suspended(Box<ResultStream>),
-    /// Completed. Holds the verb with which another Execute is answered (`SELECT 0`); `None` if that fails.
+    /// Completed. Holds the verb that answers another Execute (`SELECT 0`); `None` makes it an error.
     Finished(Option<&'static str>),
 }
 

@@ -10,7 +10,7 @@ use super::table::{Column, Table};
 use super::tree::{Part, Role, Tree};
 use super::types::{Expression, Type};
 
-/// The keys that the n-th write of a script inserts begin at this times 4^n, above those of earlier inserts.
+/// The n-th write of a script (n >= 1) inserts keys from this times 4^n, above those of earlier inserts.
 const FIRST_KEY: usize = 10_000;
 /// An UPDATE of `k` adds this, so that the new keys do not collide with inserted ones.
 const KEY_STEP: usize = 100_000_000;

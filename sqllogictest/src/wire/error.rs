@@ -21,7 +21,7 @@ pub struct ServerError {
 }
 
 impl ServerError {
-    /// Reads the field list of an ErrorResponse or NoticeResponse body.
+    /// Reads the field list of an ErrorResponse body.
     pub fn parse(body: &[u8]) -> Self {
         let mut fields: BTreeMap<u8, String> = BTreeMap::new();
         let mut rest = body;
