@@ -192,7 +192,7 @@ pub enum SnapshotReply {
     Installing,
 }
 
-/// Why a host does not handle a message.
+/// Why the receiving node does not handle a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refusal {
     /// The group is not open here (yet, or any more).

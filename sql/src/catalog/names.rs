@@ -23,7 +23,7 @@ pub(crate) fn parts(name: &ObjectName) -> Vec<String> {
         .collect()
 }
 
-/// Position of a name in the statement.
+/// Position of a name in the statement, for errors: in characters from 1, or 0 if unknown.
 pub(crate) fn position(name: &ObjectName) -> usize {
     name.0
         .first()
@@ -31,7 +31,7 @@ pub(crate) fn position(name: &ObjectName) -> usize {
         .map_or(0, ident_position)
 }
 
-/// Position of an identifier in the statement.
+/// Position of an identifier in the statement, in characters from 1.
 pub(crate) fn ident_position(ident: &Ident) -> usize {
     crate::parse::lexer::char_position(ident.span.start)
 }

@@ -413,6 +413,7 @@ pub(super) fn join(
     filter(Plan { op, columns, rows }, conditions, sizes)
 }
 
+/// Whether `plan` is a scan by primary or index key, as the right side of a lookup join must be.
 fn is_lookup(plan: &Plan) -> bool {
     matches!(&plan.op, Op::Scan(scan) if matches!(scan.access, Access::Key(_)))
 }

@@ -1,6 +1,6 @@
-//! Generates statements that are wrong on purpose. Each has one mistake that a server detects before it reads
-//! any row, so that the error does not depend on the plan. A generated query stays valid if no expression to
-//! replace with a mistake is found.
+//! Generates statements that are wrong on purpose: one from a fixed list, or a random query with one
+//! expression replaced by an invalid one (the query stays valid if none to replace is found). A server
+//! detects each mistake before it reads any row, so that the error does not depend on the plan.
 //!
 //! `a` and `b` are generated tables with an integer column `k`, `q1` is a generated alias, and no object is
 //! named `nothing`.
