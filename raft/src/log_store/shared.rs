@@ -61,6 +61,7 @@ pub(super) struct Stats {
     pub(super) bytes: AtomicU64,
     pub(super) segments: AtomicU64,
     pub(super) bytes_rewritten: AtomicU64,
+    /// Set while the disk is full and queued writes wait for free space.
     pub(super) waits_for_space: AtomicBool,
 }
 

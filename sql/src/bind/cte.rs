@@ -30,6 +30,7 @@ pub(crate) struct CteEntry {
     query_columns: Vec<Column>,
     /// The recursive term, and whether it follows UNION ALL; `query` is then the non-recursive term.
     recursive: Option<(Rel, bool)>,
+    /// The CTE is declared AS MATERIALIZED, so it is never inlined.
     materialized: bool,
 }
 

@@ -47,6 +47,7 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
+    /// Registers the session with its node.
     pub(crate) fn of(shared: &Arc<SharedSession>) -> Self {
         let engine = Arc::clone(&shared.engine);
         let number = engine.sessions.next.fetch_add(1, Ordering::Relaxed);
@@ -67,6 +68,7 @@ impl Drop for Registration {
 }
 
 impl LocalSessions for Engine {
+    /// Counts a database's sessions that are not terminated. Terminates them first if the request says so.
     fn count(&self, request: SessionsRequest) -> usize {
         let sessions = self.sessions.by_database.lock();
         let sessions = sessions.range((request.database, 0)..=(request.database, u64::MAX));

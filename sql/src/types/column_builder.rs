@@ -54,6 +54,7 @@ impl<T: ByteArrayType> ColumnBuilder<T> {
         Ok(())
     }
 
+    /// Reserves memory for a column of `bytes` bytes. The buffer itself grows in the next append.
     #[cold]
     fn grow(&mut self, bytes: usize) -> Result<(), SqlError> {
         if bytes > COLUMN_BYTES_MAX {

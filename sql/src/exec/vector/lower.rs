@@ -51,8 +51,8 @@ pub struct Lowered {
     pub columns: Vec<Column>,
 }
 
-/// Lowers a plan, and executes its CTEs and uncorrelated subqueries in doing so. Subplans that read few rows
-/// go to the row engine.
+/// Lowers a plan. Subplans that read few rows go to the row engine. CTEs and uncorrelated subqueries execute
+/// during this call, except in the operators that go to the row engine.
 pub fn lower<'a>(
     executor: &'a Arc<Executor>,
     plan: &'a Plan,
@@ -438,6 +438,7 @@ pub fn with_columns(
     Ok(Arc::new(exec))
 }
 
+/// The internal error for a plan that does not have the shape that the caller requires.
 pub(super) fn unexpected() -> SqlError {
     SqlError::internal("an operator of another kind was expected")
 }
