@@ -266,8 +266,8 @@ impl Coordinator {
             let done = strong.router.call_node(node, call).await;
             let now = strong.runtime.monotonic();
             // A change that was planned from an outdated report has not failed.
-            let is_over = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::Moved));
-            let failing = range.map(|range| strong.node_reports.note_outcome(range, is_over, now));
+            let has_not_failed = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::Moved));
+            let failing = range.map(|range| strong.node_reports.note_outcome(range, has_not_failed, now));
             match (done.map_err(into_error), range.zip(failing)) {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= LOG_FAILURES_AFTER => {

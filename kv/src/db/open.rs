@@ -172,7 +172,15 @@ impl Identity {
         };
         // A node id never changes: range memberships refer to it.
         if self.place != Place::default() && (self.place, self.cluster) != (place, cluster) {
-            let message = format!("the cluster takes {} for {node}", self.place.node);
+            let message = format!(
+                "this data directory belongs to {} of one cluster, but was admitted as {node} of {}",
+                self.place.node,
+                if self.cluster == cluster {
+                    "the same"
+                } else {
+                    "another"
+                }
+            );
             return Err(Error::NotAdmitted { message });
         }
         (self.cluster, self.place) = (cluster, place);
@@ -488,7 +496,7 @@ async fn establish_identity(
             Identity::bootstrap()
         }
         None => {
-            let message = "no node of it was named (--join HOST:PORT), and a node without the \
+            let message = "--join HOST:PORT is not given, and a node without the \
                            role data cannot found a cluster of its own";
             return Err(Error::NotAdmitted {
                 message: message.to_owned(),
