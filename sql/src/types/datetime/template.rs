@@ -172,7 +172,7 @@ pub(super) enum Piece<'a> {
     Text(char),
 }
 
-/// Whether a character separates fields.
+/// Whether a character is a separator of fields other than white space.
 pub(super) fn is_separator(c: char) -> bool {
     c.is_ascii_punctuation()
 }
