@@ -170,7 +170,8 @@ const JOURNAL_SLACK: u64 = 64 << 10;
 const SPACE_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 impl JournalSpace {
-    /// Preallocates for the newest journal in `directory`.
+    /// Tracks the newest journal in `directory`. Preallocation starts with the first [`Self::reserve`] or
+    /// [`Self::check_space`].
     pub(crate) fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_path_buf(),

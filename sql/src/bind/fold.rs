@@ -119,7 +119,8 @@ fn constant_bool(e: &Expr) -> Option<Option<bool>> {
     }
 }
 
-/// Simplifies an expression whose operands are already folded; `None` if it is unchanged.
+/// Simplifies an expression whose operands are already folded. Returns its replacement, if any; otherwise it
+/// may still drop operands in place.
 fn simplify(e: &mut Expr) -> Option<Expr> {
     match e {
         Expr::Call {

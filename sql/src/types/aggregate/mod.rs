@@ -1,7 +1,8 @@
 //! Aggregate functions. A state accumulates the rows of one group. It can export itself as a list of datums,
 //! the *partial state*, which another state merges, so that plan fragments can aggregate separately.
 //!
-//! `collect` has string_agg, array_agg and the JSON aggregates; `extreme` has min and max.
+//! `collect` has string_agg, array_agg and the JSON aggregates; `extreme` has min and max; `ordered` has the
+//! ordered-set aggregates (WITHIN GROUP).
 
 mod collect;
 mod count;

@@ -270,6 +270,7 @@ impl AggregateState for FloatStatistics {
     }
 }
 
+/// An empty state for the variance or standard deviation of integers or numeric.
 fn exact(sample: bool, is_stddev: bool) -> State {
     Box::new(NumericVariance {
         sum: NumericSum::default(),
@@ -277,6 +278,8 @@ fn exact(sample: bool, is_stddev: bool) -> State {
         kind: Variance { sample, is_stddev },
     })
 }
+
+/// An empty state for a statistic of floats.
 fn float(wanted: Statistic) -> State {
     Box::new(FloatStatistics {
         moments: Moments::default(),

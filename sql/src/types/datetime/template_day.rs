@@ -92,7 +92,7 @@ pub(super) struct Fields {
     seconds_of_day: Slot,
     millis: Slot,
     micros: Slot,
-    /// The digits of FF1 to FF6, to which the seconds are rounded.
+    /// The number of fractional digits to which the seconds are rounded, from the keywords FF1 to FF6.
     precision: Option<u8>,
     /// 1 for PM; 0 for AM or missing.
     pub(super) pm: Slot,
