@@ -34,7 +34,7 @@ pub enum ReplayFailure {
         /// Why.
         source: serde_json::Error,
     },
-    /// There is no database.
+    /// The server under test cannot be started or reached, or its database cannot be emptied.
     #[error(transparent)]
     Target(#[from] TargetFailure),
 }

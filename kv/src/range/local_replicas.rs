@@ -21,6 +21,7 @@ const LOOKUP_STEPS_MAX: usize = 4;
 /// The replicas on a node.
 ///
 /// Invariant: their spans do not overlap, including those of replicas that await their initial snapshot.
+/// A replica frozen for a merge is exempt: it stays listed until it is closed, and lookups by key skip it.
 /// After a split, the upper keys have no replica until the new range is open; callers retry.
 #[derive(Default)]
 pub struct LocalReplicas {

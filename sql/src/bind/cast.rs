@@ -30,6 +30,7 @@ fn written_name(ty: &DataType) -> Option<&ObjectName> {
 }
 
 /// Whether a cast to this type is the stored spelling of a user-defined constant, `'\x02'::pg_value."<oid>"`.
+/// In a view `.<type name>` follows, because a cast can give its result column the name of the type.
 fn is_stored_constant_cast(ty: &DataType) -> bool {
     let first = written_name(ty)
         .filter(|name| name.0.len() > 1)

@@ -3,7 +3,8 @@
 //!
 //! * `conflict`: ON CONFLICT. `key_values`: the split points of SPLIT AT.
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
-//! * `stored`, `canonical`: expressions that the catalog stores as text, such as defaults and checks.
+//! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
+//!   validates one and produces that text.
 //! * `presence`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
 

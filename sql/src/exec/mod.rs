@@ -1,12 +1,13 @@
 //! Runs bound statements.
 //!
-//! [`execute`] takes the compiled key access of [`crate::exec::point`] where there is one; else a query
+//! [`execute`] first tries a point plan ([`crate::exec::point`]): the fast path that bypasses the planner for
+//! INSERT of VALUES and for reads, updates and deletes by unique key. Otherwise a query
 //! is planned ([`crate::plan`]) and run row by row ([`rows`]) or through DataFusion ([`vector`]),
 //! and a write is such a query whose rows are materialised first and then applied ([`write`]).
 //! After a write, [`integrity`] checks foreign keys and deferrable unique keys against its row changes
 //! ("events"). Nothing here begins or ends transactions.
 //!
-//! * `Executable`: a bound statement with its cached key access and plan.
+//! * `Executable`: a bound statement with its cached point plan and query plan.
 //! * `Runtime`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 
