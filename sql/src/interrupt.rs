@@ -192,6 +192,7 @@ struct CancelState {
     /// A cancel was requested.
     raised: AtomicBool,
     changed: Notify,
+    /// The callback that tests for a client disconnect, once registered.
     hung_up: OnceLock<DisconnectProbe>,
     /// Time of the next disconnect check, in milliseconds since [`EPOCH`].
     next_check_ms: AtomicU64,

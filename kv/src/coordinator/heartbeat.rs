@@ -3,6 +3,8 @@
 //!
 //! The same task publishes the addresses of the ranges that this node leads. A range's address is its bounds
 //! and members, stored in the system range for routing.
+//!
+//! Every node has a [`Coordinator`] struct, whether or not that node is currently the coordinator.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;

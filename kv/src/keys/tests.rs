@@ -1,4 +1,4 @@
-//! Order and round trip of every encoding, on random values and on those at the edges.
+//! Tests of key encodings (order, round trip, malformed input) and of key spans.
 
 use std::cmp::Ordering;
 
@@ -93,6 +93,7 @@ proptest! {
         b in (bytes_with_escapes(), any::<Option<i32>>(), bytes_with_escapes()),
     ) {
         let key = |(x, y, z): &(Vec<u8>, Option<i32>, Vec<u8>)| {
+            // The key prefix of index 1 of table 5.
             let mut to = table_prefix(5, 1);
             encode_bytes(&mut to, x, false);
             match y {

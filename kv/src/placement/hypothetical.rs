@@ -1,4 +1,4 @@
-//! Hypothetical range states, with which the planner checks that it would not undo a move.
+//! Hypothetical range states, with which the placement planner checks that it would not undo a replica move.
 
 use pontoon_raft::{NodeId, Peer, Place, ReplicaId};
 

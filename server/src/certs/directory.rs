@@ -92,7 +92,7 @@ impl CertDir {
         Ok(key)
     }
 
-    /// Saves the CA's certificate and the node's, which must be issued for [`Self::key`].
+    /// Saves the CA's certificate and the node's, which must be issued for the key in `node.key`.
     pub(crate) fn save(
         &self,
         certificate: &CertificateDer<'_>,

@@ -76,6 +76,7 @@ impl ParsedFields {
             || (self.year.is_some() && self.day_of_year.is_some())
     }
 
+    /// Decodes `fields[i]` into `self`, according to its shape and to the fields decoded so far.
     fn field(&mut self, fields: &[Field], i: usize) -> Result<(), ParseFailure> {
         let Some((shape, text)) = fields.get(i) else {
             return Ok(());
@@ -123,6 +124,7 @@ impl ParsedFields {
         Ok(())
     }
 
+    /// Decodes a keyword, or the name of a month, weekday or zone.
     fn word(&mut self, word: &str) -> Result<(), ParseFailure> {
         match word {
             "now" => return self.set_special(Special::Now),
@@ -211,6 +213,7 @@ impl ParsedFields {
         Ok(())
     }
 
+    /// Decodes a date with separators, such as "1999-01-08" or "08-jan-1999".
     fn date(&mut self, text: &str) -> Result<(), ParseFailure> {
         let mut parts: Vec<&str> = Vec::new();
         let mut rest = text;
@@ -449,6 +452,7 @@ fn time(text: &str) -> Result<i64, ParseFailure> {
     }
 }
 
+/// Splits the text of a date or timestamp into fields and decodes them.
 fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
     let fields = split(text).ok_or(ParseFailure::Format)?;
     if fields.is_empty() {

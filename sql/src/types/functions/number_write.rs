@@ -268,6 +268,7 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Fills one `9`, `0` or point pattern with padding, the next digit or the decimal point.
     fn digit(&mut self, is_zero_pattern: bool) {
         self.wrote_digit = false;
         if self.place < self.pad {

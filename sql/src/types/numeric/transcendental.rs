@@ -15,7 +15,8 @@ use crate::interrupt;
 const SIGNIFICANT: i64 = 16;
 /// Digits kept beyond the result's while computing.
 const GUARD: u32 = 12;
-/// Bounds the estimated decimal weight of a result. `exp` overflows at an argument of three times this.
+/// Clamps the estimated decimal weight from which `exp` chooses its scale; a result may be larger. `exp`
+/// overflows at an argument of three times this.
 const RESULT_WEIGHT_MAX: f64 = 2000.0;
 /// An integer power whose decimal weight exceeds `RESULT_WEIGHT_MAX` is computed by exact multiplication if
 /// the unrounded product has at most this many digits.
