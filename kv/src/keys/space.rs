@@ -16,7 +16,7 @@ pub const PROBE: u8 = 0x06;
 pub const AUTHORITY: u8 = 0x07;
 /// Join tokens that may be used, by their hashes.
 pub const JOIN_TOKEN: u8 = 0x08;
-/// Used join tokens, by the random store id of the node that joined.
+/// Admissions to the cluster: used join tokens, by the random store id of the node that joined.
 pub const ADMISSION: u8 = 0x09;
 /// Manually requested split points.
 pub const PINNED_SPLIT: u8 = 0x0a;

@@ -19,7 +19,7 @@ pub(super) fn version_spans(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>
     spaces.map(|(space, _, from, to)| (space, from, to))
 }
 
-/// Whether the versions of a span have `bytes_min` bytes or more. It reads no more than that.
+/// Whether the versions of a span have `bytes_min` bytes or more. It stops reading once they do.
 pub(crate) fn holds_bytes(
     engine: &dyn Engine,
     span: &Span,
@@ -36,8 +36,9 @@ pub(crate) fn holds_bytes(
     Ok(bytes >= bytes_min)
 }
 
-/// Removes the versions of a replica, if it lies within `span` and its safe point has reached `at`. Returns
-/// whether it removed any. Blocks on the disk.
+/// Removes the versions of a replica, if it lies within `span` and its safe point (GC threshold) has
+/// reached `at`. No transaction that began at `at` or later may use `span`. Returns whether it removed any
+/// version. Blocks on the disk.
 ///
 /// Invariant: the safe point is durable before any version is removed, so no read sees partial data.
 pub(crate) fn erase(state: &RangeState, span: &Span, at: Timestamp) -> Result<bool, Error> {

@@ -61,6 +61,7 @@ impl ReplicaOpener {
         // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
         let stored = stored(&*self.engine)?;
         let stored = stored.into_iter().map(|stored| match stored {
+            // It keeps its rows: an initial state applies only if no descriptor is stored.
             StoredReplica::Initialized(descriptor) => InitialState::Empty(descriptor),
             StoredReplica::AwaitsSnapshot(descriptor) => InitialState::Awaits(descriptor),
         });
@@ -135,6 +136,7 @@ pub(super) fn orphaned_logs(engine: &dyn Engine, log: &dyn LogEngine) -> Result<
     Ok(orphaned)
 }
 
+/// Decodes the value at [`meta::initial_members`] and returns its voters.
 fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
     let membership = Membership::decode(stored).map_err(|_| Error::Storage {
         message: "the members that a range was founded with are damaged in the store".into(),

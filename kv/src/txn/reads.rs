@@ -76,7 +76,7 @@ impl ReadSet {
         self.bound();
     }
 
-    /// Adds reads that another transaction made on behalf of the current statement.
+    /// Adds to the current statement's reads those that its distributed plan fragments made.
     pub(crate) fn add(&mut self, mut entries: Vec<ReadEntry>) {
         self.statement.append(&mut entries);
         self.bound();

@@ -54,8 +54,8 @@ pub struct Relationship {
 /// The result of [`Txn::reference_parents`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ParentLookup {
-    /// The keys at these positions of `parents` do not exist; empty if all do. The others exist until the
-    /// commit, or the commit fails.
+    /// Success if empty; otherwise the keys at these positions of `parents` do not exist. The others exist
+    /// until the commit, or the commit fails.
     Missing(Vec<usize>),
     /// A parent was removed after the read timestamp. [`Txn::advance`] moves past that.
     Outdated,

@@ -91,7 +91,7 @@ impl<T> Proposer<T> {
         Self(Arc::clone(proposal))
     }
 
-    /// Waits for an event. The result is delivered once.
+    /// Waits for the first event. `Committed` repeats until the result arrives, which is delivered once.
     pub(super) async fn next_event(&self) -> ProposalEvent<T> {
         std::future::poll_fn(|cx| self.0.poll(cx)).await
     }

@@ -144,14 +144,14 @@ pub enum Statement {
     Unsupported(&'static str),
 }
 
-/// How a session runs a statement.
+/// How a session runs a statement. All but `Long` start on the thread that reads the socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum StatementClass {
     /// A query or a write, which is bound and planned.
     Bindable,
     /// Ends a transaction block or a part of it. A failed block accepts only these.
     EndsBlock,
-    /// Starts on the thread that reads the socket: it is fast, or moves to the long-statement pool later.
+    /// A utility statement that is fast, or moves to the long-statement pool later.
     Short,
     /// Runs on the thread pool for long statements, where it does not block other sessions' sockets.
     Long,
