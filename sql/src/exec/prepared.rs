@@ -1,4 +1,5 @@
-//! Caches the compiled key access and the plan of a bound statement across executions.
+//! Caches two things across executions of a bound statement: its plan, and its compiled key access, the fast
+//! path that reads or writes rows by key without a plan.
 
 use std::sync::{Arc, OnceLock};
 
