@@ -136,13 +136,13 @@ impl Txn {
         }
     }
 
-    /// Takes the read set of a transaction that does part of another's work, to pass it to that one's
+    /// Takes the read set of a plan fragment's transaction, to pass it to the client transaction's
     /// [`Self::note_reads`]. A large set is coalesced into spans.
     pub fn take_reads(&self) -> Vec<ReadEntry> {
         self.inner.state.lock().reads.take()
     }
 
-    /// Adds the reads that another transaction made on behalf of this one.
+    /// Adds the reads that this transaction's plan fragments made on other nodes.
     pub fn note_reads(&self, entries: Vec<ReadEntry>) -> Result<(), Error> {
         if !self.records_reads() {
             return Ok(());
