@@ -619,6 +619,17 @@ fn a_removed_group_is_gone_and_its_last_writes_do_no_harm() {
 }
 
 #[test]
+fn a_group_is_unlisted_when_its_removal_is_acknowledged() {
+    let log = Arc::new(open(&SimDisk::new(1)).unwrap().0);
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let observed = Arc::clone(&log);
+    let done = move |_| sender.send(observed.owner(GroupId(0))).unwrap();
+    log.remove_group(GroupId(0), Box::new(done));
+    log.pump();
+    assert_eq!(receiver.try_recv(), Ok(None));
+}
+
+#[test]
 fn the_log_waits_for_disk_space_and_loses_nothing() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();

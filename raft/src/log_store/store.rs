@@ -396,7 +396,12 @@ impl Store {
             .bytes
             .fetch_add(self.buffer.len() as u64, Ordering::Relaxed);
         let built = std::mem::take(&mut self.pending_frame);
-        // Callbacks first, to keep bookkeeping out of the commit latency.
+        // Not earlier: until the removal is durable, a new segment must still list these groups.
+        // Not later: a callback may open the group again.
+        for group in built.removed {
+            self.shared.groups.write().remove(&group);
+        }
+        // Callbacks next, to keep other bookkeeping out of the commit latency.
         for done in built.done {
             done(Ok(()));
         }
@@ -416,10 +421,6 @@ impl Store {
                     self.sub_live(before.segment, u64::from(before.length));
                 }
             }
-        }
-        // Not earlier: until the removal is durable, a new segment must still list these groups.
-        for group in built.removed {
-            self.shared.groups.write().remove(&group);
         }
         for (sequence, bytes) in built.dropped.into_iter().flatten() {
             self.sub_live(sequence, bytes);
