@@ -1,6 +1,7 @@
 //! The admin HTTP endpoint: health checks, metrics and status pages.
 //!
 //! `Phase` is the node's startup phase.
+//! `cluster` and `ranges` render the state of the cluster and its ranges as text, which the CLI prints too.
 
 pub(crate) mod cluster;
 pub(crate) mod http;

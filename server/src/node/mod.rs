@@ -4,6 +4,7 @@
 //! * `clients`: the SQL front end. `peers`: the connections to other nodes.
 //! * `FileShares`: the node's file descriptor budget.
 //! * `Failure`: an error that ends the process.
+//! * `PeerMode`: how the node communicates with other nodes.
 
 mod bound;
 mod clients;

@@ -26,6 +26,8 @@
 //! This module does not interpret messages, beyond their class and whether they need a certificate.
 //!
 //! An `Operation` is an administrator's request that any node can serve.
+//! `Identity` holds the local node's ids. A `PermanentFailure` is a connection failure that a retry cannot fix;
+//! `wrong_address` explains why an address cannot be a node's RPC address.
 
 mod class;
 mod codec;
