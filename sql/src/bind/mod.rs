@@ -7,6 +7,8 @@
 //!   validates one and produces that text.
 //! * `presence`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
+//! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
+//! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
 
 mod aggregate;
 mod call;

@@ -1,4 +1,6 @@
 //! COPY: rows in and out as text, CSV or PostgreSQL's binary form, streamed in bounded batches.
+//!
+//! `copied_table` and `copy_columns` resolve the table and the columns that a COPY statement names.
 
 mod decode;
 mod encode;

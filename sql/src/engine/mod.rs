@@ -8,6 +8,9 @@
 //! * `fragments`: serves other nodes' requests, such as for plan fragments.
 //! * `removal`: deletes the data of dropped objects in the background.
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
+//! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
+//! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
+//! * `STATEMENT_LOG`: the tracing target of the log lines that users enable through settings.
 
 pub(crate) mod advisory;
 pub(crate) mod cancel;

@@ -10,6 +10,9 @@
 //! * `Executable`: a bound statement with its cached point plan and query plan.
 //! * `Runtime`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
+//! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.
+//! * `ColumnCache`: caches table data as decoded columns for scans.
+//! * `delete_storage`: deletes all rows and index entries of a table.
 
 pub mod context;
 pub mod error;

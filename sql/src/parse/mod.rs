@@ -6,6 +6,9 @@
 //! * `primary`: operands, such as names and calls. `special`: expressions that start with a keyword.
 //! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
 //! * `normal`: removes constants for `pg_stat_statements`. `past`: `AS OF SYSTEM TIME`.
+//! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
+//! * `expression`, `query_text`: parse a standalone expression or query, such as a view's.
+//! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text.
 
 mod command;
 mod constraint;

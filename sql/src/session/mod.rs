@@ -5,6 +5,8 @@
 //! * `operator`: serves the administrative tools. `ranges`: statements that split and merge ranges.
 //! * `past`: reads at a past timestamp. `prefetch`: reads rows ahead for pipelined statements.
 //! * `replay`: runs a transaction's statements again after a conflict.
+//! * `constraints`: SET CONSTRAINTS and deferred checks. `maintenance`: VACUUM and ANALYZE.
+//! * `databases`: opens a session on a database, and checks cluster-wide which sessions use one.
 
 mod activity;
 mod constraints;

@@ -1,4 +1,6 @@
 //! Configuration variables: their table, the validation of values, and the values of a session.
+//!
+//! `table` lists the known variables with their units and limits; `zone` handles the values of `TimeZone`.
 
 pub mod table;
 pub(crate) mod values;

@@ -6,7 +6,8 @@
 //!
 //! `<storage>` is the id of a table in keys; TRUNCATE assigns a new one.
 //!
-//! `stored` encodes each type within a row; `damaged` builds the error for a corrupt row.
+//! `stored` encodes a value of each SQL type within a row; `damaged` builds the error for a corrupt row.
+//! `RowView` gives access to an encoded row.
 
 pub mod columns;
 #[cfg(test)]

@@ -12,8 +12,15 @@
 //! * `user`: user-defined types. `reference`: how SQL text in the catalog refers to them.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `fault`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
-//! * `stored`: the objects whose size the catalog reports.
+//! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
 //! * `KEEPS_BLANKS_TYPMOD`: marks a `bpchar` expression of mixed widths, whose values keep trailing blanks.
+//! * `advisory`: requests from the advisory lock functions to their session.
+//! * `vector`: the vectorized kernels. `in_range`: the offset comparison of RANGE window frames.
+//! * `wire`: encodes values for clients. `serialize`: encodes them for messages between nodes.
+//! * `are_identical`: whether two values are indistinguishable, which is stricter than SQL equality.
+//! * `RowNames`: a record's column names. `SEQUENCE_COLUMNS`: the columns of a sequence that is read as a
+//!   table.
+//! * `UserTypes`: the user-defined types that a statement sees; `NoUserTypes` has none.
 
 #![expect(
     clippy::cast_possible_truncation,

@@ -15,6 +15,8 @@
 //! transactions ([`pontoon_kv::Relationship`]).
 //!
 //! `link` is a foreign key with both of its tables; `DeferredMark` is the state of `Deferred` at a savepoint.
+//! `finish` runs the checks at the end of a statement; `validate_rows` checks a table's existing rows against a
+//! foreign key during a schema change.
 
 mod action;
 mod children;

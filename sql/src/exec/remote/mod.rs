@@ -26,6 +26,11 @@
 //! * `portable`: decides which expressions evaluate identically on every node.
 //! * `Placement`: a fragment and its node. `Top`: a fragment's top-N. `Measured`: its execution statistics.
 //! * `Cursors`: the fragments that this node runs for other nodes.
+//! * `lease`: renews the leases of remote fragments; a node stops a fragment whose lease expires.
+//! * `produce`, `fetch`: the sending and the receiving side of a fragment's result pages.
+//! * `in_order`: concatenates the rows of fragments. `is_lost`: whether an error reports a lost fragment.
+//! * `Shuffled`: a shuffle with the operators that consume its partitions.
+//! * `ForgetSequenceRequest`: makes a node drop its reserved values of a sequence after `setval`.
 
 mod distributed_scan;
 mod distribution;

@@ -10,6 +10,7 @@
 //! * `Deep`: a future that grows the stack for nested plans.
 //! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
 //! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
+//! * `Grouper`: accumulates the groups of an aggregation. `keys_of`: computes the keys that a scan reads.
 
 mod aggregate;
 mod computed;

@@ -10,7 +10,9 @@
 //! * `chunk`: an entry of the column cache.
 //! * `compact`: copies slices out of large shared buffers before an operator retains them.
 //! * `custom`: the generic DataFusion operator behind Pontoon's operators.
-//! * `keys`: widens integer types to a common hash key.
+//! * `keys`: widens integers of different types to one type, so that equal values hash alike.
+//! * `columns`: reads a scan's rows as columns. `rows_of`: converts columns to rows.
+//! * `sums`: sum and avg with a `numeric` result. `batch_size`: limits batches by bytes.
 
 pub mod aggregate;
 pub mod batch_size;

@@ -3,8 +3,12 @@
 //! statement that must be retried leaves no writes behind.
 //!
 //! * `storage`: bulk writes for COPY and schema changes.
-//! * `ByPosition`: a row in descriptor order, with positions as column ids.
+//! * `ByPosition`: a row as the input of a stored expression, such as a check, which identifies each column by
+//!   its position in the table. `position_columns`: the columns against which such an expression is bound.
 //! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
+//! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
+//! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
+//! * `delete_storage`: deletes all rows and index entries of a table.
 
 mod batches;
 mod change;

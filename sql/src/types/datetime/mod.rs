@@ -7,6 +7,8 @@
 //! * `Civil`: a Gregorian date and time of day. `fields`: `extract`, `date_part` and `date_trunc`.
 //! * A *template* is the format string of `to_char`, `to_date` or `to_timestamp`.
 //! * `words`: the tokens of date and time texts, such as month names and `ordinal` suffixes.
+//! * `template_day`: combines the fields parsed with a template into a date and time.
+//! * `follows_locale`: whether a template has day or month names that depend on `lc_time`.
 
 pub mod arith;
 pub mod civil;

@@ -5,6 +5,8 @@
 //! * `access`: ACL functions. `array_sets`: set-returning functions such as `unnest`.
 //! * `cluster`: Pontoon's functions that query the cluster.
 //! * `number_read`, `number_write`: `to_number`, and `to_char` for numbers.
+//! * `locale`: rejects format strings whose result depends on a locale other than `C`.
+//! * `SEQUENCE_COLUMNS`: the columns of a sequence that is read as a table.
 
 mod access;
 mod advisory;

@@ -1,5 +1,7 @@
 //! PostgreSQL's text input and output functions. Also re-exports the binary ones (`receive`, `send`) and the
 //! `wire_` encoders, which write a value straight into a pgwire message.
+//!
+//! The `_at` encoders take the value from a row of an Arrow column. `type_of` infers a type from a value.
 
 mod input;
 mod output;

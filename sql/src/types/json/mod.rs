@@ -5,6 +5,8 @@
 //! PostgreSQL prints (keys sorted by length and bytes, last duplicate kept, numbers as numerics).
 //!
 //! `Json` is a parsed jsonb value; `Raw` is a parsed value with its source text.
+//! `parse_structure` is `parse_raw` without decoding Unicode escapes; `key_text` formats an SQL value as the
+//! key of a JSON object.
 
 mod build;
 mod ops;

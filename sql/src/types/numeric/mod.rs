@@ -2,6 +2,8 @@
 //!
 //! Nearly all values fit 128 bits; those are stored inline and use checked machine arithmetic. Larger ones
 //! spill to a big integer. NaN and the infinities are values too.
+//!
+//! `bytes` is the order-preserving encoding of numerics in keys and Arrow columns.
 
 mod arith;
 mod bytes;

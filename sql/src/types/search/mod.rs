@@ -2,6 +2,9 @@
 //!
 //! Values of both types are held as their canonical text, so equal ones have equal bytes. They have no
 //! order, and no index serves `@@`.
+//!
+//! `check_ordered` rejects sorting or indexing them. `Vector` is a parsed `tsvector`; `SCALARS` lists the
+//! implementations of the scalar SQL functions.
 
 mod configuration;
 mod functions;

@@ -13,6 +13,8 @@
 //! `matcher` is the entry point; `quick` is its fast path through the `regex` crate.
 //!
 //! `alphabet` groups the characters that a pattern treats alike; `Groups` holds the offsets of the captures.
+//! `scan` runs the automata over a text; `positions` is a bit set of text positions. `divide` computes the
+//! captures, and `repeat` those of a repeated subexpression.
 
 mod alphabet;
 mod automaton;
