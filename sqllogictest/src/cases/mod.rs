@@ -5,6 +5,7 @@
 //! compared exactly. `connection NAME` lines open further sessions.
 //!
 //! `rewrite` records a server's results as a file's expectations.
+//! `database` adapts a client session to the `sqllogictest` crate.
 
 mod database;
 mod rewrite;

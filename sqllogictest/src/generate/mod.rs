@@ -11,6 +11,7 @@
 //! has an error that depends on the plan.
 //!
 //! `whole` generates top-level statements; `nan` clears the sign of NaNs before the comparison.
+//! `Findings` holds the results of a run. `ComparisonFailure` is an error that prevents further comparison.
 
 #![expect(
     clippy::indexing_slicing,

@@ -16,6 +16,8 @@
 //! * `forks`: no two readers see two writes in opposite orders.
 //! * `pairs`: no write skew. `registers`: no lost update or stale read.
 //! * `schemas`: index and table scans agree during schema changes.
+//!
+//! `graph` is the dependency graph of transactions, whose cycles are anomalies; `worker` is a checker's client.
 
 mod accounts;
 mod bags;

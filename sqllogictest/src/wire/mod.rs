@@ -5,6 +5,7 @@
 //! format only and no authentication but "trust" and a clear-text password.
 //!
 //! `Address` holds the connection parameters; `Outcome` is the answer to one statement.
+//! `bind_body` encodes a Bind message; `data_row` and `row_description` decode the messages of those names.
 
 mod client;
 mod error;
