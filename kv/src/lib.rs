@@ -14,6 +14,10 @@
 //! * `PrivateRows`: the rows of temporary tables. `RowNumbers`: row ids for tables without a primary key.
 //! * `Relationship`, `ParentLookup`, `SpanGuard`: enforce foreign keys between concurrent transactions.
 //! * `SessionLock`: an advisory lock. `LongWait`: a long lock wait, reported to a `WaitObserver`.
+//! * `counter`: counters for monitoring. `DataStats`: a node's metrics. `StoredBytes`: a span's estimated size.
+//! * `PrefetchRow`, `PrefetchLock`: a row to read ahead of its statement, and the lock to take on it.
+//! * `LockWait`: the policy on a lock conflict. `KvBatch`: scanned rows in one buffer.
+//! * `CatalogCacheEntry`: a cached value derived from the rows of the SQL catalog.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

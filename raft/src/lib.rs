@@ -20,6 +20,9 @@
 //! * `Committed`: a committed command. `Proposed`: a command that is also applied.
 //! * `SnapshotSpool`: holds the chunks of an incoming snapshot.
 //! * `Link`: the properties of a one-way connection in the simulated `MemoryNetwork`.
+//! * `HostCounts`: event counters for monitoring. `HostEvents`: a host's callbacks to the process.
+//! * `Leadership`: proof that a replica led a term during a call. `Malformed`: a decoding error.
+//! * `invariant`: the result type of the state checks that the simulator runs.
 
 #![cfg_attr(
     test,

@@ -22,6 +22,9 @@
 //! * `Peers`: the transport to other nodes.
 //! * `Constraint`: the locality that a placement `Rule` requires of a node.
 //! * `Blocked`: a session that waits for a row lock.
+//! * `CoordinatorHint`: the node to try as the coordinator. `Recipient`: the target of a request.
+//! * `OperatorRequest`: an administrator's request to change a range.
+//! * `RETENTION_MIN_MS`: the shortest retention of old versions that a `Rule` may set.
 
 mod coordinator_hint;
 mod message;

@@ -12,6 +12,7 @@
 //! * `compressed`: compact storage for the locks of requests of at least `RUN_MIN` rows.
 //! * `LockWait`: the policy on a lock conflict. `LockTicket`: a position in a row's wait queue.
 //! * `MovedLocks`: locks in transfer to a new leader, or to the new range of a split.
+//! * `Owner`: the owner of a row lock. `WaitsFor`: the target of a wait, which a `WaitGuard` keeps registered.
 
 mod compressed;
 mod latches;

@@ -16,6 +16,8 @@
 //! * `discard`: erases all versions of a span at once, to free disk space.
 //! * `ranges`: explicit splits and merges.
 //! * `watch`: the client that follows changes of the cluster metadata.
+//! * `dispatch`: passes each request from another node to its component.
+//! * `DataStats`: the metrics of a node's key-value layer.
 
 mod discard;
 mod dispatch;

@@ -34,6 +34,11 @@
 //!
 //! * `space`: the prefixes above; `PROBE` is 0x06, `ADMISSION` 0x09 and `PINNED_SPLIT` 0x0a.
 //! * `after`: the immediate successor of a key.
+//! * `SEQUENCE_POSITION`: the prefix of the counters of SQL sequences. A *session lock* is an advisory lock.
+//! * `next_node_key`, `next_range_key`, `next_replica_key`: the keys of the id counters.
+//! * `is_watched`: whether a key is cluster metadata to whose changes nodes can subscribe.
+//! * `fits_engine`: whether a key and its intent key fit the storage engine's key length limit.
+//!   `is_within_limit`: whether all keys derived from it do. `..._fixed16`: sixteen bytes, a UUID.
 
 mod decode;
 mod encode;

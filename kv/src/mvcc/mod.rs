@@ -29,6 +29,10 @@
 //! * `Mark`: the variant of two-phase commit that an intent's transaction uses; not a tombstone mark.
 //! * `Changes`: the writes between two timestamps, in commit order.
 //! * `stage`: adds a new version to a batch. `collect`: one step of garbage collection.
+//! * `rows_at`: the rows of a span as of a timestamp, each as the `KeyChange` that last wrote it.
+//! * `committed_by`: the timestamp at which a given transaction committed a key, if it did.
+//! * `newest`: the header of a key's newest version; `newest_of` for one of many keys, `newest_stored` with the
+//!   stored bytes. `history_bound`: converts a span bound into a key of `history`.
 
 mod changes;
 mod gc;

@@ -28,6 +28,8 @@
 //! * `objection`: the reason to reject an operator's request.
 //! * `stuck`: explains an under-replicated range for which no node can take a replica.
 //! * `AVOIDED_FOR`: how long the planner avoids a node that reports a full disk (`FullNotice`).
+//! * `is_fulfilled`: whether a requested replica move is complete.
+//! * `FullDisks`: a node's view of the cluster, with the recent `FullNotice`s.
 
 mod balance;
 mod colocate;

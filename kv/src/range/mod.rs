@@ -18,16 +18,30 @@
 //!
 //! A multi-range transaction writes intents in each range and records its outcome at one key ([`two_phase`]).
 //!
-//! * `admission`: admission control by free disk space. `erase`: removes all versions without a commit.
+//! * `admission`: admission control by free disk space.
+//! * `erase`: physically deletes every version in a replica, outside any transaction, to free disk space.
 //! * `closed`: follower reads at closed timestamps. `many`: multi-key reads.
 //! * `install`: installs Raft snapshots. `stored`: the storage size of a span.
 //! * `recent`: a cache of recently written keys. `Watch`: records a span's written keys, to invalidate
 //!   caches.
 //! * `push`: determines another transaction's `Status`. `ForeignIntent`: another transaction's intent.
-//! * `DecidedBy`: a transaction's commit point. `Probe`: the result of checking one key of an async commit.
+//! * `DecidedBy`: what makes a multi-range transaction committed: its record, or the presence of all its
+//!   intents (*async commit*). `Probe`: the result of checking one key for such an intent.
 //! * `Body`, `Outcome`: a command's operation and result. `Refusal`: why a range rejects a request.
 //! * `Frozen`: the pending merge for which a range stops serving.
 //! * `commit_reading`: takes a commit timestamp from the oracle.
+//! * `changes`: the change feed, a range's writes after a timestamp. `ChangePage`: one response of that feed.
+//! * `event_counter`: a counter on which tasks wait for the next event.
+//! * `heartbeats`: transaction heartbeats, which detect abandoned transactions.
+//! * `load`: a range's request rate. `RequestSource`: the node that sends it the most requests.
+//! * `Prefetch...`: reads, and optionally locks, the rows of a transaction's next statements in one request.
+//! * `Locked`: the result of locking one row. `Prewritten`: the result of a *prewrite*, which writes intents.
+//! * `holds_bytes`: whether the stored versions of a span reach a given size.
+//! * `remove_rows`: deletes a span from the local engine. `remove_with_files` also drops its SST files at once.
+//! * `ALL_REPLICAS_REMOVED`: stored as the highest removed replica id of a range that is merged into another,
+//!   so that the store never opens a replica of it again.
+//! * `awaits_local_merge`: whether a frozen range's local left neighbour has yet to apply the merge's outcome.
+//! * `finish_installing`: completes interrupted snapshot installations. `into_error`: converts a `Refusal`.
 
 mod admission;
 mod changes;

@@ -9,6 +9,10 @@
 //! * `ProbeKey`: finds an intent of an async commit, or prevents it from being written.
 //! * `RaiseMinCommit`: raises a transaction's minimum commit timestamp, so that reads below skip its intents.
 //! * `Freeze`: stops a range from serving before a merge.
+//! * `DecideMerge`: returns the outcome of a merge, and aborts the merge if it is undecided.
+//! * `FinishPrewrites`: records that a transaction too large for memory has written all its intents.
+//! * `ListBlockers`: the transactions for which a lock request waits, for deadlock detection.
+//! * `LastWritten`: the last commit timestamp of each key. `MeasureSpan`: estimates a span's storage size.
 
 mod commit;
 mod lock;

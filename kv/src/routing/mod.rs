@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A call goes directly to the local replica if that leads. Otherwise it is sent as a [`Request`] to the
-//! presumed leader and retried until a response or its [`Deadline`]. Requests may be lost, delayed or duplicated,
+//! presumed leader and retried until a response or its [`Deadline`]. Requests may be lost, delayed or
+//!   duplicated,
 //! so all are safe to retry; those that must take effect only once are marked as retries
 //! ([`Request::mark_retry`]).
 //!
@@ -19,6 +20,9 @@
 //! * `direct`: routes reads, validation and single-range commits.
 //! * `SweepTimes`: the times of recent sweeps for abandoned intents.
 //! * `unambiguous`: turns an unknown result of resolving another transaction's intents into a definite error.
+//! * `nodes`: requests addressed to nodes instead of ranges; a `CallHandler` serves them.
+//! * `OracleService`: the timestamp oracle, on the coordinator. `ClusterTimestamps`: its client.
+//! * `PushPolicy`: how a request that an intent blocks pushes the intent's transaction.
 
 mod deadline;
 mod direct;

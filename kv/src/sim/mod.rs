@@ -31,6 +31,7 @@
 //! * `bounds` tests that ranges never overlap, `past` historical reads, and `references` foreign keys.
 //! * `watcher` checks metadata watches, which deliver the changes of the cluster metadata.
 //! * `cached_span` checks span watches, which record the keys written in a span.
+//! * `deadline` tests that a request's retries share one deadline, and `session_locks` advisory locks.
 
 #![expect(
     clippy::disallowed_methods,

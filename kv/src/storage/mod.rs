@@ -17,6 +17,9 @@
 //! * `Sample`: one measurement of the disk. `DiskNeeds`: the space that accepted writes may still need.
 //! * `shadowed`: counts the overwritten memtable entries that scans skip.
 //! * `estimate`: the approximate size of a span. `scratch`: in-memory temporary files.
+//! * `block_cache`: empties the block cache of fjall, the LSM tree library behind `FjallEngine`.
+//! * `COMMIT_AMPLIFICATION`: the bytes of disk that one committed byte may take.
+//! * `ReserveUse`: a kind of commit that is admitted on a full disk because it leads to free space.
 
 mod block_cache;
 mod disk_budget;

@@ -10,6 +10,8 @@
 //! * `discard`: erases all versions of a span. `reclaim`: returns space to the file system.
 //! * `sizes`: splits by size and load. `report`: the payload of the node's heartbeat.
 //! * `FullNodes`: the nodes that report a full disk.
+//! * `local`: defines `Store`. `memory`: maintains the storage engine's memory, and frees it on an idle node.
+//! * `ReplicaOpener`: the dependencies for opening a replica. `open_error`: converts a failure to open one.
 
 mod change;
 mod discard;

@@ -19,6 +19,10 @@
 //! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `LeaderSpan`: the part of a span that lies in one range.
+//! * `large`: commits transactions that are too large for memory or for one Raft command.
+//! * `prefetch`: reads and locks the rows of the next statements in one request.
+//! * `sweep_abandoned`: the task that cleans up abandoned intents and row locks.
+//! * `HolderEntryId`: identifies one stored holder of a `SessionLock`. `KvBatch`: scanned rows in one buffer.
 
 mod active;
 mod api;

@@ -16,6 +16,13 @@
 //! * `unsynced`: appends that are not yet durable. `pacer`: paces append requests.
 //! * `Suspensions`: detects that the operating system resumes from a suspend.
 //! * `watch`: a watch channel that wakes its receivers in FIFO order.
+//! * `check`: verifies Raft's invariants. `serve`: handles the messages of other replicas.
+//! * `runtime`: a deterministic async runtime for openraft. `task_set`: runs a `Core`'s tasks in one
+//!   tokio task.
+//! * `Leadership`: proof that this replica led a term during a call. `MachineFactory`: opens its state machine.
+//! * `HostContext`: the state shared by the groups of a *host*, which runs the replicas of one data directory.
+//! * `GroupInner`: the state of a replica that survives a reopen.
+//! * `SnapshotFilter`: decides whether a snapshot may initialize an empty replica.
 
 mod acknowledged;
 mod applier;

@@ -1,4 +1,8 @@
 //! Many replicas on one store: opening, routing of messages, supervision, shutdown.
+//!
+//! * `Host`: runs the Raft replicas of one store (a data directory). `HostEvents`: its callbacks to the
+//!   process.
+//! * `supervise`: reopens failed replicas and purges their logs.
 
 mod open;
 mod supervise;
