@@ -7,12 +7,13 @@ use sqlparser::ast::{DataType, Expr, Ident};
 use super::alter::column;
 use super::create_table::{WantedSequence, check_column_type};
 use super::execute::Ddl;
-use super::expression::nextval;
+use super::expression::serial_default;
 use crate::bind::resolve_type;
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::catalog::named_relations::to_show;
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
+use crate::parse::keywords::quoted;
 use crate::parse::statement::{IdentityDef, SequenceOptions};
 use crate::types::UserTypes;
 use crate::types::reference;
@@ -64,7 +65,7 @@ fn no_assignment_cast(ty: PgType, column: &str, using: bool, scope: &dyn UserTyp
         return SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             .with_hint("You might need to add an explicit cast.");
     }
-    let quoted = crate::settings::variables::quote_name(column);
+    let quoted = quoted(column);
     let message = format!("column \"{column}\" cannot be cast automatically to type {shown}");
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(format!(
         "You might need to specify \"USING {quoted}::{shown}\"."
@@ -132,7 +133,7 @@ impl Ddl {
         // `nextval` of an owned sequence makes the column serial; dumps declare serials this way.
         let catalog = self.catalog();
         let own = catalog.sequences.values().find(|s| {
-            let serial = || to_show(&nextval(&s.schema_name, &s.name), catalog, &[]);
+            let serial = || to_show(&serial_default(&s.schema_name, &s.name), catalog, &[]);
             s.owned_by == Some((table.oid, position)) && default == Some(serial())
         });
         let sequence = own.map(|sequence| sequence.oid);

@@ -4,7 +4,7 @@ use sqlparser::ast;
 
 use super::change::{choose_relation_name, creation_target};
 use super::execute::Ddl;
-use super::expression::nextval;
+use super::expression::serial_default;
 use super::options;
 use super::temporary::on_commit_in;
 use crate::bind::tree::OutputColumn;
@@ -353,7 +353,7 @@ impl Ddl {
                 column.sequence = Some(oid);
                 column.identity = want.identity;
                 if want.identity.is_none() {
-                    column.default = Some(nextval(&table.schema_name, &name));
+                    column.default = Some(serial_default(&table.schema_name, &name));
                 }
             }
             self.change.put_sequence(sequence)?;

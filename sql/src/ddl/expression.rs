@@ -1,6 +1,6 @@
 //! Expressions that descriptors hold as text: defaults, checks, generated columns. They are bound when they
-//! are declared, so that a wrong one is refused then. Also searches such text and the queries of views, token
-//! by token, for the names of columns and relations.
+//! are declared, so that a wrong one is refused then. Also renames columns in such text, and finds column
+//! names in the queries of views.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use crate::catalog::named_relations::to_store;
 use crate::catalog::names;
 use crate::engine::node::virtual_table;
 use crate::error::{SqlError, SqlState};
+use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex};
 use crate::types::PgType;
 use crate::types::registry::{EvalContext, Volatility};
@@ -102,11 +103,10 @@ pub(crate) fn default_text(
 }
 
 /// The displayed default of a serial column; execution references the sequence by OID.
-pub(crate) fn nextval(schema: &str, sequence: &str) -> String {
-    let quote = crate::settings::variables::quote_name;
+pub(crate) fn serial_default(schema: &str, sequence: &str) -> String {
     let name = match schema {
-        "public" => quote(sequence),
-        _ => format!("{}.{}", quote(schema), quote(sequence)),
+        "public" => quoted(sequence).into_owned(),
+        _ => format!("{}.{}", quoted(schema), quoted(sequence)),
     }
     .replace('\'', "''");
     format!("nextval('{name}'::regclass)")
@@ -246,6 +246,7 @@ pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String,
     let (mut found, mut is_in_type) = (Vec::new(), false);
     for (at, lexed) in tokens.iter().enumerate() {
         let written = text.get(lexed.start..lexed.end).unwrap_or_default();
+        let rest = text.get(lexed.end..).unwrap_or_default();
         match &lexed.token.token {
             Token::DoubleColon => is_in_type = true,
             // A keyword, which ends a type name: the lexer folds words to lower case, and canonical text has
@@ -254,9 +255,8 @@ pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String,
                 is_in_type = false
             }
             // `with time zone` continues a type name after a typmod, as in `timestamp(3) with time zone`.
-            Token::Word(_) if matches!(written, "with" | "without") && old != written => {
-                is_in_type = true
-            }
+            Token::Word(_) if rest.starts_with(" time zone") => is_in_type = true,
+            Token::Word(_) if matches!(written, "true" | "false") => {}
             _ if !is_in_type && may_be_column(&tokens, at, old) => {
                 found.push(lexed.start..lexed.end)
             }
@@ -264,7 +264,7 @@ pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String,
             _ => is_in_type = false,
         }
     }
-    let (mut renamed, new) = (text.to_owned(), crate::settings::variables::quote_name(new));
+    let (mut renamed, new) = (text.to_owned(), quoted(new));
     for bytes in found.into_iter().rev() {
         renamed.replace_range(bytes, &new);
     }

@@ -8,7 +8,7 @@ use super::alter::column;
 use super::change::check_user_schema;
 use super::create_table::check_column_name;
 use super::execute::Ddl;
-use super::expression::{nextval, rename_in_text};
+use super::expression::{rename_in_text, serial_default};
 use crate::catalog::desc::{IndexDesc, Relation, SequenceDesc, TableDesc};
 use crate::catalog::named_relations::after_sequence_move;
 use crate::catalog::names;
@@ -59,7 +59,9 @@ impl Ddl {
         }
         self.change_defaults_of(sequence.oid, |column, catalog| {
             column.default = column.default.as_ref().map(|text| match column.sequence {
-                Some(own) if own == sequence.oid => nextval(&sequence.schema_name, &sequence.name),
+                Some(own) if own == sequence.oid => {
+                    serial_default(&sequence.schema_name, &sequence.name)
+                }
                 _ => after_sequence_move(text, &sequence, catalog),
             });
         })?;

@@ -2,10 +2,11 @@
 //! holds the values of a session.
 //!
 //! A value whose PostgreSQL behaviour Pontoon does not implement is rejected with `0A000`
-//! ([`unsupported_value`]). Variables that only tune PostgreSQL's planner or memory are accepted, validated
-//! and shown, but have no effect.
+//! ([`unsupported_value`]), except that rare encodings count as invalid. Variables that only tune PostgreSQL's
+//! planner or memory are accepted, validated and shown, but have no effect.
 
 use crate::error::{SqlError, SqlState};
+use crate::parse::keywords::quoted;
 
 use super::zone;
 use crate::parse::statement::SetValue;
@@ -231,7 +232,8 @@ pub(crate) fn canonicalize(variable: &Variable, value: &str) -> Result<String, S
                     max.to_string(),
                 ));
             }
-            number.to_string()
+            // Adding zero turns -0 into 0.
+            (number + 0.0).to_string()
         }
         Kind::Real { min, max } => {
             let number = parse_number(variable, value)?;
@@ -412,7 +414,7 @@ pub(crate) fn split_names(list: &str) -> Option<Vec<String>> {
             if word.is_empty() {
                 return None;
             }
-            name = word.to_lowercase();
+            name = word.to_ascii_lowercase();
             rest = tail;
         }
         names.push(name);
@@ -421,19 +423,6 @@ pub(crate) fn split_names(list: &str) -> Option<Vec<String>> {
             return Some(names);
         }
         rest = rest.strip_prefix(',')?.trim_start();
-    }
-}
-
-/// An identifier as it must be written: quoted unless it is plain.
-pub(crate) fn quote_name(name: &str) -> String {
-    let plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
-        && name
-            .chars()
-            .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-    if plain {
-        name.to_owned()
-    } else {
-        format!("\"{}\"", name.replace('"', "\"\""))
     }
 }
 
@@ -446,7 +435,7 @@ pub(crate) fn join_set_values(name: &str, values: &[SetValue]) -> Result<Option<
         [SetValue::Interval(text)] => interval_zone(text).map(Some),
         [one] if name == "datestyle" => Ok(Some(one.text().to_owned())),
         many if name == "search_path" => {
-            let names: Vec<String> = many.iter().map(|v| quote_name(v.text())).collect();
+            let names: Vec<_> = many.iter().map(|v| quoted(v.text())).collect();
             Ok(Some(names.join(", ")))
         }
         [one] => Ok(Some(one.text().to_owned())),
