@@ -359,6 +359,7 @@ impl Binder<'_> {
                 match alias {
                     None => Ok((rel, ns)),
                     Some(a) => {
+                        self.note_alias(Some(a), &ns.columns);
                         let keys = ns.tables.into_iter().flat_map(|t| t.keys).collect();
                         let ns =
                             aliased_namespace(String::new(), None, ns.columns, Some(a), false)?;
@@ -492,6 +493,7 @@ impl Binder<'_> {
             Relation::Table(t) if t.kind == RelationKind::View => self.view(&t, alias),
             Relation::Table(t) => {
                 let (rel, named_table) = self.scan(&t, !self.locked.is_empty());
+                self.note_alias(alias, &named_table.columns);
                 let mut ns = aliased_namespace(
                     t.name.clone(),
                     Some(t.schema_name.clone()),

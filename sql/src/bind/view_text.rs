@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use sqlparser::ast::{Ident, ObjectName, TableFactor};
+use sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::context::{BindContext, Binder};
@@ -33,6 +33,8 @@ pub struct ViewText {
     /// The relations that it reads or names in literals, and the indexes of the primary keys whose presence
     /// in GROUP BY permits ungrouped columns.
     pub depends: Vec<Oid>,
+    /// The table OID and attnum of each column that it names by position, as in `FROM t AS q (i, j)`.
+    pub aliased_columns: BTreeSet<(Oid, i16)>,
 }
 
 /// What the binder records while it binds the query of a new view.
@@ -46,6 +48,8 @@ pub(crate) struct ViewEdits {
     regclass_literals: Vec<(Oid, String, usize)>,
     /// Each NATURAL JOIN, from that keyword to the end of its right operand, in the order of the text.
     natural_joins: Vec<Range<usize>>,
+    /// See [`ViewText::aliased_columns`].
+    aliased_columns: BTreeSet<(Oid, i16)>,
 }
 
 impl ViewEdits {
@@ -143,6 +147,18 @@ impl ViewEdits {
             );
         }
         text.into_iter().collect()
+    }
+}
+
+impl Binder<'_> {
+    /// In the query of a new view, records which columns of a table or join its alias renames.
+    pub(super) fn note_alias(&mut self, alias: Option<&TableAlias>, columns: &[NamedColumn]) {
+        if let (Some(edits), Some(alias)) = (&mut self.view_edits, alias) {
+            let renamed = columns.iter().take(alias.columns.len());
+            edits
+                .aliased_columns
+                .extend(renamed.filter_map(|column| column.origin));
+        }
     }
 }
 
@@ -256,5 +272,6 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> 
         sql: edits.apply(chars),
         reads: edits.relations.into_iter().collect(),
         depends: depends.into_iter().collect(),
+        aliased_columns: edits.aliased_columns,
     })
 }

@@ -336,6 +336,7 @@ impl Ddl {
             Err(error) => return Err(error),
         };
         self.drop_views_of_column(table, name, cascade).await?;
+        self.check_not_aliased(table, position)?;
         self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
         self.drop_sequences_of_column(&*self.table_now(table.oid)?, position, cascade)?;
         let table = &self.table_now(table.oid)?;

@@ -27,6 +27,7 @@ impl Ddl {
             sql,
             reads,
             depends,
+            ..
         } = self.runner.view_text(&catalog, &create.query_text)?;
         let (schema, schema_name, name) = self.view_creation_target(&create.name, &reads)?;
         let replaced = self.replaced_view(create, schema, &name)?;
@@ -93,6 +94,35 @@ impl Ddl {
                 None
             }
         })
+    }
+
+    /// Fails if a view names the column at `position` by an alias list. Dropping it would shift the aliases
+    /// to other columns.
+    pub(super) fn check_not_aliased(
+        &mut self,
+        table: &TableDesc,
+        position: usize,
+    ) -> Result<(), SqlError> {
+        let Some(column) = table.columns.get(position) else {
+            return Ok(());
+        };
+        for view in self.dependent_views(table.oid) {
+            let catalog = self.change.snapshot_so_far();
+            let text = self
+                .runner
+                .view_text(&catalog, view.view.as_deref().unwrap_or_default());
+            // A view that no longer binds has no result to preserve.
+            if text.is_ok_and(|text| text.aliased_columns.contains(&(table.oid, column.attnum))) {
+                let what = format!(
+                    "dropping column \"{}\", which view \"{}\" renames in FROM,",
+                    column.name, view.name
+                );
+                return Err(
+                    SqlError::unsupported(what).with_hint("Drop or replace the view first.")
+                );
+            }
+        }
+        Ok(())
     }
 }
 
