@@ -323,7 +323,7 @@ fn add<'p>(
             let exit = builder.state()?;
             let mut pieces = Vec::with_capacity(parts.len());
             for part in parts {
-                let start = builder.follow(entry, Label::Epsilon)?;
+                let start = builder.link_to_new_state(entry, Label::Epsilon)?;
                 let piece = add(part, start, builder)?;
                 builder.link(piece.fragment.exit, Label::Epsilon, exit);
                 pieces.push(piece);

@@ -16,6 +16,10 @@ const STATES_MAX: u32 = 60_000;
 /// Maximum number of pattern nodes visited while expanding repetition counts.
 pub(super) const VISITS_MAX: u32 = 1_000_000;
 
+/// Maximum nesting of pattern nodes once back references are replaced by their groups. The parser's limit
+/// does not bound it: in a flat pattern, each group can refer to the previous one.
+const EXPANDED_DEPTH_MAX: u32 = 2_000;
+
 /// Maximum number of distinct conditions (anchors, word edges, look-arounds) in a pattern. The scanner keeps
 /// those that hold at a position in a 64-bit mask.
 const CONDITIONS_MAX: usize = 64;
@@ -110,6 +114,7 @@ pub(super) struct Builder<'p> {
     groups: Vec<Option<&'p Node>>,
     states: State,
     visits: u32,
+    depth: u32,
     edges: Vec<(State, Label, State)>,
     conditions: Vec<Condition>,
     lookarounds: Vec<LookaroundFragment>,
@@ -122,6 +127,7 @@ impl<'p> Builder<'p> {
             groups: vec![None; pattern.groups + 1],
             states: 0,
             visits: 0,
+            depth: 0,
             edges: Vec::new(),
             conditions: Vec::new(),
             lookarounds: Vec::new(),
@@ -129,9 +135,9 @@ impl<'p> Builder<'p> {
         builder.find_groups(&pattern.root);
         for around in &pattern.lookarounds {
             let entry = builder.state()?;
-            let start = builder.follow(entry, Label::Epsilon)?;
+            let start = builder.link_to_new_state(entry, Label::Epsilon)?;
             let end = builder.add(&around.node, start)?;
-            let exit = builder.follow(end, Label::Epsilon)?;
+            let exit = builder.link_to_new_state(end, Label::Epsilon)?;
             builder.lookarounds.push(LookaroundFragment {
                 fragment: Fragment { entry, exit },
                 ahead: around.ahead,
@@ -191,7 +197,11 @@ impl<'p> Builder<'p> {
     }
 
     /// An edge to a new state.
-    pub(super) fn follow(&mut self, from: State, label: Label) -> Result<State, PatternError> {
+    pub(super) fn link_to_new_state(
+        &mut self,
+        from: State,
+        label: Label,
+    ) -> Result<State, PatternError> {
         let to = self.state()?;
         self.link(from, label, to);
         Ok(to)
@@ -233,15 +243,27 @@ impl<'p> Builder<'p> {
         with_conditions: bool,
     ) -> Result<State, PatternError> {
         self.visits += 1;
-        if self.visits > VISITS_MAX {
+        if self.visits > VISITS_MAX || self.depth == EXPANDED_DEPTH_MAX {
             return Err(PatternError::TooComplex);
         }
+        self.depth += 1;
+        let exit = self.expand_node(node, from, with_conditions);
+        self.depth -= 1;
+        exit
+    }
+
+    fn expand_node(
+        &mut self,
+        node: &'p Node,
+        from: State,
+        with_conditions: bool,
+    ) -> Result<State, PatternError> {
         match node {
-            Node::Set(set) => self.follow(from, Label::Set(*set)),
+            Node::Set(set) => self.link_to_new_state(from, Label::Set(*set)),
             Node::Condition(_) if !with_conditions => Ok(from),
             Node::Condition(condition) => {
                 let label = Label::Condition(self.condition(*condition)?);
-                self.follow(from, label)
+                self.link_to_new_state(from, label)
             }
             Node::Sequence(nodes) => nodes
                 .iter()
@@ -284,12 +306,12 @@ impl<'p> Builder<'p> {
         }
         match max {
             None => {
-                let start = self.follow(at, Label::Epsilon)?;
+                let start = self.link_to_new_state(at, Label::Epsilon)?;
                 let end = self.add_node(node, start, with_conditions)?;
                 if end != start {
                     self.link(end, Label::Epsilon, start);
                 }
-                let exit = self.follow(end, Label::Epsilon)?;
+                let exit = self.link_to_new_state(end, Label::Epsilon)?;
                 if min == 0 {
                     self.link(start, Label::Epsilon, exit);
                 }
