@@ -400,7 +400,7 @@ fn same_call(a: &WindowCall, b: &WindowCall) -> bool {
             (Some(x), Some(y)) => x.0 == y.0 && bound(&x.1, &y.1) && bound(&x.2, &y.2),
             _ => false,
         }
-        && !a.args.iter().any(super::walk::is_volatile)
+        && !a.args.iter().chain(&a.filter).any(super::walk::is_volatile)
 }
 
 fn not_window(parts: &CallParts<'_>) -> SqlError {
