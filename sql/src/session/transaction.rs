@@ -55,11 +55,13 @@ pub(crate) struct Transaction {
     pub(crate) read_only: bool,
     /// The timestamp of a historical read, used instead of the start timestamp.
     as_of: Option<Timestamp>,
+    /// `as_of` is an imported snapshot, which AND CHAIN does not pass on.
+    is_as_of_imported: bool,
     /// A snapshot imported from another transaction; writes are allowed.
     snapshot: Option<Timestamp>,
     /// Microseconds since 1970 at its start.
     pub(crate) start_time: i64,
-    /// Number of queries, writes and schema changes that have run in it; SET, SHOW and the like do not count.
+    /// Number of queries, writes and schema changes of this attempt; SET, SHOW and the like do not count.
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
@@ -121,7 +123,9 @@ impl Transaction {
     /// Imports another transaction's snapshot. Must precede the first statement.
     pub(super) fn import_snapshot(&mut self, at: Timestamp) {
         if self.read_only {
-            return self.set_as_of(at);
+            self.set_as_of(at);
+            self.is_as_of_imported = true;
+            return;
         }
         // No replay: a new timestamp would not be the imported snapshot.
         (self.snapshot, self.replay_log) = (Some(at), None);
@@ -131,6 +135,7 @@ impl Transaction {
     /// Makes the transaction read-only as of `at`. Must precede the first statement.
     pub(super) fn set_as_of(&mut self, at: Timestamp) {
         (self.as_of, self.read_only, self.replay_log) = (Some(at), true, None);
+        self.is_as_of_imported = false;
         (self.txn, self.catalog) = (None, None);
     }
 }
@@ -152,6 +157,7 @@ impl Session {
                 isolation: values.isolation,
                 read_only: values.read_only,
                 as_of: None,
+                is_as_of_imported: false,
                 snapshot: None,
                 start_time: now_micros(),
                 statements: 0,
@@ -457,7 +463,8 @@ impl Session {
             read_only: Some(tx.read_only),
             deferrable: None,
         };
-        Ok((chain.then_some((modes, tx.as_of)), tx.failed))
+        let as_of = tx.as_of.filter(|_| !tx.is_as_of_imported);
+        Ok((chain.then_some((modes, as_of)), tx.failed))
     }
 
     fn chain(&mut self, next: Option<ChainedModes>) -> Result<(), SqlError> {

@@ -160,6 +160,8 @@ async fn an_exported_snapshot_can_be_imported() {
     other.check("SELECT count(*) FROM t", "1\nSELECT 1").await;
     let late = "25001 SET TRANSACTION SNAPSHOT must be called before any query";
     other.check(&set, late).await;
+    other.sql("ROLLBACK AND CHAIN").await;
+    other.check("SELECT count(*) FROM t", "2\nSELECT 1").await;
     other.sql("ROLLBACK").await;
     other.check("SELECT count(*) FROM t", "2\nSELECT 1").await;
     // A read-write transaction sees the same snapshot, and conflicts with later writes.
