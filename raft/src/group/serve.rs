@@ -1,5 +1,5 @@
 //! Handles the messages of other replicas. Appends, votes and leadership transfers go to the replica's
-//! openraft instance ([`Core`]); the chunks of a snapshot are spooled until the last one arrives. Quiescence
+//! openraft instance ([`Core`]); the chunks of a snapshot are spooled until an empty one ends it. Quiescence
 //! requests and a leader's report of lost entries are answered without openraft.
 //!
 //! The *vote guard*: except in a leadership transfer, votes are refused for one lease duration after a
@@ -52,7 +52,7 @@ impl GroupInner {
     pub(crate) async fn serve(&self, envelope: Envelope) -> Result<Reply, Refusal> {
         // Without openraft the replica is either stopped or the only member of its group.
         let Some(Running::Core(core)) = self.running() else {
-            return Err(Refusal::Stopped);
+            return Err(Refusal::NotAccepting);
         };
         let Envelope { from, body, .. } = envelope;
         match body {
@@ -64,7 +64,7 @@ impl GroupInner {
                 return Ok(refuse_vote(&core));
             }
             _ if self.is_paused.load(Ordering::Relaxed) && needs_disk_space(&body) => {
-                return Err(Refusal::Stopped);
+                return Err(Refusal::NotAccepting);
             }
             _ => {}
         }
@@ -249,7 +249,7 @@ async fn await_installation(core: &Core, mut install: Install) -> Result<Reply, 
         match install.wait(INSTALL_REPLY_INTERVAL).await {
             Some(Some(vote)) => SnapshotReply::Installed(vote),
             // The installation ended without a result: openraft has stopped.
-            Some(None) => return Err(Refusal::Stopped),
+            Some(None) => return Err(Refusal::NotAccepting),
             None => {
                 core.staging.lock().installing(install);
                 SnapshotReply::Installing
@@ -298,9 +298,9 @@ fn refuse_vote(core: &Core) -> Reply {
 }
 
 fn stopped(_: Fatal<super::types::Types>) -> Refusal {
-    Refusal::Stopped
+    Refusal::NotAccepting
 }
 
 fn no_reply<E>(_: RaftError<super::types::Types, E>) -> Refusal {
-    Refusal::Stopped
+    Refusal::NotAccepting
 }

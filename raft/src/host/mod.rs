@@ -1,7 +1,6 @@
 //! Many replicas on one store: opening, routing of messages, supervision, shutdown.
 //!
-//! * `Host`: runs the Raft replicas of one store (a data directory). `HostEvents`: its callbacks to the
-//!   process.
+//! * `Host`: runs the Raft replicas of one store (a data directory). `HostEvents`: its callbacks.
 //! * `supervise`: reopens failed replicas and purges their logs.
 
 mod open;

@@ -39,7 +39,7 @@ const BLOCKS: [usize; 3] = [16, 512, 4096];
 #[derive(Clone, Default, Debug, PartialEq)]
 struct Model {
     vote: Option<Vote>,
-    /// The position of the expected snapshot.
+    /// The position of an incoming snapshot, which the log records before its installation.
     expected: Option<LogPosition>,
     purged: Option<LogPosition>,
     /// The term and command of each entry, by index.
@@ -431,7 +431,17 @@ fn damage_in_the_middle_names_the_file_and_the_place() {
     disk.overwrite(name, bytes);
     let error = open(&disk).err().expect("must be refused");
     let text = error.to_string();
-    assert!(matches!(error, LogOpenError::Damaged { .. }), "{text}");
+    assert!(
+        matches!(
+            error,
+            LogOpenError::Damaged {
+                offset: 1..=4_650,
+                ..
+            }
+        ),
+        "{text}"
+    );
+    assert!(text.contains(name), "{text}");
     assert!(text.contains("replace the store"), "{text}");
 }
 
@@ -614,7 +624,7 @@ fn a_removed_group_is_gone_and_its_last_writes_do_no_harm() {
     log.open_group(GroupId(0), ReplicaId(9)).unwrap();
     assert!(
         log.open_group(GroupId(1), ReplicaId(9)).is_err(),
-        "replica ids are never reused"
+        "another replica cannot open an existing group"
     );
 }
 

@@ -211,8 +211,8 @@ pub enum Refusal {
     OtherStore,
     /// The replica has stopped, expects no messages because it is its group's only member, or refuses data
     /// while its disk is full.
-    #[error("replica is stopped")]
-    Stopped,
+    #[error("replica does not accept this message")]
+    NotAccepting,
     /// The message is invalid.
     #[error("malformed message")]
     Malformed,
