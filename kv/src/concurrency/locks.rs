@@ -9,7 +9,8 @@
 //! lost, and keeps its queue position between the requests ([`LockTicket::park`]). The table tracks all locks
 //! of such a transaction and releases them together, on request or when its node reports that it has ended.
 //!
-//! Large batches of rows are locked in compressed form ([`LockTable::acquire_many`]). Locks follow their rows
+//! Large batches of rows are locked in compressed form ([`LockTable::acquire_many`]): a *run* stores one hash
+//! for each key of a sorted batch, locks only those keys and has no wait queues. Locks follow their rows
 //! in a leadership transfer or a split ([`MovedLocks`]).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -153,9 +154,9 @@ struct LockedRows {
     rows: BTreeMap<Bytes, Row>,
     /// Rows with waiters.
     contended: BTreeSet<Bytes>,
-    /// The keys requested by each remote transaction.
-    remote_holders: BTreeMap<Owner, BTreeSet<Bytes>>,
-    /// Locks of statements that lock many rows.
+    /// The keys requested by each remote transaction, whether granted or not.
+    remote_owners: BTreeMap<Owner, BTreeSet<Bytes>>,
+    /// The compressed locks.
     key_runs: CompressedLocks,
 }
 
@@ -301,7 +302,7 @@ impl LockTable {
 
     /// The same for a transaction of another node.
     ///
-    /// Invariant: the lock is acquired and registered in `remote_holders` atomically. If the table were
+    /// Invariant: the lock is acquired and registered in `remote_owners` atomically. If the table were
     /// cleared between the two steps, a lock could stay unregistered, and [`Self::release_remote`] would miss
     /// it.
     pub fn acquire_remote(
@@ -333,7 +334,7 @@ impl LockTable {
             run_holders = rows.key_runs.decompress_row(key);
         }
         if is_remote {
-            rows.remote_holders
+            rows.remote_owners
                 .entry(owner)
                 .or_default()
                 .insert(key.clone());
@@ -424,7 +425,7 @@ impl LockTable {
         }
         rows.key_runs.add(owner, strength, free);
         if is_remote {
-            rows.remote_holders.entry(owner).or_default();
+            rows.remote_owners.entry(owner).or_default();
         }
         free.len()
     }
@@ -445,7 +446,8 @@ impl LockTable {
         self.export_from(&[], false)
     }
 
-    /// Takes out the locks on rows from `key` on, which are another range's now.
+    /// Takes out the locks on rows from `key` on, which are another range's now. Runs are copied, and also
+    /// stay here until their transaction releases them.
     pub fn split_off(&self, key: &[u8]) -> MovedLocks {
         self.export_from(key, true)
     }
@@ -485,7 +487,7 @@ impl LockTable {
         let mut rows = self.rows.lock();
         let rows = &mut *rows;
         for info in moved.rows {
-            rows.remote_holders
+            rows.remote_owners
                 .entry(info.owner)
                 .or_default()
                 .insert(info.key.clone());
@@ -505,7 +507,7 @@ impl LockTable {
             rows.contended.insert(info.key);
         }
         for owner in moved.key_runs.owners() {
-            rows.remote_holders.entry(owner).or_default();
+            rows.remote_owners.entry(owner).or_default();
         }
         rows.key_runs = moved.key_runs;
     }
@@ -530,7 +532,7 @@ impl LockTable {
         }
     }
 
-    /// Releases the locks of `txn` on `keys`.
+    /// Releases the locks of `txn` on `keys`, except compressed ones.
     pub fn release<'a>(&self, txn: TxnId, keys: impl IntoIterator<Item = &'a Bytes>) {
         let mut rows = self.rows.lock();
         for key in keys {
@@ -550,7 +552,7 @@ impl LockTable {
             node: NodeId(0),
             session: i32::MIN,
         };
-        let next = rows.remote_holders.range(from..).next();
+        let next = rows.remote_owners.range(from..).next();
         let Some(remote_holder) = next
             .map(|(remote_holder, _)| *remote_holder)
             .filter(|owner| owner.txn == txn)
@@ -558,7 +560,7 @@ impl LockTable {
             return;
         };
         for key in rows
-            .remote_holders
+            .remote_owners
             .remove(&remote_holder)
             .unwrap_or_default()
         {
@@ -571,8 +573,8 @@ impl LockTable {
     }
 
     /// The remote transactions that have requested locks here and not released them.
-    pub fn remote_holders(&self) -> Vec<Owner> {
-        self.rows.lock().remote_holders.keys().copied().collect()
+    pub fn remote_owners(&self) -> Vec<Owner> {
+        self.rows.lock().remote_owners.keys().copied().collect()
     }
 
     /// The transactions that block `txn` on a row: the conflicting holders or, if there are none, the

@@ -354,10 +354,10 @@ fn a_parked_remote_waiter_keeps_its_position() {
     table.release(Timestamp(1), [&key]);
     assert_eq!(ready(&mut again), Some(true));
     assert!(ready(&mut last).is_none());
-    assert_eq!(table.remote_holders(), [remote_holder]);
+    assert_eq!(table.remote_owners(), [remote_holder]);
     table.release_remote(Timestamp(2));
     assert_eq!(ready(&mut last), Some(true));
-    assert!(table.remote_holders().is_empty());
+    assert!(table.remote_owners().is_empty());
     // A lock granted to a parked waiter is held until `release_remote`.
     let LockOutcome::Queued(ticket) = ask(remote_holder) else {
         panic!("queued")
@@ -424,7 +424,7 @@ fn many_rows_are_locked_at_once_and_each_can_be_waited_for() {
         for key in held {
             assert!(taken(&other, 3, key), "{key}");
         }
-        assert!(other.remote_holders().contains(&owner(1)));
+        assert!(other.remote_owners().contains(&owner(1)));
         other.release_remote(owner(1).txn);
         assert!(
             !taken(&other, 3, "c") && taken(&other, 3, "b"),

@@ -100,7 +100,7 @@ impl Coordinator {
                 let message = format!("{TOKENS_MAX} join tokens wait to be used already");
                 return Err(Error::Unavailable { message });
             }
-            let used = sweep(&txn, keys::admission_span(), |stored| {
+            let used = sweep(&txn, keys::used_token_span(), |stored| {
                 Ok(decode_row::<UsedToken>(stored)?.until_ms <= now_ms)
             });
             used.await?;

@@ -1,4 +1,4 @@
-//! [`Node`]: the components of a node's store, and their startup and shutdown.
+//! [`Node`]: the components of a node's KV layer, and their startup and shutdown.
 
 use std::sync::{Arc, Weak};
 
@@ -17,7 +17,7 @@ use crate::storage::{Engine, RowCache};
 use crate::store::Store;
 use crate::txn::{self, Gateway};
 
-/// A node's part of the store. Each component uses only those listed after it.
+/// A node's part of the KV layer. Each component uses only those listed after it.
 pub struct Node {
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Heartbeats, and the coordination of the cluster.
@@ -34,7 +34,7 @@ pub struct Node {
     pub(crate) engine: Arc<dyn Engine>,
 }
 
-/// Metrics of a node's store.
+/// Metrics of a node's KV layer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DataStats {
     /// Bytes of data on disk.
@@ -56,7 +56,7 @@ impl Node {
         let runtime = Runtime::current()?;
         let (replica_events, events) = tokio::sync::mpsc::unbounded_channel();
         let opener = parts.open_storage(&runtime, replica_events).await?;
-        let (ranges, closed) = opener
+        let (ranges, removed_ranges) = opener
             .open_stored(&*parts.log, parts.initial_ranges())
             .await?;
         let oracle = OracleService::new(ranges.of(SYSTEM_RANGE), Arc::clone(&parts.clock));
@@ -86,7 +86,7 @@ impl Node {
             runtime.spawn(metadata::follow(Arc::downgrade(&node.metadata))),
         ]);
         *node.tasks.lock() = tasks;
-        node.store.clear_closed(&closed).await?;
+        node.store.finish_removals(&removed_ranges).await?;
         if let Some((volume, _)) = parts.disk {
             let tasks = node.store.start_disk_tasks(volume).await;
             node.tasks.lock().extend(tasks);
@@ -99,7 +99,7 @@ impl Node {
         self.router.id()
     }
 
-    /// Metrics of this node's store.
+    /// Metrics of this node's KV layer.
     pub fn stats(&self) -> DataStats {
         let replicas = self.router.replicas();
         let states = || replicas.iter().map(|replica| replica.state());
@@ -125,7 +125,7 @@ impl Node {
     }
 
     /// Stops the tasks and the Raft groups, and syncs the data. Acknowledged writes are durable in
-    /// any case; the sync avoids a log replay at the next start.
+    /// any case; the sync avoids a replay of the Raft log at the next start.
     pub async fn shutdown(&self) -> Result<(), Error> {
         let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {

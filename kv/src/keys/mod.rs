@@ -17,7 +17,8 @@
 //!  0x10    'v'                                        2      version of the catalog
 //!  0x10    else chosen by the SQL layer               2..    catalog rows
 //!  0x11    chosen by the SQL layer                    2..    jobs
-//!  0x12    chosen by the SQL layer                    2..    other state of the SQL layer
+//!  0x12    's' ‖ sequence id (4)                      2..    position of a SQL sequence
+//!  0x12    else chosen by the SQL layer               2..    other state of the SQL layer
 //!  0x13    name                                       2..    holders of a session lock
 //!  0x20    table id (4) ‖ index id (4) ‖ columns      2..    rows and index entries
 //!  0x21    end of the keyspace
@@ -32,13 +33,14 @@
 //! This module is pure and knows neither versions nor SQL types: the SQL layer encodes numerics and intervals
 //! as comparable bytes first.
 //!
-//! * `space`: the prefixes above; `PROBE` is 0x06, `ADMISSION` 0x09 and `PINNED_SPLIT` 0x0a.
+//! * `space`: the prefixes above; `PROBE` is 0x06, `USED_TOKEN` 0x09 and `PINNED_SPLIT` 0x0a.
 //! * `after`: the immediate successor of a key.
-//! * `SEQUENCE_POSITION`: the prefix of the counters of SQL sequences. A *session lock* is an advisory lock.
+//! * A *session lock* is an advisory lock.
 //! * `next_node_key`, `next_range_key`, `next_replica_key`: the keys of the id counters.
 //! * `is_watched`: whether a key is cluster metadata to whose changes nodes can subscribe.
 //! * `fits_engine`: whether a key and its intent key fit the storage engine's key length limit.
-//!   `is_within_limit`: whether all keys derived from it do. `..._fixed16`: sixteen bytes, a UUID.
+//!   `is_within_limit`: the stricter test for new keys, which leaves room for a version or a system prefix.
+//! * `..._fixed16`: sixteen bytes, a UUID.
 
 mod decode;
 mod encode;
@@ -59,14 +61,14 @@ pub(crate) use length::fits_engine;
 pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_key_length, is_within_limit};
 pub(crate) use space::is_watched;
 pub use space::{
-    ADDRESS, ADMISSION, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS,
-    JOIN_TOKEN, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK,
-    SETTING, SQL_STATE, SYSTEM_MIN, TABLE, USER_MIN, address_key, address_span, admission_span,
-    authority_key, catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key,
-    join_token_span, next_node_key, next_range_key, next_replica_key, node_key, node_span,
-    pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span, probe_key,
-    session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
-    sql_state_prefix, system_span, table_prefix, table_span, used_token_key, user_span,
+    ADDRESS, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
+    NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK, SETTING, SQL_STATE,
+    SYSTEM_MIN, TABLE, USED_TOKEN, USER_MIN, address_key, address_span, authority_key,
+    catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span,
+    next_node_key, next_range_key, next_replica_key, node_key, node_span, pinned_split_key,
+    pinned_split_span, placement_rule_key, placement_rule_span, probe_key, session_lock_key,
+    session_lock_name, session_lock_span, setting_key, setting_span, sql_state_prefix, system_span,
+    table_prefix, table_span, used_token_key, used_token_span, user_span,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

@@ -17,7 +17,7 @@ pub const AUTHORITY: u8 = 0x07;
 /// Join tokens that may be used, by their hashes.
 pub const JOIN_TOKEN: u8 = 0x08;
 /// Admissions to the cluster: used join tokens, by the random store id of the node that joined.
-pub const ADMISSION: u8 = 0x09;
+pub const USED_TOKEN: u8 = 0x09;
 /// Manually requested split points.
 pub const PINNED_SPLIT: u8 = 0x0a;
 /// Placement rules of tables.
@@ -163,12 +163,12 @@ pub fn join_token_span() -> Span {
 
 /// The join token that a node used; `store_nonce` is the random id of its store.
 pub fn used_token_key(store_nonce: u64) -> Vec<u8> {
-    with_id(ADMISSION, store_nonce)
+    with_id(USED_TOKEN, store_nonce)
 }
 
 /// All used join tokens.
-pub fn admission_span() -> Span {
-    Span::prefix(&[ADMISSION])
+pub fn used_token_span() -> Span {
+    Span::prefix(&[USED_TOKEN])
 }
 
 /// A cluster setting.

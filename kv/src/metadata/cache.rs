@@ -135,7 +135,7 @@ impl MetadataWatch {
 }
 
 impl MetadataWatch {
-    /// How long replaced versions of a range are kept, in milliseconds; for ever until the rules are known.
+    /// How long old row versions in a span are kept, in milliseconds; for ever until the rules are known.
     pub(crate) fn retention_ms(&self, span: &Span) -> u64 {
         let copy = self.cache.lock();
         if copy.revision == Timestamp::ZERO {

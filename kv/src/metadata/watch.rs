@@ -1,4 +1,5 @@
-//! [`MetadataWatch`]: a node's access to the cluster metadata.
+//! [`MetadataWatch`]: a node's access to the cluster metadata: nodes, range addresses, settings and placement
+//! rules. A *watch* is a long poll for its changes, which the leader of range 1 answers.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use crate::metadata::MetadataCache;
 use crate::routing::Router;
 use crate::shell::Runtime;
 
-/// Serves metadata watches, and keeps this node's copy of the metadata.
+/// Answers the watches of nodes (`serve.rs`), and keeps this node's copy of the metadata (`cache.rs`).
 pub struct MetadataWatch {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,

@@ -1,7 +1,8 @@
 //! Decides how a range reacts to full disks on its members' nodes.
 //!
 //! A disk is *full* when only its reserve is left, the space set aside for compactions and for commits that
-//! free space. It is *exhausted* when the reserve is used up too.
+//! free space. It is *exhausted* when the reserve is used up too. *Row writes* are inserts and updates;
+//! deletes and schema changes may use the reserve.
 //!
 //! A follower cannot reject individual entries, so the leader rejects row writes on its behalf. The follower
 //! then keeps its disk reserve and does not lag, and `DROP` frees its space as on a single node. A range

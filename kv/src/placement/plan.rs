@@ -114,7 +114,7 @@ pub(super) struct PlannedNode<'a> {
     pub(super) status: &'a NodeStatus,
     /// It may be given replicas.
     pub(super) accepts_replicas: bool,
-    /// It was full recently, and is given a replica only to replace a lost one.
+    /// It was full recently, and is given a replica only as a last resort.
     is_avoided: bool,
     /// Its disk is full.
     is_full: bool,

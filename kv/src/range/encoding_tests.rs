@@ -51,8 +51,8 @@ fn writing_commands() -> Vec<(&'static str, Body)> {
         ("insert", Body::Commit(vec![first])),
         ("update", Body::Commit(vec![second])),
         ("delete", Body::Commit(vec![write("b", None, 14, false)])),
-        ("window", Body::Window(40)),
-        ("announced", Body::CatalogChange(Timestamp(6))),
+        ("timestamp oracle bound", Body::Window(40)),
+        ("catalog change", Body::CatalogChange(Timestamp(6))),
         ("safe point", Body::SafePoint(Timestamp(5))),
         ("prewrite", prewrite("c", Mark::None)),
         ("large prewrite", prewrite("d", Mark::Open)),
@@ -99,12 +99,12 @@ fn other_commands() -> Vec<(&'static str, Body)> {
         ("resolve", resolve(RecordChange::Stays)),
         ("remove record", resolve(RecordChange::Removed)),
         (
-            "close",
+            "clear open mark",
             Body::ClearOpenMark(ClearOpenMark { primary, intent }),
         ),
         ("split", Body::Split(Split { child: 58, key })),
         ("freeze", Body::Freeze(frozen)),
-        ("thaw", Body::Unfreeze),
+        ("unfreeze", Body::Unfreeze),
         ("merge", Body::Merge(merge)),
     ]
 }

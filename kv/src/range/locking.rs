@@ -24,7 +24,7 @@ const PREFETCH_BYTES_MAX: usize = 1 << 20;
 pub struct LockRequest {
     /// The requesting transaction.
     pub owner: Owner,
-    /// The rows, in order.
+    /// The rows, sorted by key.
     pub keys: Vec<Bytes>,
     /// The lock strength.
     pub strength: LockStrength,
@@ -124,7 +124,7 @@ impl Replica {
         strength: LockStrength,
         queue: bool,
     ) -> Option<Result<LockOutcome, Error>> {
-        let locks = self.locks_of(key)?;
+        let locks = self.lock_table_for(key)?;
         Some(locks.acquire(owner, key, strength, queue))
     }
 
@@ -135,7 +135,7 @@ impl Replica {
     }
 
     /// The same, if the range holds the key.
-    fn locks_of(&self, key: &Bytes) -> Option<&Arc<LockTable>> {
+    fn lock_table_for(&self, key: &Bytes) -> Option<&Arc<LockTable>> {
         self.row_locks().filter(|_| self.state().contains(key))
     }
 
@@ -157,7 +157,7 @@ impl Replica {
         strength: LockStrength,
         is_remote: bool,
     ) -> usize {
-        let Some(locks) = keys.first().and_then(|first| self.locks_of(first)) else {
+        let Some(locks) = keys.first().and_then(|first| self.lock_table_for(first)) else {
             return 0;
         };
         let span = self.state().descriptor().span;
@@ -186,7 +186,7 @@ impl Replica {
         let mut locked = vec![Locked::Yes(None); compressed_count];
         for key in keys.iter().skip(compressed_count) {
             let queue = matches!(wait, LockWait::Wait(_));
-            let locks = self.locks_of(key).ok_or(Refusal::Moved)?;
+            let locks = self.lock_table_for(key).ok_or(Refusal::Moved)?;
             match locks.acquire_remote(*owner, key, *strength, queue) {
                 Ok(LockOutcome::Granted | LockOutcome::Held) => {}
                 Ok(LockOutcome::Queued(mut ticket)) => {
@@ -222,7 +222,7 @@ impl Replica {
         Ok(locked)
     }
 
-    /// Prefetches and locks rows for a remote transaction, stopping at the first whose lock is taken or whose
+    /// Prefetches and locks rows for a remote transaction, stopping at the first with a lock conflict or whose
     /// read fails. A missing row is not locked, since there is nothing to update.
     pub async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<PrefetchedRow>, Refusal> {
         if self.leadership().is_none() {
@@ -255,7 +255,7 @@ impl Replica {
         Ok(found)
     }
 
-    /// Reads a row and locks it if it exists; `None` if the lock is taken or the read fails.
+    /// Reads a row and locks it if it exists; `None` on a lock conflict or if the read fails.
     async fn prefetch_row(
         &self,
         request: &PrefetchRequest,
@@ -264,7 +264,7 @@ impl Replica {
     ) -> Result<Option<PrefetchedRow>, Refusal> {
         let (txn, mut is_new_lock) = (request.owner.txn, false);
         if let Some(strength) = strength {
-            let Some(table) = self.locks_of(&key) else {
+            let Some(table) = self.lock_table_for(&key) else {
                 return Ok(None);
             };
             match table.acquire_remote(request.owner, &key, strength, false) {
@@ -277,7 +277,7 @@ impl Replica {
         };
         let mut locked = None;
         if is_new_lock && value.is_none() {
-            let table = self.locks_of(&key).ok_or(Refusal::Moved)?;
+            let table = self.lock_table_for(&key).ok_or(Refusal::Moved)?;
             table.release(txn, [&key]);
         } else if strength.is_some() {
             let Ok(written) = self.last_written(&key, Timestamp::MAX).await else {

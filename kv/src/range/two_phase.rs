@@ -6,7 +6,7 @@
 //!                                   \---- push by a blocked request ------> rollback record
 //! ```
 //!
-//! A transaction's primary key is the written key that holds its record. Every step is idempotent, and
+//! A transaction's primary key is the written key that holds its record. Every step is safe to retry, and
 //! evaluated under latches; only resolving may take several log entries. Requests blocked by an intent use
 //! [`super::push`].
 //!
@@ -121,7 +121,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::Ambiguous`] if the command was proposed and this replica cannot determine its outcome. Any
-    /// other error means that it had no effect.
+    /// other error means that the last attempt had no effect.
     pub(super) async fn under_latches<T>(
         &self,
         keys: &Arc<[Bytes]>,
@@ -209,8 +209,8 @@ impl Replica {
     ///
     /// # Errors
     /// [`Error::Conflict`] when a key has a version newer than the write's `base` (the transaction's read
-    /// timestamp when it wrote), or the transaction has been rolled back. [`Refusal::CatalogChange`] when an
-    /// async commit depends on a catalog that may have changed.
+    /// timestamp when it wrote), or the transaction has ended, even by a commit. [`Refusal::CatalogChange`]
+    /// when an async commit depends on a catalog that may have changed.
     pub async fn prewrite(
         &self,
         request: &PrewriteRequest,

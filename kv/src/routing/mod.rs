@@ -7,8 +7,7 @@
 //!
 //! A call goes directly to the local replica if that leads. Otherwise it is sent as a [`Request`] to the
 //! presumed leader and retried until a response or its [`Deadline`]. Requests may be lost, delayed or
-//!   duplicated,
-//! so all are safe to retry; those that must take effect only once are marked as retries
+//! duplicated, so all are safe to retry; those that must take effect only once are marked as retries
 //! ([`Request::mark_retry`]).
 //!
 //! A range without a usable local replica is looked up in the system range and cached until it moves

@@ -112,7 +112,7 @@ pub(super) fn newest_journal(directory: &Path) -> io::Result<Option<PathBuf>> {
 /// Evicts a closed database's journals from the page cache, so that recovery does not take the pages of a
 /// failed sync for durable. Tables and manifests need no eviction: they take effect only after a successful
 /// sync.
-pub(crate) fn evict_from_page_cache_journals(directory: &Path) -> io::Result<()> {
+pub(crate) fn evict_journals_from_page_cache(directory: &Path) -> io::Result<()> {
     for number in journals(directory)? {
         evict_from_page_cache(&File::open(directory.join(format!("{number}.jnl")))?);
     }
@@ -180,7 +180,7 @@ impl JournalSpace {
         }
     }
 
-    /// Reserves `bytes` of preallocated space. Blocks while the disk is too full to provide them,
+    /// Reserves `bytes` of preallocated space. Blocks while the disk is too full to extend it,
     /// which is safe because nothing has been written yet.
     pub(crate) fn reserve(&self, bytes: u64) {
         let mut preallocated = self.state.lock();
@@ -278,7 +278,7 @@ pub trait Volume: Send + Sync + 'static {
     /// The current size of the ballast file.
     fn ballast_bytes(&self) -> u64;
 
-    /// Resizes the ballast file; zero releases it. After an error there is no ballast.
+    /// Resizes the ballast file; zero releases it. After an error the ballast counts as released.
     fn set_ballast(&self, bytes: u64) -> io::Result<()>;
 }
 
@@ -320,7 +320,7 @@ mod tests {
         if in_memory().is_ok() && rustix::fs::fstatfs(&journal).unwrap().f_type != TMPFS {
             // The probe starts a readahead, which may finish before the probe does.
             let is_evicted = (0..100).any(|_| {
-                evict_from_page_cache_journals(directory.path()).unwrap();
+                evict_journals_from_page_cache(directory.path()).unwrap();
                 in_memory() == Err(rustix::io::Errno::AGAIN)
             });
             assert!(is_evicted);

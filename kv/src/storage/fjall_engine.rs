@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX};
-use crate::shell::disk::{JournalSpace, evict_from_page_cache_journals, is_full, restart_journal};
+use crate::shell::disk::{JournalSpace, evict_journals_from_page_cache, is_full, restart_journal};
 use crate::shell::flush_space::FlushSpace;
 use crate::shell::journal::{SyncedMark, cut_unsynced};
 use crate::shell::{DataDirectory, wait_for};
@@ -201,7 +201,7 @@ impl FjallEngine {
     pub fn open(path: &Path, config: FjallConfig) -> Result<Self, Error> {
         let fail = |error| storage_error(path, "open", &error);
         if path.exists() {
-            evict_from_page_cache_journals(path).map_err(|error| fail(error.into()))?;
+            evict_journals_from_page_cache(path).map_err(|error| fail(error.into()))?;
         }
         let open = || {
             Database::builder(path)

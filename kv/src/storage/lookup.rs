@@ -10,7 +10,7 @@ use crate::storage::engine::{Cursor, Engine, Space};
 
 /// The minimum number of keys for a scan; opening a cursor costs several point lookups.
 const SCAN_KEYS_MIN: usize = if cfg!(test) { 2 } else { 16 };
-/// The initial budget of unrequested rows that the scan may step over before it is abandoned; each
+/// The initial budget of rows that the scan may step over before it is abandoned; each
 /// requested key adds `SKIPS_PER_KEY`.
 const SKIPS_INITIAL: usize = if cfg!(test) { 2 } else { 16 };
 const SKIPS_PER_KEY: usize = if cfg!(test) { 1 } else { 4 };

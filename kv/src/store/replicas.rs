@@ -2,7 +2,8 @@
 //! and deletes those that have left their range.
 //!
 //! Invariant: a closed replica id is never reopened on this node: its tombstone is durable before
-//! any of the replica's data is removed.
+//! any of the replica's data is removed. A split-off range of which this node is no member has no replica id
+//! here, and is deleted without a tombstone.
 //!
 //! Opening and closing take several steps and are not cancel safe: a request runs them to completion.
 
@@ -50,8 +51,8 @@ pub(crate) struct ReplicaOpener {
 }
 
 impl ReplicaOpener {
-    /// Opens the stored replicas and those of `bootstrap`. Also returns the closed ranges that have left data or
-    /// a log behind.
+    /// Opens the stored replicas and those of `bootstrap`. Also returns the removed ranges that have left
+    /// data or a log behind.
     pub(crate) async fn open_stored(
         &self,
         log: &dyn LogEngine,
@@ -66,7 +67,7 @@ impl ReplicaOpener {
             StoredReplica::AwaitsSnapshot(descriptor) => InitialState::Awaits(descriptor),
         });
         // Must precede opening any replica, which may immediately replay a split or a merge.
-        let mut closed_ranges = orphaned_logs(&*self.engine, log)?;
+        let mut removed_ranges = orphaned_logs(&*self.engine, log)?;
         for initial_state in stored.chain(bootstrap.into_iter().map(InitialState::Empty)) {
             let (InitialState::Empty(of) | InitialState::Awaits(of)) = &initial_state;
             let range = of.range;
@@ -75,10 +76,10 @@ impl ReplicaOpener {
             }
             match open(self, initial_state).await? {
                 Some(replica) => ranges.insert(replica),
-                None => closed_ranges.push(range),
+                None => removed_ranges.push(range),
             }
         }
-        Ok((ranges, closed_ranges))
+        Ok((ranges, removed_ranges))
     }
 }
 
@@ -137,7 +138,7 @@ pub(super) fn orphaned_logs(engine: &dyn Engine, log: &dyn LogEngine) -> Result<
 }
 
 /// Decodes the value at [`meta::initial_members`] and returns its voters.
-fn members_of(stored: &Bytes) -> Result<Vec<Peer>, Error> {
+fn decode_initial_voters(stored: &Bytes) -> Result<Vec<Peer>, Error> {
     let membership = Membership::decode(stored).map_err(|_| Error::Storage {
         message: "the members that a range was founded with are damaged in the store".into(),
     })?;
@@ -169,7 +170,10 @@ pub(super) async fn open(
     let initial_members = engine.get(Space::Meta, &meta::initial_members(range))?;
     // All replicas of a split-off range store the same initial members, so any of them can
     // initialize the group.
-    let initial_members = initial_members.as_ref().map(members_of).transpose()?;
+    let initial_members = initial_members
+        .as_ref()
+        .map(decode_initial_voters)
+        .transpose()?;
     let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == opener.me.place).copied();
     let replica = match (&joined, &initial_members) {
         (Some((replica, _)), _) => *replica,
@@ -485,12 +489,12 @@ impl Store {
         self.write_engine(batch).await
     }
 
-    /// Completes removals that a restart interrupted; `closed_ranges` lists the ranges that were not opened.
+    /// Completes removals that a restart interrupted; `removed_ranges` lists the ranges that were not opened.
     ///
     /// Invariant: they were in the store before any replica was opened. So a range that log replay
     /// has split off since is not among them, though it is not open yet.
-    pub(crate) async fn clear_closed(&self, closed_ranges: &[u64]) -> Result<(), Error> {
-        for range in closed_ranges {
+    pub(crate) async fn finish_removals(&self, removed_ranges: &[u64]) -> Result<(), Error> {
+        for range in removed_ranges {
             destroy_log(&self.host, *range).await?;
             self.delete_replica_data(*range).await?;
         }

@@ -143,7 +143,7 @@ impl Gateway {
             if !replica.leads() && !locks.is_empty() {
                 locks.clear();
             }
-            let holders = locks.remote_holders();
+            let holders = locks.remote_owners();
             for remote_holder in &holders {
                 remote_holders
                     .entry(remote_holder.node)

@@ -48,7 +48,7 @@ impl<I: Iterator<Item = Result<(Bytes, WriteEntry), Error>>> Iterator for WriteB
 }
 
 impl Commit {
-    /// Writes the intents of a transaction whose writes are in files.
+    /// Writes the intents of a large transaction, piece by piece.
     pub(super) async fn prewrite_pieces(&self, writes: &WriteView) -> Result<(), Error> {
         let mut pieces = WriteBatches {
             writes: writes.in_order(),
