@@ -1,7 +1,7 @@
 //! The binder: resolves names, types, operators and parameters by PostgreSQL's rules and produces the bound
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
-//! * `conflict`: ON CONFLICT. `key_values`: the split points of SPLIT AT.
+//! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
@@ -25,7 +25,6 @@ mod from_function;
 mod group;
 mod insert;
 mod json_row;
-mod key_values;
 mod lock;
 mod names;
 mod output_name;
@@ -34,6 +33,7 @@ mod resolve;
 pub(crate) mod same;
 mod select;
 mod size;
+mod split_points;
 mod stored;
 mod subquery;
 mod table_oid;
@@ -49,7 +49,7 @@ pub(crate) use call::check_collation;
 pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
-pub use key_values::KeyColumn;
+pub use split_points::KeyColumn;
 pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;
 pub(crate) use type_name::type_named;

@@ -167,7 +167,7 @@ struct PrintedId<'t> {
 }
 
 /// Finds the ids in a tree's `Debug` output, skipping quoted constants and names.
-fn numbers(text: &str) -> Vec<PrintedId<'_>> {
+fn printed_ids(text: &str) -> Vec<PrintedId<'_>> {
     let mut out = Vec::new();
     let (mut quoted, mut escaped) = (false, false);
     for (at, c) in text.char_indices() {
@@ -199,7 +199,7 @@ fn numbers(text: &str) -> Vec<PrintedId<'_>> {
 /// The `Debug` output of a subquery, with the ids that it defines renumbered from 0.
 fn renumbered(query: &Subquery) -> String {
     let text = format!("{query:?}");
-    let all = numbers(&text);
+    let all = printed_ids(&text);
     let mut defined_ids: Vec<(usize, &str)> = Vec::new();
     for n in all.iter().filter(|n| n.defined) {
         if !defined_ids.contains(&(n.kind, n.digits)) {
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn ids_within_quoted_text_are_skipped() {
-        let found = numbers(r#"Column { id: ColId(7), name: "a\" ColId(8)" } ColId(9)"#);
+        let found = printed_ids(r#"Column { id: ColId(7), name: "a\" ColId(8)" } ColId(9)"#);
         let found: Vec<_> = found.iter().map(|n| (n.digits, n.defined)).collect();
         assert_eq!(found, [("7", true), ("9", false)]);
     }

@@ -3,8 +3,8 @@
 //!
 //! * `desc`: the descriptors and the snapshot. `descriptor`: how each kind is stored, loaded and removed.
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
-//! * `stored_only`: descriptor fields that are stored but not sent between nodes.
-//! * `type_scope`: finds user-defined types. `advisory`: the stored names of advisory locks.
+//! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
+//! * `type_scope`: finds user-defined types. `advisory`: encodes the key of an advisory lock as bytes.
 //! * `placement`: derives the number and location of a table's replicas from its storage parameters.
 //! * `Catalogs`: a node's catalog caches, one per database in use.
 

@@ -11,8 +11,8 @@ use crate::types::Oid;
 
 /// OIDs per reserved block.
 const BLOCK_SIZE: u32 = 64;
-/// Maximum attempts to reserve a block under contention from other nodes.
-const ATTEMPTS_MAX: u32 = 20;
+/// Maximum retries of a block reservation under contention from other nodes.
+const RETRIES_MAX: u32 = 20;
 
 /// Allocates OIDs.
 #[derive(Default)]
@@ -60,7 +60,7 @@ async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
         match txn.commit().await {
             Ok(_) => return Ok(start..end),
             // A block whose commit is ambiguous is abandoned.
-            Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < ATTEMPTS_MAX => {
+            Err(e) if (e.is_retryable() || e.is_ambiguous()) && attempt < RETRIES_MAX => {
                 attempt += 1;
             }
             Err(e) => return Err(e.into()),

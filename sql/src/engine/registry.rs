@@ -124,7 +124,7 @@ impl Engine {
 
     /// Counts a database's sessions that are not terminated, on all nodes that answer. Terminates them first
     /// if the request says so.
-    pub(crate) async fn count_everywhere(&self, request: SessionsRequest) -> usize {
+    pub(crate) async fn count_or_terminate_everywhere(&self, request: SessionsRequest) -> usize {
         let local_count = self.count(request);
         let Some(sql_peers) = self.runtime.sql_peers() else {
             return local_count;

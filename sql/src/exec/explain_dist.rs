@@ -189,7 +189,7 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
     line
 }
 
-/// Formats the gateway's direct KV requests, excluding its local share of a distributed scan.
+/// Formats the gateway's direct KV requests, except those to ranges in its own share of a distributed scan.
 fn request_lines(report: &DistReport) -> Vec<String> {
     let is_local_share = |request_stats: &RequestStats| {
         let mut operators = report.operators.iter();

@@ -15,7 +15,7 @@ use crate::error::SqlError;
 const TEXT_BYTES_MAX: usize = 8 << 10;
 
 /// Words after which a minus is a sign.
-const BEFORE_VALUES: [&str; 9] = [
+const KEYWORDS_BEFORE_OPERAND: [&str; 9] = [
     "select", "where", "and", "or", "between", "when", "then", "else", "to",
 ];
 
@@ -40,7 +40,9 @@ fn is_constant(token: &Token) -> bool {
 
 fn ends_a_value(token: &Token) -> bool {
     match token {
-        Token::Word(word) => word.quote_style.is_some() || !BEFORE_VALUES.contains(&&*word.value),
+        Token::Word(word) => {
+            word.quote_style.is_some() || !KEYWORDS_BEFORE_OPERAND.contains(&&*word.value)
+        }
         Token::RParen | Token::RBracket | Token::Placeholder(_) => true,
         other => is_constant(other),
     }

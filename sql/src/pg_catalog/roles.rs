@@ -44,7 +44,7 @@ pub(super) fn role_oid(name: &str) -> Option<Oid> {
 
 /// The attributes of a role: superuser, inherit, create role, create database, log in, replication, bypass
 /// row security.
-fn rights(oid: u32) -> [Datum; 7] {
+fn attributes(oid: u32) -> [Datum; 7] {
     let is_superuser = oid == 10;
     [
         Datum::Bool(is_superuser),
@@ -60,7 +60,7 @@ fn rights(oid: u32) -> [Datum; 7] {
 pub(super) fn pg_authid(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |&(oid, name): &(u32, &str)| {
         let mut row = vec![fixed_oid(oid), Datum::text(name)];
-        row.extend(rights(oid));
+        row.extend(attributes(oid));
         row.extend([Datum::Int4(-1), NULL, NULL]);
         row
     };
@@ -77,7 +77,7 @@ pub(super) fn pg_roles(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             login,
             replication,
             bypass,
-        ] = rights(oid);
+        ] = attributes(oid);
         vec![
             Datum::text(name),
             superuser,

@@ -47,7 +47,8 @@ impl Session {
         }
         let checked = async move {
             let (txn, catalog) = self.begin_kv_statement().await?;
-            // Adds no catalog rows to validate at commit: the writes that queued the checks declared theirs.
+            // A statement that declares no dependencies conflicts with every schema change. The list is
+            // empty because the writes that queued the checks declared the tables involved.
             txn.depend_on(&[]);
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));

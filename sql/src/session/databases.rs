@@ -1,8 +1,8 @@
 //! Opens a session on a database, and checks cluster-wide which sessions use one.
 //!
-//! A database is dropped, renamed or copied only while no other session uses it. The check is best-effort: a
-//! session that connects concurrently, or whose node does not respond, cannot commit to dropped tables and is
-//! terminated at its next statement.
+//! A database is dropped, renamed or copied only while no other session uses it. The check can miss a session
+//! that connects concurrently, or whose node does not respond. If its database is dropped, that session cannot
+//! commit and is terminated at its next statement.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -57,7 +57,7 @@ impl Engine {
                 format!("role \"{}\" does not exist", start.user),
             ));
         }
-        let database = self.connectable(&start.database).await?;
+        let database = self.connectable_database(&start.database).await?;
         let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
         let mut shared = SharedSession::new(
             Arc::clone(self),
@@ -71,7 +71,10 @@ impl Engine {
     }
 
     /// The database to which a session may connect under that name.
-    pub(super) async fn connectable(&self, name: &str) -> Result<Arc<DatabaseDesc>, SqlError> {
+    pub(super) async fn connectable_database(
+        &self,
+        name: &str,
+    ) -> Result<Arc<DatabaseDesc>, SqlError> {
         let newest = async { self.catalogs.databases(&self.begin_reading().await?).await };
         let database = match self.catalogs.latest_databases().named(name) {
             Ok(cached) => match timeout(DATABASE_REFRESH_TIMEOUT, newest).await {
@@ -133,7 +136,11 @@ impl Session {
         };
         let until = Instant::now() + SESSIONS_EXIT_TIMEOUT;
         let detail = loop {
-            let count = runner.shared.engine.count_everywhere(request).await;
+            let count = runner
+                .shared
+                .engine
+                .count_or_terminate_everywhere(request)
+                .await;
             match count.saturating_sub(usize::from(is_current)) {
                 0 => return Ok(()),
                 _ if Instant::now() < until => sleep(COUNT_EVERY).await,

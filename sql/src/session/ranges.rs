@@ -209,7 +209,7 @@ async fn points(
             eval: eval.as_ref(),
             virtual_table,
         };
-        Binder::new(&cx).key_values(query, &columns)?
+        Binder::new(&cx).split_points(query, &columns)?
     };
     let context = runner.context(catalog, Arc::from([]));
     let bound = exec::Executable::from(BoundStatement::Query(bound));

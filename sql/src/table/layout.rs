@@ -51,7 +51,7 @@ pub struct Layout {
     /// variable-length columns.
     sections: Vec<(usize, usize)>,
     /// For each position in the descriptor its slot; `None` for the hidden row id.
-    positions: Vec<Option<usize>>,
+    slot_by_position: Vec<Option<usize>>,
     /// Position of the hidden row id in the descriptor, if the table has one.
     row_id: Option<usize>,
 }
@@ -59,7 +59,7 @@ pub struct Layout {
 impl Layout {
     /// The layout of a table's rows.
     pub fn new(table: &TableDesc, eval: &dyn EvalContext) -> Result<Self, SqlError> {
-        let mut positions = Vec::with_capacity(table.columns.len());
+        let mut slot_by_position = Vec::with_capacity(table.columns.len());
         let mut row_id = None;
         let mut order: Vec<(usize, usize)> = Vec::with_capacity(table.columns.len());
         for (position, column) in table.columns.iter().enumerate() {
@@ -68,11 +68,11 @@ impl Layout {
                 .and_then(|n| n.checked_sub(1))
             {
                 Some(slot) => {
-                    positions.push(Some(slot));
+                    slot_by_position.push(Some(slot));
                     order.push((slot, position));
                 }
                 None => {
-                    positions.push(None);
+                    slot_by_position.push(None);
                     row_id = Some(position);
                 }
             }
@@ -113,19 +113,19 @@ impl Layout {
         Ok(Self {
             slots,
             sections,
-            positions,
+            slot_by_position,
             row_id,
         })
     }
 
     /// Number of positions of the descriptor.
     pub fn width(&self) -> usize {
-        self.positions.len()
+        self.slot_by_position.len()
     }
 
     /// The slot of a position; `None` for the hidden row id.
     pub fn slot(&self, position: usize) -> Option<&Slot> {
-        self.slots.get((*self.positions.get(position)?)?)
+        self.slots.get((*self.slot_by_position.get(position)?)?)
     }
 
     /// Encodes `row`, whose values are in the order of the descriptor's columns.
@@ -135,7 +135,7 @@ impl Layout {
         let slots_u16 = u16::try_from(count).map_err(|_| SqlError::internal("too many columns"))?;
         let mut by_slot: Vec<&Datum> = vec![&Datum::Null; count];
         for (position, value) in row.iter().enumerate() {
-            if let Some(Some(slot)) = self.positions.get(position)
+            if let Some(Some(slot)) = self.slot_by_position.get(position)
                 && let Some(place) = by_slot.get_mut(*slot)
             {
                 *place = value;
@@ -225,7 +225,7 @@ impl Layout {
 
     /// The value at a position of the descriptor.
     pub fn datum(&self, row: &RowView<'_>, position: usize) -> Result<Datum, SqlError> {
-        match self.positions.get(position) {
+        match self.slot_by_position.get(position) {
             Some(Some(slot)) => match self.field(row, *slot)? {
                 Field::Bytes(stored, bytes) => stored.read(bytes),
                 Field::Null => Ok(Datum::Null),
@@ -239,7 +239,7 @@ impl Layout {
     /// All values by position in the descriptor.
     pub fn datums(&self, bytes: &[u8]) -> Result<Vec<Datum>, SqlError> {
         let view = self.view(bytes)?;
-        (0..self.positions.len())
+        (0..self.slot_by_position.len())
             .map(|p| self.datum(&view, p))
             .collect()
     }
@@ -278,7 +278,7 @@ impl Layout {
 
     /// The slot number of a position; `None` for the hidden row id.
     pub(super) fn slot_number(&self, position: usize) -> Option<usize> {
-        self.positions.get(position).copied().flatten()
+        self.slot_by_position.get(position).copied().flatten()
     }
 
     /// The value of rows without this slot.

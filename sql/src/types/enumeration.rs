@@ -180,6 +180,7 @@ fn range(cx: &dyn EvalContext, args: &[Datum], bounds: [&Datum; 2]) -> Value {
     Ok(Datum::Array(Arc::new(ArrayValue::vector(ty, items))))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("enum_first", |cx, args| end(cx, args, <[_]>::first)),
     ("enum_last", |cx, args| end(cx, args, <[_]>::last)),

@@ -190,7 +190,7 @@ impl FragmentOperators {
         self.shuffle.as_ref()
     }
 
-    /// Builds the plan for `spans`, which counts the rows it reads in `read`.
+    /// Builds the plan for `spans`, which counts the rows it reads in `read`. It excludes `stage` and `shuffle`.
     pub fn plan(&self, spans: &[Span], read: &Arc<AtomicUsize>) -> Plan {
         let mut plan = self.source.plan(spans, read);
         for step in &self.steps {

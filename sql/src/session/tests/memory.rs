@@ -9,7 +9,8 @@ use crate::engine::{Engine, EngineConfig};
 
 const MIB: usize = 1 << 20;
 
-/// An engine with `memory_bytes` of query memory and no table size estimates.
+/// A new engine with `memory_bytes` of query memory. It has not learnt table sizes from earlier queries, which
+/// would change the plans.
 async fn with_memory(db: &Db, memory_bytes: usize) -> std::sync::Arc<Engine> {
     let config = EngineConfig {
         memory_bytes,

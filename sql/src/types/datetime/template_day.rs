@@ -302,7 +302,7 @@ impl Fields {
             if is_iso_week {
                 return Ok(iso_week_start(year, 1) + of_year - 1);
             }
-            let (derived_month, derived_day) = month_of(year, of_year);
+            let (derived_month, derived_day) = month_and_day(year, of_year);
             if month <= 1 {
                 month = derived_month;
             }
@@ -323,7 +323,7 @@ impl Fields {
 }
 
 /// Converts a day of the year to month and day; the month is 13 past the end of the year.
-fn month_of(year: i64, of_year: i64) -> (i64, i64) {
+fn month_and_day(year: i64, of_year: i64) -> (i64, i64) {
     let mut day = of_year;
     for month in 1..=12 {
         let length = days_in_month(year, month);

@@ -121,6 +121,7 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     Ok(rows)
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[("acldefault_sql", acldefault)];
 
 pub(super) const SET_FUNCTIONS: &[Set] = &[(

@@ -83,6 +83,7 @@ fn unlock_all(cx: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::void())
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("pg_advisory_lock_int8", take_exclusive),
     ("pg_advisory_lock_int4", take_exclusive),

@@ -401,6 +401,7 @@ fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Int4(below as i32))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("array_append", append),
     ("array_prepend", prepend),

@@ -345,6 +345,7 @@ fn json_float8(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     numeric_float8(cx, &[Datum::Numeric(json_number(a, "double precision")?)])
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("i4toi2", to_int2),
     ("int82", to_int2),

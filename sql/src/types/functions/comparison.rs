@@ -128,6 +128,7 @@ fn pattern_lt(cx: &dyn EvalContext, args: &[Datum]) -> Value {
     lt(cx, args)
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("btint2cmp", three_way),
     ("btint4cmp", three_way),

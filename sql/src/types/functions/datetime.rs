@@ -449,6 +449,7 @@ fn finite(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("date_pli", date_pli),
     ("date_mii", date_mii),

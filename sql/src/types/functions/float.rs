@@ -389,6 +389,7 @@ fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map_err(|_| crate::types::fault::out_of_range("integer"))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("float4pl", add4),
     ("float4mi", sub4),

@@ -158,6 +158,7 @@ fn to_number(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     number_read::read(a.text(0)?, &number_template(cx, a)?).map(Datum::Numeric)
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("timestamp_to_char", timestamp_to_char),
     ("timestamptz_to_char", timestamptz_to_char),

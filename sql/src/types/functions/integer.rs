@@ -109,7 +109,7 @@ fn gcd(a: i64, b: i64) -> u64 {
     a
 }
 
-fn plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unary_plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(a.datum(0).clone())
 }
 
@@ -148,6 +148,7 @@ fn to_hex64(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(format!("{:x}", a.int(0)?)))
 }
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("int2pl", add2),
     ("int2mi", sub2),
@@ -194,9 +195,9 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("int2um", neg2),
     ("int4um", neg4),
     ("int8um", neg8),
-    ("int2up", plus),
-    ("int4up", plus),
-    ("int8up", plus),
+    ("int2up", unary_plus),
+    ("int4up", unary_plus),
+    ("int8up", unary_plus),
     ("int2not", not2),
     ("int4not", not4),
     ("int8not", not8),

@@ -149,6 +149,7 @@ fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map_err(|_| crate::types::fault::out_of_range("integer"))
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("numeric_add", add),
     ("numeric_sub", sub),

@@ -34,6 +34,7 @@ pub(crate) const SEQUENCE_COLUMNS: &[(&str, Oid)] = &[
     ("is_called", Oid::BOOL),
 ];
 
+/// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[("pg_sequence_last_value", last_value)];
 
 pub(super) const SET_FUNCTIONS: &[Set] = &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];

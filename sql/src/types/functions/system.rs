@@ -265,6 +265,7 @@ fn timeofday(cx: &dyn EvalContext, _: &[Datum]) -> Value {
         .map(Datum::text)
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("pgsql_version", version),
     ("current_user", current_user),

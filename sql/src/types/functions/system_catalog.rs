@@ -180,6 +180,7 @@ fn oidvectortypes(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(names.join(", ")))
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const SCALARS: &[Scalar] = &[
     ("pg_get_indexdef", indexdef),
     ("pg_get_indexdef_ext", indexdef),

@@ -515,13 +515,10 @@ fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
 
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
 
-fn raw_items<'a>(raw: &'a Raw<'a>, function: &str) -> Result<&'a [Raw<'a>], SqlError> {
+fn raw_items<'a>(raw: &'a Raw<'a>) -> Result<&'a [Raw<'a>], SqlError> {
     match &raw.kind {
         RawKind::Array(items) => Ok(items),
-        RawKind::Object(_) => {
-            let _ = function;
-            Err(invalid_parameter("cannot extract elements from an object"))
-        }
+        RawKind::Object(_) => Err(invalid_parameter("cannot extract elements from an object")),
         _ => Err(invalid_parameter("cannot extract elements from a scalar")),
     }
 }
@@ -541,7 +538,7 @@ fn elements(_: &dyn EvalContext, a: &[Datum]) -> Rows {
         return Ok(Vec::new());
     }
     let raw = parse_raw(a.text(0)?)?;
-    let items = raw_items(&raw, "json_array_elements")?;
+    let items = raw_items(&raw)?;
     memory_limit::collect_rows(items.iter().map(|v| vec![raw_json(v)]))
 }
 fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
@@ -549,7 +546,7 @@ fn elements_text(_: &dyn EvalContext, a: &[Datum]) -> Rows {
         return Ok(Vec::new());
     }
     let raw = parse_raw(a.text(0)?)?;
-    let items = raw_items(&raw, "json_array_elements_text")?;
+    let items = raw_items(&raw)?;
     memory_limit::collect_rows(items.iter().map(|v| vec![raw_text(v)]))
 }
 fn each_of(a: &[Datum], function: &str, value: fn(&Raw<'_>) -> Datum) -> Rows {

@@ -1,7 +1,7 @@
 //! Functions on text and bytes, pattern matching, regular expressions.
 //!
 //! `regex` is the regular expression engine, `regexp` caches compiled patterns and parses flags, and
-//! `regexp_find` has the `regexp_*` SQL functions.
+//! `regexp_functions` has the `regexp_*` SQL functions.
 
 mod basic;
 mod bytes;
@@ -11,7 +11,7 @@ mod pad;
 mod pattern;
 mod regex;
 mod regexp;
-mod regexp_find;
+mod regexp_functions;
 mod sha;
 mod split;
 
@@ -26,7 +26,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         bytes::SCALARS,
         case::SCALARS,
         format::SCALARS,
-        regexp_find::SCALARS,
+        regexp_functions::SCALARS,
         split::SCALARS,
         pad::SCALARS,
         pattern::SCALARS,
@@ -36,5 +36,5 @@ pub(super) fn scalars() -> Vec<Scalar> {
 
 /// The implementations of this module's set-returning functions.
 pub(super) fn sets() -> Vec<Set> {
-    [regexp_find::SET_FUNCTIONS, split::SET_FUNCTIONS].concat()
+    [regexp_functions::SET_FUNCTIONS, split::SET_FUNCTIONS].concat()
 }

@@ -69,7 +69,13 @@ fn start_offset(text: &str, start: i64) -> usize {
 }
 
 /// An integer argument of at least `min`; the default if it is missing.
-fn bounded(a: &[Datum], i: usize, name: &str, min: i64, default: i64) -> Result<i64, SqlError> {
+fn int_arg_at_least(
+    a: &[Datum],
+    i: usize,
+    name: &str,
+    min: i64,
+    default: i64,
+) -> Result<i64, SqlError> {
     let value = if i < a.len() { a.int(i)? } else { default };
     if value < min {
         return Err(invalid_value(name, value));
@@ -177,11 +183,10 @@ fn regexp_replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
 /// `regexp_replace(text, pattern, replacement, start, n, flags)`
 fn regexp_replace_at(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let text = a.text(0)?;
-    let start = bounded(a, 3, "start", 1, 1)?;
-    let nth = bounded(a, 4, "n", 0, 1)?;
-    let (options, global) = options(a, 5)?;
-    // an explicit `n` overrides the `g` flag
-    let nth = if global && a.len() <= 4 { 0 } else { nth };
+    let start = int_arg_at_least(a, 3, "start", 1, 1)?;
+    let nth = int_arg_at_least(a, 4, "n", 0, 1)?;
+    // Flags can only follow an explicit `n`, which overrides `g`.
+    let (options, _) = options(a, 5)?;
     let regex = compile(a.text(1)?, options)?;
     let from = start_offset(text, start);
     replace(&regex, text, a.text(2)?, from, nth)
@@ -239,7 +244,7 @@ fn regexp_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 fn regexp_count(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let text = a.text(0)?;
-    let start = bounded(a, 2, "start", 1, 1)?;
+    let start = int_arg_at_least(a, 2, "start", 1, 1)?;
     let options = options_without_global(a, 3, "regexp_count")?;
     let regex = compile(a.text(1)?, options)?;
     let mut count = 0;
@@ -275,9 +280,9 @@ fn nth_match(
     Ok(found)
 }
 fn regexp_substr(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let start = bounded(a, 2, "start", 1, 1)?;
-    let nth = bounded(a, 3, "n", 1, 1)?;
-    let group = bounded(a, 5, "subexpr", 0, 0)?;
+    let start = int_arg_at_least(a, 2, "start", 1, 1)?;
+    let nth = int_arg_at_least(a, 3, "n", 1, 1)?;
+    let group = int_arg_at_least(a, 5, "subexpr", 0, 0)?;
     let options = options_without_global(a, 4, "regexp_substr")?;
     let found = nth_match(a, (start, nth, group), options)?;
     let text = a.text(0)?;
@@ -286,13 +291,13 @@ fn regexp_substr(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map_or(Datum::Null, Datum::text))
 }
 fn regexp_instr(_: &dyn EvalContext, a: &[Datum]) -> Value {
-    let start = bounded(a, 2, "start", 1, 1)?;
-    let nth = bounded(a, 3, "n", 1, 1)?;
-    let end = bounded(a, 4, "endoption", 0, 0)?;
+    let start = int_arg_at_least(a, 2, "start", 1, 1)?;
+    let nth = int_arg_at_least(a, 3, "n", 1, 1)?;
+    let end = int_arg_at_least(a, 4, "endoption", 0, 0)?;
     if end > 1 {
         return Err(invalid_value("endoption", end));
     }
-    let group = bounded(a, 6, "subexpr", 0, 0)?;
+    let group = int_arg_at_least(a, 6, "subexpr", 0, 0)?;
     let options = options_without_global(a, 5, "regexp_instr")?;
     let text = a.text(0)?;
     let position = nth_match(a, (start, nth, group), options)?.map_or(0, |(from, to)| {

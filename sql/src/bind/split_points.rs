@@ -21,7 +21,7 @@ pub struct KeyColumn<'a> {
 
 impl Binder<'_> {
     /// Binds a query that returns values for a prefix of `keys`, coerced to their types.
-    pub fn key_values(
+    pub fn split_points(
         &mut self,
         query: &Query,
         keys: &[KeyColumn<'_>],
