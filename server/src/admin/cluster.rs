@@ -256,7 +256,7 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
     }
     let (name, help) = (
         "commit_duration_seconds",
-        "Duration of commits that write, including the node's own.",
+        "Duration of commits that write, including those of internal transactions.",
     );
     histogram(node.gateway.commit_times(), name, help, to);
     let Some(network) = network else { return };

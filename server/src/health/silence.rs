@@ -71,7 +71,7 @@ impl SuspectNodes {
         self.answered.insert(node, now);
     }
 
-    /// The silent nodes, each with how long it has been so.
+    /// The silent nodes, each with the time since it was last known or assumed alive.
     pub(super) fn silent(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
         let suspects = self.suspects.iter();
         let silent_nodes = suspects.map(|(node, since)| (*node, now.saturating_sub(*since)));

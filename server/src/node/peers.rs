@@ -58,7 +58,8 @@ impl Peers {
     /// Sets up RPC for the node that `row` describes; its id is not known yet.
     ///
     /// # Errors
-    /// Its certificates cannot be read, or it has none and no way to obtain one.
+    /// Its certificates cannot be read, or it has none and no way to obtain one, or the token is of another
+    /// cluster.
     pub(super) fn new(
         config: &NodeConfig,
         data_dir: &Path,
@@ -111,8 +112,8 @@ impl Peers {
         }
     }
 
-    /// Rejects a directory that belongs to a different cluster than the nodes at `--join`. The check is
-    /// skipped if any of them is a known member, and a timeout does not fail it.
+    /// Rejects a directory that belongs to a different cluster than the nodes at `--join`. The check
+    /// passes if any of them is a known member or answers a ping, and a timeout does not fail it.
     ///
     /// # Errors
     /// [`Failure::Foreign`].

@@ -88,7 +88,7 @@ impl Admission {
     pub(crate) async fn startup_slot(self: &Arc<Self>) -> Option<StartupSlot> {
         let permit = match Arc::clone(&self.starting).try_acquire_owned() {
             Ok(permit) => permit,
-            Err(_) => self.close_oldest().await?,
+            Err(_) => self.acquire_or_evict_oldest().await?,
         };
         let connection = Arc::new(Starting {
             since: Instant::now(),
@@ -103,7 +103,7 @@ impl Admission {
     }
 
     /// Waits for a free startup slot, closing the oldest starting connection if its grace period ends first.
-    async fn close_oldest(&self) -> Option<OwnedSemaphorePermit> {
+    async fn acquire_or_evict_oldest(&self) -> Option<OwnedSemaphorePermit> {
         let freed = Arc::clone(&self.starting).acquire_owned();
         let mut freed = std::pin::pin!(freed);
         let oldest = self.startup_queue.lock().front().cloned();

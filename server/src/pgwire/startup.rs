@@ -2,7 +2,7 @@
 //!
 //! Input that is not a start-up packet (wrong length, another protocol) closes the socket without a response,
 //! as in PostgreSQL, so a scanner learns nothing. So do a timeout, a failed TLS negotiation, and eviction by
-//! newer connections. A start-up packet that is rejected gets a FATAL error.
+//! newer connections. A start-up packet that is rejected gets a FATAL error, unless it is of protocol 2.
 
 use std::future::Future;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! The send queue of a stream.
 //!
-//! Whenever HTTP/2 flow control allows, the stream takes all queued messages, up to a limit, as one frame;
+//! Whenever HTTP/2 flow control allows, the stream takes all queued messages, up to a limit, as one batch;
 //! there is no batching timer. Meanwhile the queue's limits bound the memory that a slow peer can consume.
 
 use std::collections::VecDeque;
@@ -14,13 +14,13 @@ use futures::Stream;
 use parking_lot::Mutex;
 use tonic::Status;
 
-/// Maximum messages per frame.
-pub(super) const FRAME_MESSAGES: usize = 256;
-/// Maximum bytes batched into a frame; a longer message gets its own frame.
-pub(super) const FRAME_BYTES: usize = 1 << 20;
-/// Maximum queued messages per stream.
+/// Maximum messages per batch.
+pub(super) const BATCH_MESSAGES_MAX: usize = 256;
+/// Maximum bytes per batch; a longer message is sent alone.
+pub(super) const BATCH_BYTES_MAX: usize = 1 << 20;
+/// `push` refuses a message while this many are queued.
 pub(super) const QUEUE_MESSAGES_MAX: usize = 32_768;
-/// Maximum queued bytes per stream; an empty queue accepts a longer message.
+/// `push` refuses a message that takes the queue beyond this many bytes, unless the queue is empty.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// An encoded message with a local value that is not sent: the request id on the client, the permits that
@@ -152,11 +152,11 @@ impl<T> Outbox<T> {
             state.stream_waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let mut batch = Vec::with_capacity(state.queue.len().min(FRAME_MESSAGES));
+        let mut batch = Vec::with_capacity(state.queue.len().min(BATCH_MESSAGES_MAX));
         let mut bytes = 0_usize;
         while let Some((_, next)) = state.queue.front() {
             let with_next = bytes.saturating_add(next.len());
-            let full = batch.len() >= FRAME_MESSAGES || with_next > FRAME_BYTES;
+            let full = batch.len() >= BATCH_MESSAGES_MAX || with_next > BATCH_BYTES_MAX;
             if full && !batch.is_empty() {
                 break;
             }

@@ -38,7 +38,8 @@ use super::exchange::{DeliveryError, Exchange, Rejected};
 use super::handshake::{Hello, Identity, PROTOCOL};
 use super::message::{self, Answer, Malformed, RpcRequest};
 use super::outbox::{
-    Batches, FRAME_BYTES, FRAME_MESSAGES, Outbox, QUEUE_BYTES_MAX, QUEUE_MESSAGES_MAX, Refused,
+    BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, Batches, Outbox, QUEUE_BYTES_MAX, QUEUE_MESSAGES_MAX,
+    Refused,
 };
 use super::{Handler, Network, Operation, OperationResult, serve, socket};
 use crate::certs::Credentials;
@@ -843,7 +844,7 @@ fn an_outbox_keeps_its_limits() {
     }
     assert_eq!(outbox.push(0, Bytes::new()), Err(Refused::Full));
     let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
-    assert_eq!(batch.len(), FRAME_MESSAGES);
+    assert_eq!(batch.len(), BATCH_MESSAGES_MAX);
     while batches.next().now_or_never().is_some() {}
 
     // An empty queue accepts one message above its byte limit.
@@ -856,7 +857,7 @@ fn an_outbox_keeps_its_limits() {
     assert_eq!(batch.len(), 1);
     assert!(outbox.wait_for_capacity().now_or_never().is_some());
 
-    let half = Bytes::from(vec![0; FRAME_BYTES / 2]);
+    let half = Bytes::from(vec![0; BATCH_BYTES_MAX / 2]);
     for i in 0..3 {
         outbox.push(i, half.clone()).unwrap();
     }

@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 /// The service and its one method.
 pub(super) const PATH: &str = "/pontoon.Node/Exchange";
 /// The maximum frame size. The largest Raft command is 64 MiB; a frame holds more than one message only up to
-/// [`super::outbox::FRAME_BYTES`].
+/// [`super::outbox::BATCH_BYTES_MAX`].
 pub(super) const FRAME_BYTES_MAX: usize = 256 << 20;
 /// gRPC's prefix of a message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
