@@ -17,7 +17,7 @@ use crate::wire::{Client, Outcome, WireError};
 
 /// Why the replay cannot run at all.
 #[derive(Debug, thiserror::Error)]
-pub enum ReplayFailure {
+pub enum ReplayError {
     /// A file cannot be read.
     #[error("{path}: {source}")]
     Io {
@@ -48,7 +48,7 @@ pub fn replay(
     filter: &str,
     target: &mut Target,
     progress: &mut dyn FnMut(&FileResult),
-) -> Result<Tally, ReplayFailure> {
+) -> Result<Tally, ReplayError> {
     let schema = read(&folder.join("schema.sql"))?;
     let mut tally = Tally::default();
     for file in list_files(folder, "jsonl") {
@@ -66,11 +66,10 @@ pub fn replay(
         load(client.as_mut(), &schema);
         for (index, line) in text.lines().enumerate() {
             let place = format!("{name}:{}", index + 1);
-            let entry: Value =
-                serde_json::from_str(line).map_err(|source| ReplayFailure::Json {
-                    place: place.clone(),
-                    source,
-                })?;
+            let entry: Value = serde_json::from_str(line).map_err(|source| ReplayError::Json {
+                place: place.clone(),
+                source,
+            })?;
             result.counted += 1;
             let Some(session) = client.as_mut() else {
                 continue;
@@ -98,8 +97,8 @@ pub fn replay(
     Ok(tally)
 }
 
-fn read(path: &Path) -> Result<String, ReplayFailure> {
-    std::fs::read_to_string(path).map_err(|source| ReplayFailure::Io {
+fn read(path: &Path) -> Result<String, ReplayError> {
+    std::fs::read_to_string(path).map_err(|source| ReplayError::Io {
         path: path.display().to_string(),
         source,
     })

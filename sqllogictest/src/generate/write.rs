@@ -1,8 +1,9 @@
 //! Generates scripts of writes, with transactions and savepoints. A read of the table follows each write.
 //!
-//! The column `k` of a table may be its key. New keys are taken from a range that no earlier
-//! statement used, unless a statement conflicts on purpose. Other values fit their column's type and
-//! NOT NULL: if a statement could fail in two ways, the servers might report different errors.
+//! A *key* is a value of `k`, the first column of every table; only some tables declare it unique. New keys
+//! avoid those of earlier statements, unless a statement conflicts on purpose. Other values fit their
+//! column's type and NOT NULL: if a statement could fail in two ways, the servers might report different
+//! errors.
 
 use super::from::scope;
 use super::generator::{Field, Generator, Relation};
@@ -10,7 +11,7 @@ use super::table::{Column, Table};
 use super::tree::{Part, Role, Tree};
 use super::types::{Expression, Type};
 
-/// The n-th write of a script (n >= 1) inserts keys from this times 4^n, above those of earlier inserts.
+/// A plain INSERT that is the n-th write of a script (n >= 1) offsets its keys by this times 4^n.
 const FIRST_KEY: usize = 10_000;
 /// An UPDATE of `k` adds this, so that the new keys do not collide with inserted ones.
 const KEY_STEP: usize = 100_000_000;
