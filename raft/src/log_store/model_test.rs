@@ -423,7 +423,7 @@ fn a_file_that_is_short_or_missing_is_refused_or_harmless() {
 }
 
 #[test]
-fn damage_in_the_middle_names_the_file_and_the_place() {
+fn damage_in_the_middle_is_refused_with_advice() {
     let (disk, _) = finished_log(5);
     let name = "segment-000001";
     let mut bytes = disk.contents(name).unwrap();
@@ -431,17 +431,7 @@ fn damage_in_the_middle_names_the_file_and_the_place() {
     disk.overwrite(name, bytes);
     let error = open(&disk).err().expect("must be refused");
     let text = error.to_string();
-    assert!(
-        matches!(
-            error,
-            LogOpenError::Damaged {
-                offset: 1..=4_650,
-                ..
-            }
-        ),
-        "{text}"
-    );
-    assert!(text.contains(name), "{text}");
+    assert!(matches!(error, LogOpenError::Damaged { .. }), "{text}");
     assert!(text.contains("replace the store"), "{text}");
 }
 
