@@ -52,6 +52,10 @@ const DECAY_DIVISOR: u64 = 256;
 const EXHAUSTED_BYTES: u64 = 1 << 20;
 /// A process that has filled the disk is assumed to keep writing for this many samples.
 const CONTESTED_SAMPLES: u64 = 100;
+/// A disk that loses this much between two samples while commits are rejected is still filling.
+const FILLING_BYTES_MIN: u64 = 256 << 10;
+/// It counts as filling for this many samples, since a writer pauses while the kernel writes its pages back.
+const FILLING_SAMPLES: u64 = 20;
 /// The reserve counts as exhausted after this many samples have found it used up. One is not enough: until
 /// its input is freed, a flush or compaction counts both as used space and as headroom.
 const USED_UP_SAMPLES: u64 = 30;
@@ -156,6 +160,8 @@ pub struct DiskBudget {
     overrun: AtomicBool,
     /// Remaining samples for which that process is assumed to keep writing.
     contested_for: AtomicU64,
+    /// Remaining samples for which [`Self::is_filling`] holds.
+    filling_for: AtomicU64,
     /// Samples in a row that have found the reserve used up, not counting those with a busy engine.
     used_up_for: AtomicU64,
     /// Bytes above the floor that a rejected commit needs; reset to 0 once they are free.
@@ -203,6 +209,7 @@ impl DiskBudget {
             closed: AtomicBool::new(false),
             overrun: AtomicBool::new(false),
             contested_for: AtomicU64::new(0),
+            filling_for: AtomicU64::new(0),
             used_up_for: AtomicU64::new(0),
             wanted: AtomicU64::new(0),
             metadata: Allowance::default(),
@@ -278,6 +285,7 @@ impl DiskBudget {
     /// Processes a sample: opens or closes admission, and returns the action for the ballast.
     pub fn observe(&self, sample: Sample) -> BallastAction {
         let floor = self.floor(&sample);
+        let left_before = self.free_with_ballast();
         let admitted = self.admitted.swap(0, Ordering::Relaxed);
         // Recently admitted commits may not have reached the disk yet.
         let above = sample.free.saturating_sub(floor).saturating_sub(admitted);
@@ -296,6 +304,7 @@ impl DiskBudget {
         let limit = if closed { 0 } else { above };
         self.limit.store(limit, Ordering::Relaxed);
         self.note_exhaustion(&sample, closed);
+        self.note_loss(left_before.saturating_sub(self.free_with_ballast()), closed);
         self.renew_allowances(&sample);
         if above >= self.wanted.load(Ordering::Relaxed) {
             self.wanted.store(0, Ordering::Relaxed);
@@ -332,6 +341,16 @@ impl DiskBudget {
             // Busy samples do not count: a running compaction uses part of its headroom temporarily.
             self.used_up_for.store(samples + 1, order);
         }
+    }
+
+    /// Records the space that the disk has lost since the previous sample.
+    fn note_loss(&self, bytes: u64, closed: bool) {
+        let filling_for = match closed {
+            true if bytes >= FILLING_BYTES_MIN => FILLING_SAMPLES,
+            true => self.filling_for.load(Ordering::Relaxed).saturating_sub(1),
+            false => 0,
+        };
+        self.filling_for.store(filling_for, Ordering::Relaxed);
     }
 
     fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastAction {
@@ -371,9 +390,18 @@ impl DiskBudget {
 
     /// Whether background writes must wait even if the ballast is released.
     pub fn is_tight_after_ballast_release(&self) -> bool {
-        let free = self.free.load(Ordering::Relaxed);
-        self.is_contested()
-            || free.saturating_add(self.ballast.load(Ordering::Relaxed)) < self.needed_bytes()
+        self.is_contested() || self.free_with_ballast() < self.needed_bytes()
+    }
+
+    /// Whether free space keeps falling although commits are rejected: a compaction runs, or another process
+    /// writes. A job cannot count on the space that is free now.
+    pub fn is_filling(&self) -> bool {
+        self.filling_for.load(Ordering::Relaxed) > 0
+    }
+
+    fn free_with_ballast(&self) -> u64 {
+        let ballast = self.ballast.load(Ordering::Relaxed);
+        self.free.load(Ordering::Relaxed).saturating_add(ballast)
     }
 
     /// Whether another process is filling the disk, and could take freed space that a flush needs.
@@ -450,6 +478,23 @@ mod tests {
             disk_budget.observe(sample(20 * MIB));
         }
         assert!(disk_budget.stats().refuses && !disk_budget.is_tight());
+    }
+
+    #[test]
+    fn a_disk_is_filling_while_it_loses_space_without_commits() {
+        let disk_budget = disk_budget();
+        let is_filling_at = |free| {
+            disk_budget.observe(sample(free * MIB));
+            disk_budget.is_filling()
+        };
+        assert!(
+            !is_filling_at(90) && !is_filling_at(60),
+            "commits are admitted"
+        );
+        assert!(is_filling_at(30));
+        assert!((0..FILLING_SAMPLES).all(|_| is_filling_at(29)));
+        assert!(!is_filling_at(29) && !is_filling_at(31));
+        assert!(is_filling_at(28) && !is_filling_at(60));
     }
 
     #[test]

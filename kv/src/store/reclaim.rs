@@ -23,6 +23,10 @@ const COLLECT_EVERY: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 3;
 /// The time that the disk monitor needs to take a sample and, if necessary, release the ballast file.
 const BALLAST_RELEASE_DELAY: Duration = Duration::from_millis(500);
+/// How long a job waits for free space to stop falling.
+const FILLING_WAIT_MAX: Duration = Duration::from_secs(15);
+/// The polling interval of that wait.
+const FILLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State shared by the jobs.
 #[derive(Debug, Default)]
@@ -99,7 +103,7 @@ pub(super) async fn reclaim_on_low_space(store: Weak<Store>) {
         let disk_stats = store.disk_budget.stats();
         if disk_stats.is_low_on_space && !(disk_stats.is_exhausted && store.disk_budget.is_tight())
         {
-            match store.with_space(store.free_expired()).await {
+            match store.with_space(Box::pin(store.free_expired())).await {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}
                 Err(error) => {
@@ -117,6 +121,11 @@ impl Store {
     /// # Errors
     /// [`Error::DiskFull`] when even that is too little.
     async fn with_space(&self, job: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        // A process that is filling the disk could take the last byte during the job's compaction.
+        let deadline = self.runtime.monotonic() + FILLING_WAIT_MAX;
+        while self.disk_budget.is_filling() && self.runtime.monotonic() < deadline {
+            self.runtime.sleep(FILLING_POLL_INTERVAL).await;
+        }
         if self.disk_budget.is_tight_after_ballast_release() {
             return Err(Error::DiskFull);
         }
