@@ -33,8 +33,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum rows per lock request. Rows are locked in order, so requests are sequential.
 const ROWS_MAX: usize = 4_096;
 
-/// A locked row with its last commit timestamp: `None` if unknown, `Some(None)` if the row has no version.
-type LockedRow = (Key, Option<Option<Timestamp>>);
+/// The key of a locked row, and its newest version.
+type LockedRow = (Key, NewestVersion);
+
+/// The newest version of a row, as far as the request that locked it has looked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NewestVersion {
+    /// The request did not look, or its lookup failed.
+    Unknown,
+    /// The row has no version.
+    Absent,
+    /// The version's commit timestamp.
+    At(Timestamp),
+}
+
+impl NewestVersion {
+    /// The result of a lookup that succeeded.
+    fn found(written: Option<Timestamp>) -> Self {
+        written.map_or(Self::Absent, Self::At)
+    }
+}
 
 /// The strength and wait policy of a lock request.
 #[derive(Clone, Copy)]
@@ -201,31 +219,39 @@ impl Txn {
             let locked_count = self.try_lock_many_local(left, strength);
             if locked_count > 0 {
                 let (locked, rest) = left.split_at(locked_count.min(left.len()));
-                held.extend(locked.iter().map(|key| (key.clone(), None)));
+                held.extend(
+                    locked
+                        .iter()
+                        .map(|key| (key.clone(), NewestVersion::Unknown)),
+                );
                 left = rest;
                 continue;
             }
-            if let Some(written) = self.prefetched_lock(first, strength) {
-                held.push((first.clone(), Some(written)));
+            if let Some(newest) = self.prefetched_lock(first, strength) {
+                held.push((first.clone(), newest));
                 left = rest;
                 continue;
             }
-            if let Some(written) = self.try_lock_local(first, strength) {
-                held.push((first.clone(), written));
+            if let Some(newest) = self.try_lock_local(first, strength) {
+                held.push((first.clone(), newest));
                 left = rest;
                 continue;
             }
             let done = self.lock_some(left, policy, &mut held).boxed().await?;
             left = left.get(done..).unwrap_or_default();
         }
-        held.extend(private.iter().map(|key| (key.clone(), Some(Some(read)))));
+        held.extend(
+            private
+                .iter()
+                .map(|key| (key.clone(), NewestVersion::At(read))),
+        );
         Ok((read, held))
     }
 
-    /// The last commit timestamp of a row that was already locked with at least `strength` when it was
-    /// prefetched: `None` if it was not, `Some(None)` if the row has no version.
-    fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<Option<Timestamp>> {
-        self.inner.state.lock().prefetched.take_lock(key, strength)
+    /// `None` unless the row was locked with at least `strength` when it was prefetched.
+    fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
+        let written = self.inner.state.lock().prefetched.take_lock(key, strength);
+        written.map(NewestVersion::found)
     }
 
     /// Moves the read timestamp if one of the rows that were locked is newer.
@@ -237,7 +263,9 @@ impl Txn {
         if self.inner.options.locks_only {
             return Ok(held.into_iter().map(|(key, _)| key).collect());
         }
-        let unknown = held.iter().filter(|(_, written)| written.is_none());
+        let unknown = held
+            .iter()
+            .filter(|(_, newest)| *newest == NewestVersion::Unknown);
         let unknown: Vec<Key> = unknown.map(|(key, _)| key.clone()).collect();
         let mut found = Vec::new();
         if !unknown.is_empty() {
@@ -248,8 +276,12 @@ impl Txn {
         let (mut keys, mut has_newer_version) = (Vec::with_capacity(held.len()), false);
         {
             let mut state = self.inner.state.lock();
-            for (key, written) in held {
-                let written = written.unwrap_or_else(|| found.next().flatten());
+            for (key, newest) in held {
+                let written = match newest {
+                    NewestVersion::Unknown => found.next().flatten(),
+                    NewestVersion::Absent => None,
+                    NewestVersion::At(written) => Some(written),
+                };
                 match written {
                     Some(newest) => has_newer_version |= newest > read,
                     None => state.absent_keys.add(read, key.clone()),
@@ -263,13 +295,8 @@ impl Txn {
         Ok(keys)
     }
 
-    /// Locks a row if that needs neither waiting nor a remote request. Returns `None` if the row was not
-    /// locked, else its last commit timestamp as in [`LockedRow`].
-    fn try_lock_local(
-        &self,
-        key: &Key,
-        strength: LockStrength,
-    ) -> Option<Option<Option<Timestamp>>> {
+    /// Locks a row if that needs neither waiting nor a remote request. `None` if the row was not locked.
+    fn try_lock_local(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
         let inner = &self.inner;
         let replica = inner.gateway.router.ranges.at(key)?;
         match replica.request_lock(inner.owner(), key, strength, false)? {
@@ -277,7 +304,8 @@ impl Txn {
             Ok(LockOutcome::Held) => {}
             _ => return None,
         }
-        Some(replica.try_last_written(key).and_then(Result::ok))
+        let written = replica.try_last_written(key).and_then(Result::ok);
+        Some(written.map_or(NewestVersion::Unknown, NewestVersion::found))
     }
 
     /// Takes compressed locks on an uncontended prefix of `keys` at a local leader; returns its length.
@@ -321,7 +349,9 @@ impl Txn {
                         self.lock_local(replica, first, policy, deadline)
                             .await
                             .map(|locked| {
-                                held.extend(locked.then(|| (first.clone(), None)));
+                                held.extend(
+                                    locked.then(|| (first.clone(), NewestVersion::Unknown)),
+                                );
                                 1
                             })
                     }
@@ -446,7 +476,8 @@ impl Txn {
             }
             for (key, locked) in left.drain(..locked.len().min(left.len())).zip(locked) {
                 if let Locked::Yes(written) = locked {
-                    held.push((key, written));
+                    let newest = written.map_or(NewestVersion::Unknown, NewestVersion::found);
+                    held.push((key, newest));
                 }
             }
             let Some(next) = left.first().filter(|_| is_blocked) else {

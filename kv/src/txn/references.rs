@@ -30,6 +30,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::{Key, Span};
 use crate::range::ReadEntry;
+use crate::txn::lock::NewestVersion;
 use crate::txn::private::private_index;
 use crate::txn::reads::ReadSet;
 use crate::txn::transaction::Txn;
@@ -175,8 +176,9 @@ impl Txn {
             removals.add_point(&marker(&relationship.removals, parent), read);
         }
         let removals = removals.take();
-        let mut written = held.iter().map(|(_, written)| written.flatten());
-        let are_unchanged = written.all(|at| at.is_some_and(|at| at <= read));
+        let mut versions = held.iter().map(|(_, newest)| *newest);
+        let are_unchanged =
+            versions.all(|newest| matches!(newest, NewestVersion::At(at) if at <= read));
         if !are_unchanged && !self.are_current(&removals).await? {
             return Ok(false);
         }
