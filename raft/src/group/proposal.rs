@@ -23,9 +23,10 @@ pub(crate) struct Proposal<T> {
 
 enum Stage<T> {
     InFlight,
+    /// Committed in `early_ack_term`. The proposal stays so if replication stops before the apply.
     Committed,
     Answered(T),
-    /// The [`ProposalResponder`] was dropped without an answer, or the proposer has taken the answer.
+    /// The [`ProposalResponder`] was dropped in flight, or the proposer has taken the answer.
     Dropped,
 }
 
@@ -34,7 +35,7 @@ pub(crate) enum ProposalEvent<T> {
     /// The command is committed in `early_ack_term`, and may not be applied yet.
     Committed,
     Answered(T),
-    /// No result will come: replication stopped with the command in flight.
+    /// No result will come: replication stopped with the command in flight, or the result was delivered.
     Dropped,
 }
 
@@ -91,7 +92,7 @@ impl<T> Proposer<T> {
         Self(Arc::clone(proposal))
     }
 
-    /// Waits for the first event. `Committed` repeats until the result arrives, which is delivered once.
+    /// Waits for the first event. Later calls do not wait: they repeat `Committed`, or deliver the result once.
     pub(super) async fn next_event(&self) -> ProposalEvent<T> {
         std::future::poll_fn(|cx| self.0.poll(cx)).await
     }

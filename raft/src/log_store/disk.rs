@@ -14,7 +14,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// its name are durable when this returns.
     fn create(&self, name: &str, length: u64) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// The names of all files, in order.
+    /// The names of all files, sorted.
     fn list(&self) -> io::Result<Vec<String>>;
 
     /// Removes a file.

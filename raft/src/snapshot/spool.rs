@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::ids::GroupId;
 use crate::state_machine::{SpooledSnapshot, StorageError};
 
-/// A store's staging area for incoming snapshots.
+/// A node's staging area for incoming snapshots.
 pub trait SnapshotSpool: Send + Sync + 'static {
     /// Creates an empty spooled snapshot. May block on the disk.
     fn begin(&self, group: GroupId) -> Result<Box<dyn SpooledSnapshot>, StorageError>;
@@ -19,7 +19,7 @@ pub trait SnapshotSpool: Send + Sync + 'static {
     /// The snapshot sealed under `number`, if it exists.
     ///
     /// # Errors
-    /// When it is incomplete.
+    /// When it exists but cannot be opened.
     fn find(
         &self,
         group: GroupId,

@@ -19,7 +19,7 @@ pub struct FragmentOperators {
     pub(super) steps: Vec<Step>,
     pub(super) groups: Option<Groups>,
     pub(super) top: Option<Top>,
-    /// The output partitioning; with `None`, the requester receives all rows.
+    /// The output partitioning; with `None`, the gateway (the node of the session) receives all rows.
     pub(super) shuffle: Option<Shuffle>,
 }
 
@@ -135,7 +135,7 @@ impl FragmentOperators {
         }
     }
 
-    /// The table's id in keys, if the fragments together scan all of it.
+    /// The id that prefixes the table's stored keys, if the fragments together scan all of it.
     pub fn whole_table(&self) -> Option<u32> {
         match &self.source {
             Source::Table(rows) => rows.covers_table.then_some(rows.table.storage),
@@ -190,7 +190,8 @@ impl FragmentOperators {
         self.shuffle.as_ref()
     }
 
-    /// Builds the plan for `spans`, which counts the rows it reads in `read`. It excludes `stage` and `shuffle`.
+    /// Builds the plan for `spans`, which counts the rows it reads in `read`. The caller partitions its output,
+    /// and runs its aggregate as a partial or a final one.
     pub fn plan(&self, spans: &[Span], read: &Arc<AtomicUsize>) -> Plan {
         let mut plan = self.source.plan(spans, read);
         for step in &self.steps {
