@@ -716,23 +716,24 @@ async fn garbage_affects_no_other_connection() {
     assert_eq!(network.stats()[2].failures, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_request_without_capacity_fails_immediately() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let network = network(&silent.local_addr().unwrap().to_string());
     let command = Bytes::from(vec![0; 1 << 20]);
-    let full = async {
-        let mut waiting = stream::FuturesUnordered::new();
-        for _ in 0..80 {
-            waiting.push(network.send(append(std::slice::from_ref(&command)), LONG));
-        }
-        let first = waiting.next().await.unwrap().unwrap_err();
-        let reason = "too many messages wait for n2".into();
-        assert_eq!(first, TransportError::Unreachable { reason });
-    };
-    let start = Instant::now();
-    full.await;
-    assert!(start.elapsed() < DETECTION_MAX);
+    // The test never yields to the runtime, so the queue is not drained and no timeout fires.
+    let mut queued = Vec::new();
+    let first_result = (0..80).find_map(|_| {
+        let mut request = network.send(append(std::slice::from_ref(&command)), LONG);
+        let result = (&mut request).now_or_never();
+        queued.push(request);
+        result
+    });
+    let reason = "too many messages wait for n2".into();
+    assert_eq!(
+        first_result.unwrap().unwrap_err(),
+        TransportError::Unreachable { reason }
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
