@@ -49,10 +49,9 @@ pub fn comparable(a: Oid, b: Oid) -> bool {
     a == b || (is_int(a) && is_int(b)) || share_keys(a, b)
 }
 
-/// Whether both types encode their sort keys alike: text and varchar, or the types with [`TypeOps`] (inet and
-/// cidr).
+/// Whether both types encode their sort keys alike, as text and varchar do, or inet and cidr.
 fn share_keys(a: Oid, b: Oid) -> bool {
-    is_text(a) && is_text(b) || TypeOps::of(a).is_some() && TypeOps::of(b).is_some()
+    is_text(a) && is_text(b) || TypeOps::share_bytes(a, b)
 }
 
 /// Strips casts that do not change the sort key.

@@ -22,12 +22,12 @@ fn bad(what: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, what.to_owned())
 }
 
-fn incorrect(bytes: &[u8]) -> SqlError {
-    let _ = bytes;
+fn incorrect() -> SqlError {
     bad("incorrect binary data format")
 }
 
-fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], SqlError> {
+/// The bytes of a value whose binary format has a fixed length.
+pub(super) fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], SqlError> {
     bytes.try_into().map_err(|_| {
         if bytes.len() < N {
             SqlError::new(
@@ -35,7 +35,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], SqlError> {
                 "insufficient data left in message",
             )
         } else {
-            incorrect(bytes)
+            incorrect()
         }
     })
 }
@@ -128,7 +128,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         }),
         Oid::TIME => Datum::Time(time_of_day(i64::from_be_bytes(fixed(bytes)?))?),
         Oid::TIMETZ => {
-            let (time, zone) = bytes.split_at_checked(8).ok_or_else(|| incorrect(bytes))?;
+            let (time, zone) = bytes.split_at_checked(8).ok_or_else(incorrect)?;
             Datum::TimeTz(
                 time_of_day(i64::from_be_bytes(fixed(time)?))?,
                 -i32::from_be_bytes(fixed(zone)?),
@@ -216,7 +216,7 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
     let count = if dims == 0 { 0 } else { count };
     let mut items = Vec::new();
     for _ in 0..count {
-        let (head, tail) = rest.split_at_checked(4).ok_or_else(|| incorrect(bytes))?;
+        let (head, tail) = rest.split_at_checked(4).ok_or_else(incorrect)?;
         let length = i32::from_be_bytes(fixed(head)?);
         rest = tail;
         if length < 0 {
@@ -225,7 +225,7 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
         }
         let (value, tail) = rest
             .split_at_checked(length as usize)
-            .ok_or_else(|| incorrect(bytes))?;
+            .ok_or_else(incorrect)?;
         rest = tail;
         items.push(receive(value, element, cx)?);
     }

@@ -20,7 +20,7 @@
 //! | arrays | Binary | [`super::array`]'s form |
 //! | record | Binary | [`super::array`]'s form |
 //! | xml, tsvector, tsquery, aclitem | Utf8 | the text form |
-//! | inet, cidr, enums | Binary | bytes that sort by value ([`super::other`]) |
+//! | inet, enums and others | Binary | bytes that sort by value ([`super::other`]) |
 //! | void | Utf8 | the empty text |
 //!
 //! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric, where 1.0 equals 1.00;
@@ -129,7 +129,7 @@ pub enum Datum {
     Array(Arc<ArrayValue>),
     /// record
     Record(Arc<RecordValue>),
-    /// inet, cidr, enums
+    /// A value of an enum, or of a type such as inet that has no variant of its own.
     Other(OtherValue),
 }
 

@@ -6,8 +6,8 @@
 //! joined with the implementations ("bodies") by `prosrc`, or by `sql_<OID>` for a function that PostgreSQL
 //! defines in SQL. A row without a body is omitted.
 //!
-//! * `other`, `OtherValue`: types without a dedicated `Datum` variant (inet, cidr, enums). `TypeOps`: their
-//!   conversions and functions.
+//! * `other`, `OtherValue`: types without a dedicated `Datum` variant, such as inet and enums. `TypeOps`:
+//!   their conversions and functions.
 //! * `Representation`: maps a type to its `Datum` variant. `load`: builds the registry.
 //! * `user`: user-defined types. `reference`: how SQL text in the catalog refers to them.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `fault`: common errors.

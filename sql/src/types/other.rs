@@ -1,4 +1,4 @@
-//! Types without a [`Datum`] variant of their own (inet, cidr, enums). A value is a type OID and bytes.
+//! Types without a [`Datum`] variant of their own, such as inet and enums. A value is a type OID and bytes.
 //!
 //! A built-in type of this kind needs only its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
 //! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` work on the bytes alone.
@@ -14,6 +14,7 @@ use super::body::Scalar;
 use super::datum::Datum;
 use super::enumeration;
 use super::oid::Oid;
+use super::registry::{CastMethod, registry};
 use super::user::UserTypes;
 use crate::error::SqlError;
 
@@ -38,6 +39,15 @@ impl TypeOps {
     /// `None` for an enum, and for a type with its own [`Datum`] variant.
     pub(crate) fn of(ty: Oid) -> Option<&'static Self> {
         TYPES.iter().copied().find(|ops| ops.oid == ty)
+    }
+
+    /// Whether two types of this kind store equal values as equal bytes: one is binary-coercible to the other.
+    pub(crate) fn share_bytes(a: Oid, b: Oid) -> bool {
+        let is_coercible = |source, target| {
+            let cast = registry().cast(source, target);
+            cast.is_some_and(|cast| matches!(cast.method, CastMethod::Binary))
+        };
+        Self::of(a).is_some() && (a == b || is_coercible(a, b) || is_coercible(b, a))
     }
 }
 
