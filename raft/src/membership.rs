@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn sole_voter_needs_every_configuration() {
+    fn a_sole_voter_is_the_only_voter_in_every_configuration() {
         let mut membership = sample();
         assert!(!membership.sole_voter_is(ReplicaId(2)));
         membership.configs.remove(0);

@@ -123,7 +123,7 @@ fn a_killed_leader_is_replaced_and_comes_back() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_stops_serving_before_another_begins() {
+fn a_partitioned_leader_stops_serving_before_its_successor_starts() {
     simulate(async {
         for seed in 0..10 {
             let mut cluster = Cluster::start(100 + seed, 3, 1).await;
@@ -205,7 +205,7 @@ fn a_leader_that_was_suspended_serves_no_reads_from_its_lease() {
 
 /// A follower that refuses other candidates because of a leader's lease does not campaign either.
 #[test]
-fn a_follower_that_hears_a_leader_does_not_campaign() {
+fn a_follower_does_not_campaign_during_the_leader_lease() {
     simulate(async {
         let mut cluster = Cluster::start(8, 3, 1).await;
         cluster.initialize(&[1, 2, 3]).await;

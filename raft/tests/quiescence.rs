@@ -119,7 +119,7 @@ fn an_idle_cluster_sends_nothing() {
 }
 
 #[test]
-fn using_a_follower_wakes_the_leader() {
+fn a_request_to_a_follower_wakes_a_quiescent_group() {
     simulate(async {
         let mut cluster = Cluster::start(2, 3, 1).await;
         cluster.initialize(&[1, 2, 3]).await;
@@ -139,7 +139,7 @@ fn using_a_follower_wakes_the_leader() {
 }
 
 #[test]
-fn a_leader_lost_in_its_sleep_is_replaced_when_it_is_needed() {
+fn a_failed_quiescent_leader_is_replaced_on_the_next_proposal() {
     simulate(async {
         for seed in 0..20 {
             let mut cluster = Cluster::start(300 + seed, 3, 1).await;
@@ -173,7 +173,7 @@ fn a_leader_lost_in_its_sleep_is_replaced_when_it_is_needed() {
 }
 
 #[test]
-fn a_leader_lost_in_its_sleep_is_noticed_in_the_end() {
+fn a_failed_quiescent_leader_is_eventually_replaced_without_requests() {
     simulate(async {
         let mut cluster = Cluster::start(4, 3, 1).await;
         cluster.initialize(&[1, 2, 3]).await;
@@ -189,7 +189,7 @@ fn a_leader_lost_in_its_sleep_is_noticed_in_the_end() {
 }
 
 #[test]
-fn a_member_that_starts_again_does_not_take_the_lead_of_what_sleeps() {
+fn a_follower_restart_causes_no_election_in_a_quiescent_group() {
     simulate(async {
         let mut cluster = Cluster::start(5, 3, 4).await;
         cluster.initialize(&[1, 2, 3]).await;
@@ -308,7 +308,7 @@ fn torment(seed: u64) {
 }
 
 #[test]
-fn sleep_and_faults_at_random() {
+fn quiescence_is_safe_under_random_faults() {
     let only = std::env::var("PONTOON_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());

@@ -49,7 +49,7 @@ async fn converge(cluster: &Cluster, commands: usize) {
 }
 
 #[test]
-fn far_regions_commit_under_one_leader() {
+fn high_latency_causes_no_leader_change() {
     for delay_ms in [40, 75, 150] {
         simulate(async {
             let mut cluster = start(delay_ms, delay_ms, 0).await;
@@ -79,7 +79,7 @@ fn far_regions_commit_under_one_leader() {
 }
 
 #[test]
-fn large_batches_pass_a_slow_line() {
+fn large_entries_commit_over_a_slow_link_without_an_election() {
     simulate(async {
         // 2 Mbit/s.
         let mut cluster = start(7, 40, 256).await;
@@ -98,7 +98,7 @@ fn large_batches_pass_a_slow_line() {
 }
 
 #[test]
-fn a_far_member_joins_by_a_snapshot_over_a_slow_line() {
+fn a_learner_catches_up_by_snapshot_over_a_slow_link() {
     simulate(async {
         let mut cluster = Cluster::start_with(9, 1, 1, Timing::default()).await;
         cluster.kept = 4;

@@ -76,7 +76,7 @@ async fn acknowledged_commands_survive_restarts_on_a_real_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sole_voter_need_not_apply_a_command_to_tell_that_it_is_committed() {
+async fn a_sole_voter_acknowledges_a_commit_before_apply() {
     let directory = tempfile::tempdir().unwrap();
     let data = Data::default();
     let (host, log) = open(directory.path(), &data).await;

@@ -16,7 +16,7 @@ const GROUPS: u64 = 12;
 const STALL: Duration = Duration::from_secs(3);
 
 #[test]
-fn a_store_that_stalls_changes_no_leader() {
+fn a_store_stall_causes_no_leader_change() {
     support::trace();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

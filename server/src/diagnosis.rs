@@ -266,7 +266,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_sentence_says_what_silent_nodes_mean() {
+    fn the_diagnosis_reports_the_impact_of_unresponsive_nodes() {
         assert_eq!(sentence(&[], &[&[1, 2, 3]]), "all 5 nodes answer");
         assert_eq!(
             sentence(&[5], &[&[1, 2, 3]]),
@@ -287,7 +287,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_sentence_says_whether_full_disks_stop_writes() {
+    fn the_diagnosis_reports_whether_full_disks_stop_writes() {
         let sentence = |full: &[u64], refuses_writes| {
             let full = full.iter().map(|node| NodeId(*node)).collect();
             Diagnosis {

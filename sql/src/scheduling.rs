@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_resumes_only_at_the_requested_place() {
+    fn a_session_resumes_only_on_the_requested_thread_or_pool() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut session = pin!(async {
             yield_if_long().await;
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn outside_of_a_session_nothing_waits() {
+    fn thread_switches_are_no_ops_outside_a_session() {
         let mut cx = Context::from_waker(Waker::noop());
         let mut sessionless = pin!(async {
             move_to_pool().await;

@@ -218,7 +218,7 @@ mod tests {
     ];
 
     #[test]
-    fn stored_rows_are_read() {
+    fn the_node_row_encoding_is_pinned() {
         let row = NodeRow {
             store_nonce: 7,
             place: Place {

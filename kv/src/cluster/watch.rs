@@ -296,7 +296,7 @@ mod tests {
     use crate::cluster::row::encode_row;
 
     #[test]
-    fn topics_have_names_and_keys_of_their_own() {
+    fn topics_map_to_names_and_spans_and_secrets_are_not_watched() {
         for topic in Topic::ALL {
             assert_eq!(Topic::from_name(topic.name()), Some(topic));
             let first = topic.span().start;

@@ -72,7 +72,7 @@ async fn acquire(latches: &Arc<Latches>, request: LatchRequest) -> LatchGuard {
 
 proptest! {
     #[test]
-    fn lists_with_a_common_key_are_found(one: BTreeSet<u8>, other: BTreeSet<u8>) {
+    fn have_common_agrees_with_set_intersection(one: BTreeSet<u8>, other: BTreeSet<u8>) {
         let list = |keys: &BTreeSet<u8>| -> Vec<Bytes> {
             keys.iter().map(|key| Bytes::copy_from_slice(&[*key])).collect()
         };
@@ -95,7 +95,7 @@ fn a_cancelled_latch_request_unblocks_the_next() {
 }
 
 #[test]
-fn read_latches_are_given_back_after_validation() {
+fn releasing_read_latches_keeps_the_write_latches() {
     let latches = Arc::new(Latches::default());
     let mut a = Box::pin(latches.acquire(request(&["a"], vec![range("k", "m"), point("x")])));
     let a = ready(&mut a).unwrap();
@@ -166,7 +166,7 @@ proptest! {
     /// In any order of acquisition and release, conflicting requests never hold latches together, and some
     /// request always makes progress.
     #[test]
-    fn latches_exclude_and_progress(
+    fn conflicting_latches_are_exclusive_and_never_deadlock(
         requests in prop::collection::vec(
             (prop::collection::btree_set(0u8..6, 0..4), prop::collection::vec((0u8..6, 0u8..6), 0..3), any::<bool>()),
             1..14),

@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_leaders_the_newer_one_counts() {
+    fn the_leader_report_with_the_higher_term_wins() {
         let now = Duration::from_secs(1);
         for (old, new) in [(1, 2), (2, 1)] {
             let node_reports = NodeReports::default();

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_lets_one_node_in_however_often_it_asks() {
+    async fn a_token_admits_one_node_and_its_retries() {
         let node = node().await;
         assert_eq!(ask(&node, 1, &TOKEN).await, Err(Denial::Token));
         node.coordinator.store_token(&TOKEN, HOUR_MS).await.unwrap();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_authority_stays() {
+    async fn the_certificate_authority_is_created_only_once() {
         let node = node().await;
         assert_eq!(node.coordinator.authority().await.unwrap(), None);
         for proposed in ["first", "second"] {

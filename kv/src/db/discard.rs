@@ -72,7 +72,7 @@ mod tests {
     use crate::txn::TxnOptions;
 
     #[test]
-    fn a_range_that_has_not_answered_leaves_a_gap() {
+    fn cover_all_keys_detects_gaps_between_spans() {
         let cover = |bounds: &[(&[u8], &[u8])]| {
             let span = |(start, end): &(&[u8], &[u8])| Span {
                 start: start.to_vec().into(),

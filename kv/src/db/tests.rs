@@ -135,7 +135,7 @@ async fn reopen(path: &Path) -> Db {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_is_locked_until_all_of_it_is_closed() {
+async fn a_directory_can_be_reopened_while_its_previous_db_is_dropped() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = reopen(directory.path()).await;
     for round in 0..30 {
@@ -439,7 +439,7 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
 }
 
 #[tokio::test]
-async fn the_past_can_be_read() {
+async fn as_of_reads_old_versions_and_refuses_future_timestamps() {
     let db = Db::in_memory();
     let at = put(&db, "a", Some("1")).await;
     put(&db, "a", Some("2")).await;

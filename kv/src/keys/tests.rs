@@ -124,7 +124,7 @@ proptest! {
 }
 
 #[test]
-fn floats_at_the_edges() {
+fn extreme_floats_zeros_and_nan_sort_as_in_postgresql() {
     let sorted = [
         f64::NEG_INFINITY,
         f64::MIN,

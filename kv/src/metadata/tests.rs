@@ -58,7 +58,7 @@ fn short(events: &[WatchEvent]) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_begins_with_the_rows_and_goes_on_with_every_change() {
+async fn a_watch_returns_the_current_rows_and_then_every_change() {
     let (_node, db) = db_with(DbConfig::default()).await;
     set(&db, &[("a", Some("1")), ("b", Some("1"))]).await;
     let rows = settings(&db, Timestamp::ZERO, MINUTE).await;
@@ -171,7 +171,7 @@ async fn pages_of_changes_never_split_a_commit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_revision_whose_history_is_gone_is_answered_with_the_rows() {
+async fn a_watch_from_a_compacted_or_future_revision_returns_the_current_rows() {
     let config = DbConfig {
         retention_ms: 0,
         ..DbConfig::default()

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_handed_out_beyond_the_bound_or_by_another_term() {
+    fn no_timestamp_is_issued_beyond_the_bound_or_in_another_term() {
         let window = Window::default();
         assert_eq!(window.take(1, 5), None);
         let bound = window.next_bound(5, 0);

@@ -193,7 +193,7 @@ fn the_range_with_less_locality_diversity_moves() {
 
 /// A leader preference does not prevent colocation, and still holds afterwards.
 #[test]
-fn ranges_of_one_table_with_a_rule_come_together() {
+fn ranges_with_a_leader_preference_are_colocated_and_merged() {
     let shapes = [(vec![1, 2, 3], MIB, 10), (vec![4, 5, 6], 2 * MIB, 10)];
     let mut model = Model::small(6, &shapes);
     for n in [1, 4] {

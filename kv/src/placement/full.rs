@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_never_take_the_majority() {
+    fn pausing_full_voters_never_loses_the_quorum() {
         let letters: Vec<char> = ".,lfxd".chars().collect();
         for case in 0..6_usize.pow(4) {
             let letter = |place| letters[case / 6_usize.pow(place) % 6];

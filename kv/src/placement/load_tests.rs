@@ -60,7 +60,7 @@ fn next_random(seed: &mut u64) -> u64 {
 }
 
 #[test]
-fn load_goes_to_nodes_that_hold_none_of_the_ranges() {
+fn load_spreads_to_newly_added_nodes() {
     let mut model = Model::new(3, 41);
     model.settle();
     for range in model.planner_input.ranges.iter_mut().skip(1).take(10) {
@@ -82,7 +82,7 @@ fn load_goes_to_nodes_that_hold_none_of_the_ranges() {
 
 /// Replica counts start equal, so each incoming replica needs an outgoing one.
 #[test]
-fn idle_replicas_make_room_for_busy_ones() {
+fn busy_replicas_are_swapped_with_idle_ones() {
     let hot = (0..6).map(|n| (vec![1 + n % 3, 1 + (n + 1) % 3, 1 + (n + 2) % 3], 5_000));
     let cold = (0..6).map(|n| (vec![4 + n % 3, 4 + (n + 1) % 3, 4 + (n + 2) % 3], 10));
     let shapes: Vec<Shape> = hot.chain(cold).collect();
@@ -105,7 +105,7 @@ fn idle_replicas_make_room_for_busy_ones() {
 /// Two nodes must each give up a replica before they can take a busy one, and each is the best target for the
 /// other's replica.
 #[test]
-fn moves_that_make_room_do_not_take_it_from_each_other() {
+fn rebalancing_converges_when_two_nodes_must_each_shed_a_replica() {
     let shapes = [
         (vec![2, 7, 8], 20),
         (vec![4, 1, 3], 8_000),
@@ -156,7 +156,7 @@ fn a_single_range_and_a_small_load_are_not_spread() {
 }
 
 #[test]
-fn a_rule_keeps_load_where_it_is() {
+fn load_rebalancing_respects_placement_constraints() {
     let shapes: Vec<Shape> = (0..6).map(|_| (vec![1, 2, 3], 5_000)).collect();
     let mut model = Model::with_load(5, &shapes);
     for n in 1..=5 {
@@ -201,7 +201,7 @@ fn moved_by_noise(nodes: u64, shapes: &[Shape], mut seed: u64) -> usize {
 /// Two clusters whose leaders oscillate if a move may shift nearly the whole load difference, or if
 /// ranges with similar load may swap.
 #[test]
-fn leaders_do_not_change_places_for_noise() {
+fn load_noise_does_not_make_leaders_oscillate() {
     let shapes = [
         (vec![3, 4, 2], 0),
         (vec![1, 2, 4], 2_492),
@@ -234,7 +234,7 @@ fn leaders_do_not_change_places_for_noise() {
 /// A rule confines the idle ranges to their nodes, so count-based rebalancing would undo the move of a busy
 /// range to those nodes.
 #[test]
-fn load_stays_where_nothing_can_make_room() {
+fn rebalancing_converges_when_a_rule_confines_the_idle_replicas() {
     let hot = (0..6).map(|_| (vec![1, 2, 3], 5_000));
     let cold = (0..6).map(|_| (vec![4, 5, 6], 10));
     let shapes: Vec<Shape> = hot.chain(cold).collect();
@@ -266,7 +266,7 @@ fn set_top_source(range: &mut RangeReport, node: u64, percent: u64) {
 }
 
 #[test]
-fn leaders_follow_the_workload_and_stay() {
+fn leaders_follow_the_workload_with_hysteresis() {
     let shapes: Vec<Shape> = (0..9).map(|_| (vec![1, 2, 3], 2_000)).collect();
     let mut model = Model::with_load(3, &shapes);
     model.settle();
@@ -311,7 +311,7 @@ proptest! {
 
     /// All load starts on three nodes; the others get a share if there are enough idle ranges.
     #[test]
-    fn all_nodes_get_a_share(
+    fn load_on_three_nodes_spreads_across_the_cluster(
         nodes in 5..8_u64,
         hot in prop::collection::vec(1_500..4_000_u64, 8..16),
         cold in prop::collection::vec(prop::sample::subsequence(vec![1, 2, 3, 4], 3), 30..60),
@@ -368,7 +368,7 @@ proptest! {
 
     /// Measurement noise of 10% causes almost no moves.
     #[test]
-    fn noise_moves_next_to_nothing((nodes, shapes) in shapes(), seed in any::<u64>()) {
+    fn load_noise_causes_few_moves((nodes, shapes) in shapes(), seed in any::<u64>()) {
         let steps = moved_by_noise(nodes, &shapes, seed);
         prop_assert!(steps <= 30, "{steps} steps");
     }

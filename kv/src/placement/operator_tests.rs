@@ -27,7 +27,7 @@ fn range_on(model: &Model, from: u64, to: u64) -> usize {
 }
 
 #[test]
-fn a_replica_goes_where_it_is_wanted_and_stays() {
+fn a_requested_move_completes_and_a_pin_prevents_rebalancing() {
     for moves_leader in [false, true] {
         let mut model = Model::new(4, 8);
         model.settle();
@@ -144,7 +144,7 @@ fn a_merge_needs_unpinned_neighbours_on_the_same_nodes() {
 
 /// A move that is abandoned midway leaves no learner behind.
 #[test]
-fn a_learner_whose_node_has_gone_leaves() {
+fn the_learner_of_an_abandoned_move_is_removed() {
     let mut model = Model::new(4, 6);
     model.settle();
     let at = range_on(&model, 1, 4);

@@ -102,7 +102,7 @@ const SIX_NODES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn a_constraint_is_read_as_it_is_shown() {
+fn constraints_round_trip_as_text_and_malformed_ones_are_refused() {
     for text in ["region=eu", "region=eu,zone=a", "rack=7,region=us east"] {
         assert_eq!(constraint(text).unwrap().to_string(), text);
     }
@@ -119,7 +119,7 @@ fn a_constraint_is_read_as_it_is_shown() {
 }
 
 #[test]
-fn a_rule_is_read_as_it_is_written() {
+fn a_rule_round_trips_and_its_key_is_in_the_system_span() {
     let rule = Rule {
         leaders: constraint("zone=a"),
         ..constrained_rule(Some(5), "region=eu")
@@ -203,7 +203,7 @@ fn tables_have_their_own_numbers_of_replicas() {
 }
 
 #[test]
-fn replicas_stay_where_they_are_while_there_is_no_place_for_them() {
+fn replicas_violate_a_constraint_until_eligible_nodes_join() {
     let mut model = Model::with_localities(&SIX_NODES[..3]);
     let rule = constrained_rule(None, "region=eu");
     model.set_rules([(TABLE, rule.clone())]);
@@ -271,7 +271,7 @@ fn leaders_follow_the_leader_preference() {
 
 /// Rebalancing converges under any rules, and does not violate them.
 #[test]
-fn balance_and_rules_agree() {
+fn rebalancing_converges_without_violating_rules() {
     let mut model = Model::with_localities(SIX_NODES);
     let tables: BTreeMap<u32, Rule> = (0..40)
         .map(|n| {

@@ -342,7 +342,7 @@ fn a_member_that_is_lost_is_replaced() {
 }
 
 #[test]
-fn a_node_that_leaves_gives_up_everything() {
+fn decommissioning_moves_replicas_and_draining_moves_only_leaders() {
     let mut model = Model::new(4, 12);
     model.settle();
     model.node(1).0.row.state = NodeState::Leaving;
@@ -370,7 +370,7 @@ fn decommissioning_stops_at_three_nodes() {
 }
 
 #[test]
-fn range_1_shrinks_by_its_dead_and_its_unresponsive_voter() {
+fn range_1_shrinks_by_removing_its_dead_and_unresponsive_voters() {
     for silent in 2..=4 {
         let mut model = Model::of(5, &[]);
         model.node(silent).0.alive = false;
@@ -421,7 +421,7 @@ fn busy_leaders_are_spread() {
 }
 
 #[test]
-fn a_node_without_the_role_data_holds_nothing() {
+fn a_node_without_the_data_role_gets_no_replicas() {
     let mut model = Model::new(4, 12);
     model.node(4).0.row.roles.data = false;
     model.settle();
@@ -452,7 +452,7 @@ fn a_node_without_the_role_data_holds_nothing() {
 }
 
 #[test]
-fn a_full_node_is_given_nothing() {
+fn a_full_node_gets_no_replicas() {
     let mut model = Model::new(4, 3);
     model.node(4).0.usage.disk_bytes = 100 << 30;
     model.node(4).0.usage.free_bytes = 4 << 30;
@@ -464,7 +464,7 @@ fn a_full_node_is_given_nothing() {
 }
 
 #[test]
-fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() {
+fn replicas_move_off_a_full_node_and_return_only_after_a_cooldown() {
     let mut model = Model::new(3, 6);
     model.settle();
     let was_full = |model: &mut Model, seconds| {
@@ -490,7 +490,7 @@ fn replicas_leave_a_full_node_when_there_is_a_place_and_stay_away_for_a_while() 
 }
 
 #[test]
-fn a_node_that_was_full_lately_replaces_one_that_leaves() {
+fn a_recently_full_node_can_replace_a_decommissioning_node() {
     let mut model = Model::new(4, 6);
     let ago = Duration::from_secs(60);
     model.planner_input.were_full.insert(NodeId(4), ago);

@@ -119,7 +119,7 @@ fn install_and_restart(
 }
 
 #[test]
-fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
+fn an_interrupted_snapshot_install_is_finished_on_restart() {
     let spool = MemorySpool::default();
     let (_, whole, _) = install_and_restart(usize::MAX, true, &spool);
     let whole = content(&whole);
@@ -151,7 +151,7 @@ fn a_snapshot_that_was_cut_off_is_finished_by_the_next_start() {
 }
 
 #[test]
-fn a_snapshot_that_is_missing_is_not_taken_for_installed() {
+fn finishing_an_install_fails_if_the_spooled_snapshot_is_missing() {
     let spool = MemorySpool::default();
     let (done, engine, _) = install_and_restart(4, true, &spool);
     assert!(!done && is_interrupted(&engine, 2).unwrap());

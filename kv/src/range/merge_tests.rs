@@ -291,7 +291,7 @@ fn a_snapshot_never_takes_the_keys_of_another_range() {
 }
 
 #[test]
-fn a_frozen_range_stays_until_its_left_neighbour_here_has_the_outcome() {
+fn a_frozen_replica_is_kept_until_the_local_left_replica_has_the_merge_outcome() {
     let engine = Arc::new(MemoryEngine::new());
     let _pair = mergeable_pair(&engine);
     let awaits_after = |key: Vec<u8>, value: Option<&'static str>| {

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_behind_an_older_commit_is_found_before_and_after_the_scan_budget_ends() {
+    fn a_write_applied_out_of_timestamp_order_is_found_by_scan_and_by_map() {
         let mut recent = RecentWrites::default();
         recent.begin(Timestamp(1));
         note(&mut recent, 9, &[1]);

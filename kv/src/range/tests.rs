@@ -256,7 +256,7 @@ fn oracle_bounds_and_safe_points_only_rise_and_survive_a_restart() {
 }
 
 #[test]
-fn a_snapshot_makes_an_equal_replica() {
+fn installing_a_snapshot_reproduces_the_source_replica() {
     let engine = Arc::new(MemoryEngine::new());
     let (_, mut machine) = open(&engine);
     let membership = Bytes::from("members");
@@ -410,7 +410,7 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
 }
 
 #[test]
-fn a_split_gives_away_keys_and_refuses_what_was_evaluated_before_it() {
+fn a_split_narrows_the_range_and_refuses_commands_of_the_old_generation() {
     let engine = Arc::new(MemoryEngine::new());
     let (state, mut machine) = open(&engine);
     let split = |child, key: &str, generation| Command {

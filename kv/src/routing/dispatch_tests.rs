@@ -11,7 +11,7 @@ use crate::db::start_in_memory;
 use crate::keys;
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_is_behind_a_split_is_not_asked_for_what_was_split_off() {
+async fn split_off_keys_are_not_routed_to_a_replica_that_lags_the_split() {
     let node = start_in_memory(DbConfig::default(), None).await.unwrap();
     let first = keys::user_span().start;
     let key = |name: &str| Bytes::from([&*first, name.as_bytes()].concat());

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_have_no_names_and_leave_room() {
+    fn scratch_files_are_unlinked_and_respect_the_disk_reserve() {
         let directory = tempfile::tempdir().unwrap();
         let names = || fs::read_dir(directory.path()).unwrap().count();
         fs::write(directory.path().join("7"), "left by another").unwrap();

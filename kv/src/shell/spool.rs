@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_found() {
+    fn truncation_and_flipped_bits_are_detected() {
         let directory = tempfile::tempdir().unwrap();
         let spool = FileSpool::open(directory.path(), 0).unwrap();
         let mut spooled = spool.begin(GROUP).unwrap();

@@ -10,7 +10,7 @@ use crate::sim::locks::{keys_in_two_ranges, without_faults};
 use crate::{Error, LockStrength, LockWait, TxnOptions};
 
 #[test]
-fn a_moved_range_and_then_a_lost_majority_take_one_timeout() {
+fn retries_after_a_range_move_and_a_quorum_loss_share_one_deadline() {
     without_faults(1, |cluster| async move {
         let (key, _) = keys_in_two_ranges();
         let follows = |node: &usize| {

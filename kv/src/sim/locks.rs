@@ -377,7 +377,7 @@ async fn transfer_leadership(row: &Key, leader: &Db, next: &Db) {
 }
 
 #[test]
-fn locks_go_with_a_range_to_its_next_leader() {
+fn locks_survive_a_leadership_transfer() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());

@@ -211,12 +211,12 @@ fn seeds_without_failure_7() {
 }
 
 #[test]
-fn seeds_without_failure_alone() {
+fn seeds_without_failure_on_a_single_node() {
     run_seeds(ONE, seeds(0));
 }
 
 #[test]
-fn seeds_without_failure_alone_with_several_ranges() {
+fn seeds_without_failure_on_a_single_node_with_several_ranges() {
     run_seeds(ONE_SPLIT, seeds(4));
 }
 
@@ -246,7 +246,7 @@ fn seeds_without_failure_with_large_transactions() {
 }
 
 #[test]
-fn a_seed_repeats_itself() {
+fn the_same_seed_gives_the_same_history() {
     let shapes = [
         THREE,
         THREE_SPLIT,
@@ -291,22 +291,22 @@ fn assert_found(shape: Shape, bug: Bug, seeds: u64) {
 }
 
 #[test]
-fn syncs_that_are_skipped_are_found() {
+fn skipped_log_syncs_are_found() {
     assert_found(THREE, Bug::SkipSyncs, 200);
 }
 
 #[test]
-fn validation_that_is_skipped_is_found() {
+fn skipped_read_validation_is_found() {
     assert_found(THREE, Bug::Protocol(Fault::SkipValidation), 40);
 }
 
 #[test]
-fn writes_that_a_watch_misses_are_found() {
+fn missed_span_watch_events_are_found() {
     assert_found(THREE, Bug::Protocol(Fault::SkipWatchEvents), 60);
 }
 
 #[test]
-fn watches_that_do_not_wait_are_found() {
+fn metadata_watches_that_skip_in_flight_commits_are_found() {
     assert_found(THREE, Bug::Protocol(Fault::WatchSkipsCommitWait), 60);
 }
 
@@ -317,17 +317,17 @@ fn unchecked_inserts_are_found() {
 }
 
 #[test]
-fn waits_that_are_skipped_are_found() {
+fn reads_that_skip_in_flight_commits_are_found() {
     assert_found(ONE, Bug::Protocol(Fault::SkipWaits), 60);
 }
 
 #[test]
-fn intents_that_are_not_seen_are_found() {
+fn reads_that_ignore_intents_are_found() {
     assert_found(ONE_SPLIT, Bug::Protocol(Fault::SkipIntents), 60);
 }
 
 #[test]
-fn timestamps_that_are_taken_too_early_are_found() {
+fn commit_timestamps_taken_before_intents_are_written_are_found() {
     assert_found(THREE_SPLIT, Bug::Protocol(Fault::EarlyTimestamps), 60);
 }
 
@@ -374,7 +374,7 @@ fn early_merges_are_found() {
 }
 
 #[test]
-fn entries_of_other_terms_are_found() {
+fn skipped_term_checks_on_apply_are_found() {
     assert_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipTerms), 200);
 }
 
@@ -389,7 +389,7 @@ fn reused_replica_ids_are_found() {
 }
 
 #[test]
-fn decisions_before_all_intents_are_there_are_found() {
+fn commits_before_all_intents_are_written_are_found() {
     assert_found(THREE_SPLIT, Bug::Protocol(Fault::DecidesEarly), 200);
 }
 
@@ -417,7 +417,7 @@ fn unreplicated_rollbacks_are_found() {
 }
 
 #[test]
-fn commits_that_are_done_again_are_found() {
+fn blind_retries_of_ambiguous_commits_are_found() {
     assert_found(THREE, Bug::Protocol(Fault::CommitsAgain), 1_000);
 }
 

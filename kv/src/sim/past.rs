@@ -28,7 +28,7 @@ async fn as_of(db: &Db, at: Timestamp) -> Result<Txn, Error> {
 }
 
 #[test]
-fn the_past_is_read_from_any_replica_also_without_a_leader() {
+fn any_replica_serves_historical_reads_even_without_a_leader() {
     for seed in 0..3 {
         without_faults(seed, |cluster| async move {
             let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
@@ -128,7 +128,7 @@ fn a_follower_read_is_repeatable_during_an_earlier_commit() {
 }
 
 #[test]
-fn nothing_is_collected_that_a_transaction_of_any_node_may_read() {
+fn garbage_collection_keeps_versions_for_open_transactions_on_all_nodes() {
     without_faults(1, |cluster| async move {
         let dbs = [0, 1, 2].map(|node| cluster.db(node).unwrap());
         let (row, other) = keys_in_two_ranges();

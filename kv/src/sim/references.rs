@@ -211,7 +211,7 @@ async fn run(seed: u64, bug: Bug, total: &mut Counts) -> Result<(), String> {
 }
 
 #[test]
-fn seeds_without_an_orphan() {
+fn foreign_keys_leave_no_orphan_rows() {
     let (mut runs, mut total) = (0, Counts::default());
     for seed in seeds(3) {
         assert_eq!(
@@ -227,7 +227,7 @@ fn seeds_without_an_orphan() {
 }
 
 #[test]
-fn missing_checks_are_found() {
+fn skipped_foreign_key_validation_is_found() {
     for fault in [Fault::IgnoresRemovals, Fault::IgnoresChildren] {
         let failure =
             |seed| simulate(run(seed, Bug::Protocol(fault), &mut Counts::default())).err();

@@ -151,7 +151,7 @@ fn a_session_lock_has_one_holder_under_faults() {
 }
 
 #[test]
-fn expiring_locks_of_briefly_silent_nodes_is_found() {
+fn early_lock_takeovers_are_found() {
     let found = (0..20).find(|seed| {
         !churn(*seed, Bug::Protocol(Fault::EarlyLockTakeover))
             .0

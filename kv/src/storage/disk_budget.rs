@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn no_job_writes_while_another_program_takes_what_is_freed() {
+    fn background_work_waits_while_another_process_consumes_freed_space() {
         let disk_budget = disk_budget();
         let reclaiming = Sample {
             reclaims: true,
@@ -681,7 +681,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_reserve_what_is_free_may_be_used() {
+    fn without_a_reserve_commits_are_refused_only_at_zero_free_bytes() {
         let disk_budget = DiskBudget::new(Reserve::default());
         let without_ballast = |free| Sample {
             free,

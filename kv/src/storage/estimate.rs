@@ -57,7 +57,7 @@ mod tests {
     use crate::storage::{Engine, FjallConfig, FjallEngine, Space, WriteBatch};
 
     #[test]
-    fn a_part_of_a_file_is_estimated_within_a_tenth() {
+    fn span_sizes_are_estimated_within_ten_percent() {
         let directory = tempfile::tempdir().unwrap();
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
         // Rows of 1,000 bytes; table 1 has 100 of them.

@@ -115,7 +115,7 @@ fn overlong_keys_are_refused_in_writes_and_valid_as_scan_bounds() {
 }
 
 #[test]
-fn a_crash_forgets_what_was_not_persisted() {
+fn a_crash_loses_only_unpersisted_writes() {
     let engine = MemoryEngine::with_crashes();
     put(&engine, b"a", b"1");
     engine.persist().unwrap();
@@ -172,7 +172,7 @@ fn open_with_a_hole(directory: &Path, synced: bool) -> Result<FjallEngine, Error
 }
 
 #[test]
-fn a_hole_in_what_the_journal_had_not_synced_is_cut_off() {
+fn the_journal_is_truncated_at_a_hole_in_its_unsynced_tail() {
     let directory = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let engine = open_with_a_hole(directory.path(), false).unwrap();
@@ -183,7 +183,7 @@ fn a_hole_in_what_the_journal_had_not_synced_is_cut_off() {
 }
 
 #[test]
-fn a_hole_in_what_the_journal_had_synced_is_refused() {
+fn a_hole_in_the_synced_journal_fails_the_open() {
     let directory = tempfile::tempdir().unwrap();
     let opened = open_with_a_hole(directory.path(), true);
     assert!(matches!(opened.err(), Some(Error::Storage { .. })));
@@ -282,7 +282,7 @@ fn memtables_from_before_a_kill_are_flushed() {
 }
 
 #[test]
-fn an_engine_that_flushes_says_that_it_may_stall() {
+fn may_stall_is_set_while_memtables_await_a_flush() {
     let directory = tempfile::tempdir().unwrap();
     let config = FjallConfig {
         memtable_bytes: 1 << 20,
@@ -307,7 +307,7 @@ fn an_engine_that_flushes_says_that_it_may_stall() {
 
 proptest! {
     #[test]
-    fn keys_are_found_in_whatever_order_and_distance(
+    fn a_multi_key_lookup_finds_sorted_and_unsorted_keys(
         rows in prop::collection::btree_map(0u8..40, any::<u8>(), 0..30),
         mut keys in prop::collection::vec(0u8..40, 1..20),
         sorted: bool,

@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_keeps_its_oldest_base() {
+    fn an_overwritten_key_keeps_its_oldest_base_timestamp() {
         let mut buffer = WriteBuffer::default();
         for base in [5, 9] {
             buffer
@@ -321,7 +321,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn views_do_not_change(
+        fn views_are_unaffected_by_later_writes_restores_and_spills(
             steps in prop::collection::vec((0u8..20, any::<Option<u8>>(), 0u8..8), 1..80),
             reverse: bool,
         ) {

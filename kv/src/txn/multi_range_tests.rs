@@ -124,7 +124,7 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
+async fn a_catalog_dependency_costs_a_raft_round_only_after_a_reported_change() {
     let db = split_at(&["h"]).await;
     change_catalog(&db, "1").await;
     let replica = db.node().router.ranges.at(&key("x")).unwrap();
@@ -155,7 +155,7 @@ async fn a_catalog_in_another_range_costs_a_round_only_when_it_has_changed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_ranges_commit_at_one_timestamp_and_nothing_is_left() {
+async fn all_ranges_commit_at_one_timestamp_and_intents_are_cleaned_up() {
     let db = split_at(&["h", "p"]).await;
     put(&db, "k", "old").await;
     let txn = begin(&db).await;
@@ -271,7 +271,7 @@ async fn a_write_based_on_collected_history_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_that_is_decided_is_seen_at_once_and_whole() {
+async fn unresolved_intents_of_a_committed_transaction_are_read_without_waiting() {
     let db = split_at(&["h"]).await;
     let start = db.now().await.unwrap();
     let before = begin(&db).await;
@@ -374,7 +374,7 @@ async fn an_abandoned_async_commit_with_all_intents_is_committed() {
 
 /// The gateway retries after a lost response.
 #[tokio::test(start_paused = true)]
-async fn an_async_commit_that_others_find_complete_is_no_conflict_for_its_gateway() {
+async fn retrying_a_complete_async_commit_returns_its_commit_timestamp() {
     let db = split_at(&["h"]).await;
     for decided in [false, true] {
         let start = db.now().await.unwrap();

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn private_rows_outlast_their_transaction_in_files_and_reach_no_range() {
+    async fn spilled_private_rows_outlive_their_transaction_and_are_not_replicated() {
         let db = Db::in_memory();
         let first = begin(&db).await;
         for n in 0..200 {

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn many_reads_stay_covered() {
+    fn a_compressed_read_set_covers_every_read() {
         let mut reads = ReadSet::default();
         let key = |n: u32| n.wrapping_mul(2_654_435_761).to_be_bytes();
         for n in 0..40_000 {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn joined_reads_cover_no_other_table() {
+    fn a_compressed_read_set_covers_no_unread_table() {
         let key =
             |table, n: u32| [&crate::keys::table_prefix(table, 1)[..], &n.to_be_bytes()].concat();
         let mut reads = ReadSet::default();

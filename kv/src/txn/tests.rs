@@ -313,7 +313,7 @@ async fn phantoms_conflict_only_within_the_scanned_span() {
 }
 
 #[tokio::test]
-async fn read_committed_moves_with_the_statement() {
+async fn read_committed_takes_a_snapshot_per_statement() {
     let db = Db::in_memory();
     let txn = begin_at(&db, IsolationLevel::ReadCommitted).await;
     txn.begin_statement(false).await.unwrap();
@@ -328,7 +328,7 @@ async fn read_committed_moves_with_the_statement() {
 }
 
 #[tokio::test]
-async fn savepoints_take_back_writes_and_locks() {
+async fn rollback_to_a_savepoint_undoes_writes_and_releases_locks() {
     let db = Db::in_memory();
     let txn = begin(&db).await;
     txn.put(key("a"), "1".into()).unwrap();
@@ -496,7 +496,7 @@ async fn a_refresh_does_not_hide_the_conflict_of_an_earlier_write() {
 }
 
 #[tokio::test]
-async fn writes_that_do_not_fit_into_memory_are_refused_or_go_to_the_disk() {
+async fn writes_beyond_the_memory_limit_are_refused_unless_spilled() {
     let config = DbConfig {
         txn_bytes_max: 1_000,
         ..DbConfig::default()
@@ -592,7 +592,7 @@ async fn after_shutdown_nothing_hangs() {
 
 /// Reads are validated in every range that they span.
 #[tokio::test]
-async fn a_refresh_looks_at_all_ranges() {
+async fn a_refresh_validates_reads_in_all_ranges() {
     let db = split_at(["h", "p"]);
     assert_eq!(db.node().router.replicas().len(), 4);
     for name in ["a", "k", "x"] {
@@ -627,7 +627,7 @@ proptest! {
     /// A scan merges the store and the transaction's writes, whatever the batch size, and goes
     /// from range to range.
     #[test]
-    fn scans_merge(
+    fn scans_merge_stored_rows_and_buffered_writes_across_ranges(
         stored in prop::collection::btree_map("[a-f]{1,2}", "[0-9]", 0..12),
         own in prop::collection::btree_map("[a-f]{1,2}", prop::option::of("[0-9]"), 0..12),
         reverse: bool,

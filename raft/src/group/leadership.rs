@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_voter_counts_from_the_append() {
+    fn a_lease_is_required_once_a_second_voter_is_appended() {
         let cell = LeaderCell::new(ME);
         cell.on_vote(&vote(1, 1, true));
         cell.on_applied(1, 2);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaving_leader_serves_no_reads() {
+    fn a_leader_serves_no_reads_during_a_transfer_or_after_its_removal() {
         let cell = LeaderCell::new(ME);
         cell.on_vote(&vote(1, 1, true));
         cell.on_applied(1, 2);

@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_that_panics_harms_no_other() {
+    async fn a_panic_in_one_task_does_not_stop_the_others() {
         let panicked = Panicked::default();
         let (panics, lives) = spawn_as_one_task(&panicked, async {
             let panics = spawn(async { panic!("on purpose") });
@@ -385,7 +385,7 @@ mod tests {
         clippy::async_yields_async,
         reason = "the test awaits each handle by itself"
     )]
-    async fn a_task_that_a_member_starts_notes_its_panic_too() {
+    async fn a_panic_in_a_nested_task_sets_the_panic_flag() {
         let panicked = Panicked::default();
         let member = spawn_as_one_task(&panicked, async {
             spawn(async { spawn(panic_after_yield()) })

@@ -596,7 +596,7 @@ fn a_version_1_log_is_read_and_continued_in_version_2() {
 }
 
 #[test]
-fn a_removed_group_is_gone_and_its_last_writes_do_no_harm() {
+fn late_writes_do_not_restore_a_removed_group() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();
     logs[0].save_vote(Vote::default(), Box::new(|_| {}));
@@ -658,7 +658,7 @@ fn the_log_waits_for_disk_space_and_loses_nothing() {
 }
 
 #[test]
-fn a_caller_writes_what_fits_and_leaves_a_new_segment_to_the_thread() {
+fn inline_writes_leave_segment_rollover_to_the_writer_thread() {
     let disk = SimDisk::new(1);
     let (log, logs) = open(&disk).unwrap();
     let durable = Arc::new(AtomicUsize::new(0));

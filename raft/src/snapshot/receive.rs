@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_another_transfer_or_damage_restarts() {
+    fn a_missing_foreign_or_corrupt_chunk_restarts_the_transfer() {
         let from = Peer::default();
         let begin = || {
             let mut staging = Staging::default();

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_and_keys_are_short() {
+    fn sizes_keys_and_table_lists_are_abbreviated() {
         for (bytes, text) in [
             (0, "0 B"),
             (1_023, "1023 B"),

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_come_back_after_a_bulk_load_but_fill_no_large_or_idle_heap() {
+    fn huge_pages_are_disabled_for_a_large_or_idle_heap_and_enabled_again() {
         let mut policy = Policy::NEW;
         let allowed = [100, 2_000, 1_600, 1_000, 50, 800, 2_000, 50]
             .map(|mib| allows_after(&mut policy, mib, BUSY));

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_they_were_written() {
+    fn node_names_round_trip_and_malformed_ones_are_refused() {
         for (node, cluster) in [(1, 0), (3, 0xdead_beef), (u64::MAX, u64::MAX)] {
             let name = NodeName {
                 node: NodeId(node),

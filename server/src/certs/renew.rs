@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_node_signs_for_itself() {
+    async fn the_first_node_issues_its_certificate_and_reuses_it() {
         let (_folder, db, directory, keyring, authority) = certified().await;
         let loaded_cert = keyring.loaded_cert().unwrap();
         assert_eq!(

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_read_as_they_were_written() {
+    fn tokens_round_trip_and_malformed_ones_are_refused() {
         let authority = CertificateDer::from(vec![1, 2, 3]);
         let token = JoinToken::generate(&authority).unwrap();
         let text = token.to_string();

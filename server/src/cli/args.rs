@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_with_their_unit() {
+    fn ttls_are_parsed_with_their_unit() {
         for (text, secs) in [
             ("90s", 90),
             ("30m", 1_800),

@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statements_are_put_together() {
+    fn split_arguments_become_alter_statements() {
         let of = Splittable {
             table: Some("s.t".to_owned()),
             index: None,

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_cluster_costs_no_messages() {
+    fn no_node_is_pinged_in_a_healthy_cluster() {
         let mut detector = SuspectNodes::default();
         for second in 0..10 {
             let view = view((1, second), &[true; 3]);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_coordinator_does_not_end_a_silence() {
+    fn an_unresponsive_node_stays_suspect_across_a_coordinator_change() {
         let mut detector = SuspectNodes::default();
         let to_ping = detector.suspects(ME, &view((1, 1), &[true, false, true]), at(10));
         assert_eq!(to_ping, [NodeId(2)]);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn without_views_a_node_is_silent_since_its_last_answer() {
+    fn without_a_coordinator_downtime_counts_from_the_last_ping_response() {
         let (mut detector, view) = (SuspectNodes::default(), view((1, 1), &[true; 3]));
         for second in 10..30 {
             let to_ping = detector.suspects(ME, &view, at(second));

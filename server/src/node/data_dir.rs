@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn one_process_at_a_time() {
+    fn a_locked_directory_is_refused_until_it_is_released() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         let held = DataDir::lock(&path).ok().unwrap();

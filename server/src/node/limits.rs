@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_within_the_limit() {
+    fn file_descriptor_shares_fit_the_open_file_limit() {
         for limit in [256, 512, 1_024, 4_096, 65_536, 524_288, 1 << 30] {
             for processors in [1, 2, 16] {
                 let shares = FileShares::of(limit, processors);
@@ -97,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn a_small_limit_leaves_most_to_sessions() {
+    fn a_low_open_file_limit_leaves_the_largest_share_to_sessions() {
         let shares = FileShares::of(1_024, 2);
         assert!(shares.sessions > 500, "{shares:?}");
         assert_eq!(FileShares::of(1 << 20, 2).store, STORE_FILES_MAX);
     }
 
     #[test]
-    fn the_soft_limit_becomes_the_hard_one() {
+    fn the_soft_open_file_limit_is_raised_to_the_hard_limit() {
         let hard = getrlimit(Resource::Nofile).maximum;
         let lower = Rlimit {
             current: Some(hard.map_or(1 << 20, |files| files - 1)),

@@ -221,7 +221,7 @@ mod tests {
     const SESSIONS: usize = RESERVED_SESSIONS * RESERVED_DIVISOR;
 
     #[tokio::test(start_paused = true)]
-    async fn the_last_sessions_are_for_superusers() {
+    async fn the_last_session_slots_are_reserved_for_superusers() {
         let admission = Arc::new(Admission::new(SESSIONS, 1));
         let mut slots = Vec::new();
         for _ in 0..SESSIONS - RESERVED_SESSIONS {
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_connection_that_starts_nothing_is_closed() {
+    async fn a_full_startup_queue_closes_its_oldest_connection() {
         let admission = Arc::new(Admission::new(9, 2));
         let silent = admission.startup_slot().await.unwrap();
         let (sender, mut closed) = tokio::sync::mpsc::unbounded_channel();

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_those_of_the_specification() {
+    fn field_encoding_matches_the_protobuf_specification() {
         let mut to = Vec::new();
         put_number(&mut to, 1, 150);
         put_text(&mut to, 2, "testing");

@@ -239,7 +239,7 @@ async fn a_certificate_identifies_its_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn secure_and_insecure_nodes_tell_each_other_apart() {
+async fn secure_and_insecure_nodes_refuse_each_other_with_a_reason() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let secure = serving(&authority, PEER);
     let me = identity(Credentials::Insecure, ME);

@@ -230,14 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn zeros_of_other_sign_differ() {
+    fn positive_and_negative_zero_differ() {
         let zero = constant(Datum::Float8(0.0), Oid::FLOAT8);
         let minus = constant(Datum::Float8(-0.0), Oid::FLOAT8);
         assert!(same(&zero, &zero) && !same(&zero, &minus));
     }
 
     #[test]
-    fn constants_of_other_type_differ() {
+    fn equal_constants_of_different_types_differ() {
         let text = constant(Datum::text("a"), Oid::TEXT);
         let varchar = constant(Datum::text("a"), Oid::VARCHAR);
         assert!(!same(&text, &varchar));

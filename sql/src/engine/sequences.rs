@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn cycles_and_descends() {
+    fn a_descending_sequence_cycles() {
         let db = Db::in_memory();
         let sequences = Sequences::default();
         let s = sequence(-2, 1, 5, true);
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn another_node_takes_another_block() {
+    fn nodes_cache_disjoint_blocks_of_values() {
         let db = Db::in_memory();
         let (a, b) = (Sequences::default(), Sequences::default());
         let s = sequence(1, 1, 1000, false);

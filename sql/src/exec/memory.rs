@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn every_operator_has_its_minimum() {
+    fn every_operator_gets_its_minimum_from_an_exhausted_pool() {
         let pool: Arc<dyn MemoryPool> = Arc::new(QueryMemory::new(4 * MIB));
         let table = operator(&pool, false);
         table.try_grow(4 * MIB).unwrap();

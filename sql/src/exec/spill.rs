@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_limited_in_sum_and_leave_room_for_commits() {
+    fn spill_files_respect_their_total_limit_and_the_disk_reserve() {
         let with = |free, bytes_max| {
             let disk_stats = move || DiskStats {
                 free_bytes: Some(free),

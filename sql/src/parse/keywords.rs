@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_are_read_and_found() {
+    fn every_keyword_is_loaded_sorted_and_found() {
         assert_eq!(all().len(), TABLE.lines().count());
         assert!(all().is_sorted_by(|a, b| a.word < b.word));
         for k in all() {

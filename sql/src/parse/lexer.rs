@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_are_cut_as_postgresql_cuts_them() {
+    fn operators_are_tokenized_as_in_postgresql() {
         assert_eq!(texts("a<-1"), ["a", "<", "-", "1"]);
         assert_eq!(texts("a@-1"), ["a", "@-", "1"]);
         assert_eq!(texts("a->>'x'"), ["a", "->>", "'x'"]);

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn constants_case_and_spacing_do_not_count() {
+    fn fingerprints_ignore_constants_case_and_whitespace() {
         let hash_of = |sql| fingerprint_of_text(sql).unwrap();
         let first = hash_of("UPDATE t SET a = a + 1 WHERE b = 'x'");
         assert_eq!(

@@ -164,7 +164,7 @@ impl Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_from_creation_to_rows() {
+async fn create_insert_update_delete_and_drop() {
     let engine = engine().await;
     let mut c = connect(&engine);
     c.check("SELECT 1 + 1, 'a' || 'b'", "2|ab\nSELECT 1").await;
@@ -215,7 +215,7 @@ async fn a_table_from_creation_to_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blocks_commit_roll_back_and_fail() {
+async fn transaction_blocks_commit_roll_back_and_abort() {
     let engine = engine().await;
     let (mut a, mut b) = (connect(&engine), connect(&engine));
     a.check(

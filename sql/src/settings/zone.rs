@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings() {
+    fn time_zones_are_parsed_and_shown_in_canonical_form() {
         let shown = |text: &str| parse(text).map(|z| spell(&z));
         assert_eq!(shown("europe/berlin").as_deref(), Some("Europe/Berlin"));
         assert_eq!(shown("3").as_deref(), Some("<+03>-03"));

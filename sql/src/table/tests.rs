@@ -82,7 +82,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn rows_are_read_as_written(rows in prop::collection::vec(row(), 1..20)) {
+    fn rows_round_trip(rows in prop::collection::vec(row(), 1..20)) {
         let desc = table_of_many_types();
         let layout = Layout::new(&desc, &FixedContext::UTC).expect("layout");
         let bytes: Vec<_> = rows.iter().map(|r| layout.encode(r).expect("encode")).collect();
@@ -122,7 +122,7 @@ proptest! {
     }
 
     #[test]
-    fn entries_sort_as_values(
+    fn index_keys_sort_in_value_order(
         a in value(Oid::INT8), b in value(Oid::INT8), descending: bool, nulls_first: bool
     ) {
         let bytes = |v: &Datum| {

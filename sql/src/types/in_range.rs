@@ -176,7 +176,7 @@ mod tests {
 
     // Answers of PostgreSQL 15 to `in_range(value, base, offset, subtract, less)`.
     #[test]
-    fn values_lie_within_offsets_as_in_postgresql() {
+    fn in_range_matches_postgresql() {
         let span = Oid::INTERVAL;
         let cases = [
             (

@@ -55,7 +55,7 @@ fn reader(bytes: &'static [u8], chunk_bytes: usize) -> FrameReader {
 }
 
 #[tokio::test]
-async fn a_frame_owns_its_memory_wherever_the_body_is_cut() {
+async fn a_frame_owns_its_buffer_at_any_chunk_size() {
     let body = b"\0\0\0\0\x09ninebytes\0\0\0\0\0\0\0\0\0\x02ab";
     for chunk_bytes in 1..=body.len() {
         let mut reader = reader(body, chunk_bytes);

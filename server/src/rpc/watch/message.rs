@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_read_as_they_were_written() {
+    fn messages_round_trip_and_malformed_ones_are_refused() {
         let request = Request {
             topics: vec!["nodes".to_owned(), "ranges".to_owned()],
             since: u64::MAX,

@@ -252,7 +252,7 @@ async fn key_access_equals_full_scan() {
 }
 
 #[tokio::test]
-async fn order_of_keys_needs_no_sort() {
+async fn order_by_the_primary_key_needs_no_sort() {
     let (db, t) = filled().await;
     let mut ids = Ids::new();
     let (scan, c) = ids.scan(&t);

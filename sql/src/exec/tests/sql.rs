@@ -193,7 +193,7 @@ const QUERIES: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn all_paths_agree() {
+async fn all_execution_paths_return_the_same_results() {
     let db = database().await;
     let mut failures = Vec::new();
     for sql in QUERIES {

@@ -328,7 +328,7 @@ mod tests {
     use super::total_of;
 
     #[test]
-    fn sums_of_halves_are_exact() {
+    fn sums_of_extreme_i64_values_are_exact() {
         let edges = [i64::MIN, -(1 << 32), -1, 0, 1, (1 << 32) - 1, i64::MAX];
         for (a, b) in edges.iter().flat_map(|a| edges.map(|b| (*a, b))) {
             for times in [0, 1, 1_001] {

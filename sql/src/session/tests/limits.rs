@@ -137,7 +137,7 @@ async fn the_longest_keys_can_be_changed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_that_are_too_long_are_cut_off_with_a_notice() {
+async fn overlong_identifiers_are_truncated_with_a_notice() {
     let engine = engine().await;
     let mut c = connect(&engine);
     let (long, cut) = ("x".repeat(10_000), "x".repeat(63));

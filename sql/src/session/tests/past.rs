@@ -14,7 +14,7 @@ async fn a_quiet_moment(client: &mut super::Client) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_and_tables_as_of_the_past() {
+async fn as_of_system_time_reads_old_rows_and_schemas() {
     let engine = engine().await;
     let mut client = connect(&engine);
     client
@@ -78,7 +78,7 @@ async fn rows_and_tables_as_of_the_past() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn execute_applies_the_time_of_its_statement() {
+async fn execute_honours_as_of_system_time_in_a_prepared_statement() {
     let mut client = connect(&engine().await);
     client.sql("CREATE TABLE t AS SELECT 1 AS n").await;
     let then = a_quiet_moment(&mut client).await;
@@ -90,7 +90,7 @@ async fn execute_applies_the_time_of_its_statement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_written_as_of_the_past() {
+async fn as_of_system_time_refuses_writes_and_invalid_uses() {
     let engine = engine().await;
     let mut client = connect(&engine);
     client.sql("CREATE TABLE t (id int PRIMARY KEY)").await;
