@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn order_counts_only_under_order_by() {
+    fn row_order_matters_only_with_order_by() {
         let entry: Value =
             serde_json::from_str(r#"{"cols": ["a"], "n": 2, "rows": [["1"], ["2"]], "mask": []}"#)
                 .unwrap();
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn masked_columns_do_not_count() {
+    fn masked_columns_are_not_compared() {
         let entry: Value =
             serde_json::from_str(r#"{"cols": ["a"], "n": 1, "rows": [[null]], "mask": [0]}"#)
                 .unwrap();

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_causes_get_equal_keys() {
+    fn causes_that_differ_only_in_names_and_numbers_share_a_key() {
         let a = generalised("42P01: relation \"t1\" does not exist at 17");
         let b = generalised("42P01: relation \"other\" does not exist at 9");
         assert_eq!(a, b);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_frequent_cause_stands_first() {
+    fn the_most_frequent_cause_is_listed_first() {
         let failure = |cause: &str| Failure::new("f:1".to_owned(), "s", cause, String::new());
         let tally = Tally {
             files: vec![FileResult {

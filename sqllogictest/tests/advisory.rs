@@ -24,13 +24,13 @@ fn value(client: &mut Client, sql: &str) -> String {
     value.unwrap_or_default()
 }
 
-/// Whether a lock is free; releases it again.
+/// Whether the lock can be acquired. Does not keep it.
 fn is_free(client: &mut Client, lock: &str) -> bool {
     let free = value(client, &format!("SELECT pg_try_advisory_xact_lock({lock})"));
     free == "t"
 }
 
-/// Waits until a backend waits for another one.
+/// Waits until backend `pid` is blocked by backend `by`.
 fn wait_until_blocked(client: &mut Client, pid: i32, by: i32) {
     let blocked = format!("SELECT pg_blocking_pids({pid})");
     let began = Instant::now();
@@ -44,12 +44,12 @@ fn wait_until_blocked(client: &mut Client, pid: i32, by: i32) {
 }
 
 #[test]
-fn one_session_at_a_time_has_a_lock() {
+fn session_locks_are_exclusive_reentrant_and_released_on_disconnect() {
     let server = start();
     let [mut a, mut b, mut c] = connect(&server);
     value(&mut a, "SELECT pg_advisory_lock(-7)");
     assert!(!is_free(&mut b, "-7"));
-    // Others than that one are free, also of the same bits.
+    // Other keys are free, including the two-integer key with the same bits.
     assert!(is_free(&mut b, "7"));
     assert!(is_free(&mut b, "-1, -7"));
     let (holder, waiter) = (a.pid(), b.pid());
@@ -64,14 +64,14 @@ fn one_session_at_a_time_has_a_lock() {
         assert_eq!(value(&mut a, "SELECT pg_advisory_unlock(-7)"), "t");
         waits.join().unwrap();
     });
-    // As often as it was taken.
+    // A lock must be released as many times as it was acquired.
     value(&mut b, "SELECT pg_advisory_lock(-7)");
     assert_eq!(value(&mut b, "SELECT pg_advisory_unlock(-7)"), "t");
     assert!(!is_free(&mut c, "-7"));
     assert_eq!(value(&mut b, "SELECT pg_advisory_unlock(-7)"), "t");
     assert!(is_free(&mut c, "-7"));
     assert_eq!(value(&mut b, "SELECT pg_advisory_unlock(-7)"), "f");
-    // A session that ends has none.
+    // A disconnect releases the session's locks.
     value(&mut b, "SELECT pg_advisory_lock(1, 2), pg_advisory_lock(3)");
     drop(b);
     value(&mut c, "SELECT pg_advisory_lock(1, 2), pg_advisory_lock(3)");
@@ -80,7 +80,7 @@ fn one_session_at_a_time_has_a_lock() {
 }
 
 #[test]
-fn shared_locks_are_held_together() {
+fn shared_locks_conflict_only_with_exclusive_locks() {
     let server = start();
     let [mut a, mut b, mut c] = connect(&server);
     value(&mut a, "SELECT pg_advisory_lock_shared(1)");
@@ -94,7 +94,7 @@ fn shared_locks_are_held_together() {
 }
 
 #[test]
-fn locks_of_a_transaction_end_with_it() {
+fn transaction_locks_are_released_at_commit_or_rollback() {
     let server = start();
     let [mut a, mut b] = connect(&server);
     let mut run = |sql: &str| a.query(sql).map(drop);
@@ -116,25 +116,25 @@ fn locks_of_a_transaction_end_with_it() {
     assert!(run("SELECT 1 / 0").is_err());
     run("ROLLBACK").unwrap();
     assert!(is_free(&mut b, "1"));
-    // That of the session stays, whatever becomes of the transaction.
+    // A session lock survives the rollback of the transaction that acquired it.
     assert!(!is_free(&mut b, "3"));
     run("DISCARD ALL").unwrap();
     assert!(is_free(&mut b, "3"));
 }
 
 #[test]
-fn waiting_ends_in_time_and_not_in_a_circle() {
+fn lock_waits_time_out_and_deadlocks_are_detected() {
     let server = start();
     let [mut a, mut b, mut c] = connect(&server);
     value(&mut a, "SELECT pg_advisory_lock(1)");
     value(&mut b, "SELECT pg_advisory_lock(2)");
     b.query("SET lock_timeout = '100ms'").unwrap();
-    let late = b.query("SELECT pg_advisory_lock(1)").unwrap_err();
-    assert_eq!(late.code(), Some("55P03"), "{late}");
-    let late = late.to_string();
+    let error = b.query("SELECT pg_advisory_lock(1)").unwrap_err();
+    assert_eq!(error.code(), Some("55P03"), "{error}");
+    let error = error.to_string();
     assert!(
-        late.contains("canceling statement due to lock timeout"),
-        "{late}"
+        error.contains("canceling statement due to lock timeout"),
+        "{error}"
     );
     b.query("RESET lock_timeout").unwrap();
     let (first, second) = (a.pid(), b.pid());
@@ -211,7 +211,7 @@ fn serialized_writers_lose_no_update() {
 }
 
 #[test]
-fn a_session_at_its_limit_takes_a_held_lock_again() {
+fn a_session_at_its_lock_limit_can_reacquire_a_held_lock() {
     let server = start();
     let [mut a] = connect(&server);
     for first in (0..10_000).step_by(500) {

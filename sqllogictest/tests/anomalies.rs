@@ -11,10 +11,10 @@ use std::time::Duration;
 use pontoon_sqllogictest::server::{Engine, Server};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
-/// A statement that is not done by then waits for another session.
+/// A statement that has not finished within this time counts as blocked by another session.
 const BLOCKED: Duration = Duration::from_millis(400);
-/// One that waited is done by then, once it can be.
-const DONE: Duration = Duration::from_secs(20);
+/// The timeout for a statement that is no longer blocked.
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// An anomaly as a script.
 struct Script {
@@ -197,14 +197,14 @@ const SCRIPTS: &[Script] = &[
 ];
 
 /// A statement's rows, or the SQLSTATE of its error.
-type Given = Result<String, String>;
+type StepResult = Result<String, String>;
 
-/// A session that does one statement after the other, beside its caller.
+/// A session that executes statements in order on a background thread.
 struct Session {
     statements: Sender<&'static str>,
-    given: Receiver<Given>,
-    /// Steps that it has not answered yet.
-    open: Vec<usize>,
+    results: Receiver<StepResult>,
+    /// The steps whose results are outstanding.
+    pending: Vec<usize>,
 }
 
 impl Session {
@@ -214,11 +214,11 @@ impl Session {
             .query(&format!("BEGIN ISOLATION LEVEL {level}"))
             .unwrap();
         let (statements, todo) = channel::<&'static str>();
-        let (done, given) = channel();
+        let (done, results) = channel();
         thread::spawn(move || {
             for sql in todo {
                 let rows = |outcome: pontoon_sqllogictest::wire::Outcome| {
-                    // A commit that was none.
+                    // COMMIT of a failed transaction reports ROLLBACK.
                     if sql == "commit" && outcome.tag != "COMMIT" {
                         return Err(outcome.tag);
                     }
@@ -228,30 +228,30 @@ impl Session {
                     };
                     Ok(outcome.rows.iter().map(row).collect::<Vec<_>>().join(" "))
                 };
-                let given = match client.query(sql) {
+                let result = match client.query(sql) {
                     Ok(outcome) => rows(outcome),
                     Err(WireError::Server(error)) => Err(error.code),
                     Err(error) => panic!("{sql}: {error}"),
                 };
-                if done.send(given).is_err() {
+                if done.send(result).is_err() {
                     return;
                 }
             }
         });
         Self {
             statements,
-            given,
-            open: Vec::new(),
+            results,
+            pending: Vec::new(),
         }
     }
 
     /// Collects the results that arrive within `wait`.
-    fn hear(&mut self, wait: Duration, all: &mut [Option<Given>]) {
-        while let Some(step) = self.open.first().copied() {
-            match self.given.recv_timeout(wait) {
-                Ok(given) => {
-                    all[step] = Some(given);
-                    self.open.remove(0);
+    fn receive(&mut self, wait: Duration, all: &mut [Option<StepResult>]) {
+        while let Some(step) = self.pending.first().copied() {
+            match self.results.recv_timeout(wait) {
+                Ok(result) => {
+                    all[step] = Some(result);
+                    self.pending.remove(0);
                 }
                 Err(RecvTimeoutError::Timeout) => return,
                 Err(RecvTimeoutError::Disconnected) => panic!("a session has ended"),
@@ -261,7 +261,7 @@ impl Session {
 }
 
 /// Runs a script; returns whether the anomaly occurred, and the results.
-fn play(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<Given>>) {
+fn run_script(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<StepResult>>) {
     let mut setup = Client::connect(&server.address()).unwrap();
     setup
         .simple(
@@ -276,24 +276,24 @@ fn play(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<Give
         .max()
         .unwrap();
     let mut sessions: Vec<_> = (0..count).map(|_| Session::begin(server, level)).collect();
-    let mut given = vec![None; script.steps.len()];
+    let mut results = vec![None; script.steps.len()];
     for (step, (number, sql)) in script.steps.iter().enumerate() {
         let session = &mut sessions[number - 1];
-        // An earlier step has unblocked it.
-        session.hear(
-            if session.open.is_empty() {
+        // If the session was blocked, an earlier step has unblocked it.
+        session.receive(
+            if session.pending.is_empty() {
                 BLOCKED
             } else {
-                DONE
+                WAIT_MAX
             },
-            &mut given,
+            &mut results,
         );
         session.statements.send(sql).unwrap();
-        session.open.push(step);
-        session.hear(BLOCKED, &mut given);
+        session.pending.push(step);
+        session.receive(BLOCKED, &mut results);
     }
     for session in &mut sessions {
-        session.hear(DONE, &mut given);
+        session.receive(WAIT_MAX, &mut results);
     }
     let last = setup.query("SELECT * FROM test ORDER BY id").unwrap();
     let row = |row: &Vec<Option<String>>| {
@@ -301,11 +301,11 @@ fn play(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<Give
         cells.collect::<Vec<_>>().join(",")
     };
     let last: Vec<String> = last.rows.iter().map(row).collect();
-    given.push(Some(Ok(last.join(" "))));
-    let failed = given.iter().any(|given| !matches!(given, Some(Ok(_))));
-    let seen = |(step, text): &(usize, &str)| given[*step] == Some(Ok((*text).to_owned()));
-    let is_there = !failed && script.seen.iter().all(seen);
-    (is_there, given)
+    results.push(Some(Ok(last.join(" "))));
+    let failed = results.iter().any(|result| !matches!(result, Some(Ok(_))));
+    let seen = |(step, text): &(usize, &str)| results[*step] == Some(Ok((*text).to_owned()));
+    let occurred = !failed && script.seen.iter().all(seen);
+    (occurred, results)
 }
 
 #[test]
@@ -313,19 +313,19 @@ fn anomalies_that_postgresql_prevents_are_prevented() {
     let [postgres, pontoon] =
         [Engine::Postgres, Engine::Pontoon].map(|engine| Server::start(engine).unwrap());
     let mut wrong = Vec::new();
-    let mut known = 0;
+    let mut allowed = 0;
     for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         for script in SCRIPTS {
-            let (there, _) = play(&postgres, level, script);
-            let (here, given) = play(&pontoon, level, script);
-            println!("{level:<16} {:<36} {there:<6} {here}", script.name);
-            known += usize::from(there);
-            if here && !there {
-                wrong.push(format!("{level}: {}: {given:?}", script.name));
+            let (expected, _) = run_script(&postgres, level, script);
+            let (actual, results) = run_script(&pontoon, level, script);
+            println!("{level:<16} {:<36} {expected:<6} {actual}", script.name);
+            allowed += usize::from(expected);
+            if actual && !expected {
+                wrong.push(format!("{level}: {}: {results:?}", script.name));
             }
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     // The scripts detect anomalies: PostgreSQL allows these.
-    assert!(known >= 8, "PostgreSQL shows only {known} of the anomalies");
+    assert!(allowed >= 8, "PostgreSQL allows only {allowed} anomalies");
 }

@@ -17,9 +17,9 @@ fn start() -> Server {
 }
 
 /// A session that must keep working whatever the others send.
-struct Witness(Client);
+struct Bystander(Client);
 
-impl Witness {
+impl Bystander {
     fn of(server: &Server) -> Self {
         Self(Client::connect(&server.address()).unwrap())
     }
@@ -33,7 +33,7 @@ impl Witness {
     }
 }
 
-/// Sends bytes on a new connection, ends the sending side, and returns all that comes back.
+/// Sends bytes on a new connection, shuts down the sending side, and returns the whole response.
 fn exchange(server: &Server, bytes: &[u8]) -> Vec<u8> {
     let mut stream = server.address().dial().unwrap();
     stream
@@ -46,7 +46,7 @@ fn exchange(server: &Server, bytes: &[u8]) -> Vec<u8> {
     match stream.read_to_end(&mut answer) {
         Ok(_) => answer,
         Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => answer,
-        Err(error) => panic!("neither an answer nor an end: {error}"),
+        Err(error) => panic!("neither a response nor a closed connection: {error}"),
     }
 }
 
@@ -69,14 +69,14 @@ fn refused(server: &Server, request: &[u8]) -> (Option<String>, bool) {
         Err(WireError::Closed) => Some("closed".to_owned()),
         Err(other) => panic!("{other}"),
     };
-    let goes_on = !client.is_dead() && client.scalar("SELECT 1").is_ok();
-    (code, goes_on)
+    let survives = !client.is_dead() && client.scalar("SELECT 1").is_ok();
+    (code, survives)
 }
 
 #[test]
 fn garbage_before_login_is_refused() {
     let server = start();
-    let mut witness = Witness::of(&server);
+    let mut bystander = Bystander::of(&server);
     let mut version_4 = login();
     version_4[4..8].copy_from_slice(&(4_u32 << 16).to_be_bytes());
     let closed: [(&str, Vec<u8>); 10] = [
@@ -88,7 +88,7 @@ fn garbage_before_login_is_refused() {
         ("HTTP", b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec()),
         ("SSH", b"SSH-2.0-OpenSSH_9.2\r\n".to_vec()),
         ("TLS hello", vec![0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]),
-        ("half a start-up", login()[..12].to_vec()),
+        ("truncated startup", login()[..12].to_vec()),
         ("nothing", Vec::new()),
     ];
     for (name, bytes) in closed {
@@ -97,7 +97,7 @@ fn garbage_before_login_is_refused() {
             !answer.contains(&b'Z') || first_error(&answer).is_some(),
             "{name}: {answer:?}"
         );
-        witness.still_works(name);
+        bystander.still_works(name);
     }
     let refused: [(&str, Vec<u8>, &[&str]); 4] = [
         ("protocol 4.0", version_4, &["0A000"]),
@@ -126,7 +126,7 @@ fn garbage_before_login_is_refused() {
             code.as_deref().is_some_and(|c| codes.contains(&c)),
             "{name}: {code:?} {answer:?}"
         );
-        witness.still_works(name);
+        bystander.still_works(name);
     }
     let mut both = vec![0, 0, 0, 8, 4, 210, 22, 47];
     both.extend(login());
@@ -135,13 +135,13 @@ fn garbage_before_login_is_refused() {
         matches!(answer.first(), Some(b'N' | b'S')),
         "SSLRequest: {answer:?}"
     );
-    witness.still_works("an SSLRequest");
+    bystander.still_works("an SSLRequest");
 }
 
 #[test]
 fn broken_frames_are_protocol_errors() {
     let server = start();
-    let mut witness = Witness::of(&server);
+    let mut bystander = Bystander::of(&server);
     let mut oversized = message(b'Q', b"SELECT 1\0");
     oversized[1..5].copy_from_slice(&0x7fff_ffff_u32.to_be_bytes());
     let mut undersized = message(b'Q', b"SELECT 1\0");
@@ -152,24 +152,24 @@ fn broken_frames_are_protocol_errors() {
         ("oversized length", oversized),
         ("undersized length", undersized),
     ] {
-        let (code, goes_on) = refused(&server, &bytes);
+        let (code, survives) = refused(&server, &bytes);
         assert!(
             matches!(code.as_deref(), Some("08P01" | "closed")),
             "{name}: {code:?}"
         );
-        assert!(!goes_on, "{name}: the session went on");
-        witness.still_works(name);
+        assert!(!survives, "{name}: the session stayed open");
+        bystander.still_works(name);
     }
     for (name, bytes) in [
         ("no terminator", message(b'Q', b"SELECT 1")),
         ("empty body", message(b'Q', b"")),
         ("an embedded zero", message(b'Q', b"SELECT 1\0SELECT 2\0")),
         (
-            "a cut Parse",
+            "a truncated Parse",
             [message(b'P', b"x\0SELECT 1"), message(b'S', b"")].concat(),
         ),
         (
-            "a cut Bind",
+            "a truncated Bind",
             [
                 message(b'P', b"\0SELECT 1\0\0\0"),
                 message(b'B', b"\0\0\0\x05"),
@@ -183,17 +183,17 @@ fn broken_frames_are_protocol_errors() {
             matches!(code.as_deref(), Some("08P01" | "closed")),
             "{name}: {code:?}"
         );
-        witness.still_works(name);
+        bystander.still_works(name);
     }
-    // A frame that never ends.
+    // A truncated frame.
     let mut half = login();
     half.extend_from_slice(&message(b'Q', b"SELECT 1\0")[..7]);
     exchange(&server, &half);
-    witness.still_works("half a frame");
+    bystander.still_works("a truncated frame");
 }
 
 #[test]
-fn text_that_is_not_utf_8_is_refused_and_the_session_goes_on() {
+fn invalid_utf_8_is_rejected_and_the_session_survives() {
     let server = start();
     for bad in [
         &b"\xff"[..],
@@ -203,9 +203,9 @@ fn text_that_is_not_utf_8_is_refused_and_the_session_goes_on() {
         b"\xf5\x80\x80\x80",
     ] {
         let text = [b"SELECT '", bad, b"'\0"].concat();
-        let (code, goes_on) = refused(&server, &message(b'Q', &text));
+        let (code, survives) = refused(&server, &message(b'Q', &text));
         assert_eq!(code.as_deref(), Some("22021"), "{bad:?} in a query");
-        assert!(goes_on, "{bad:?}");
+        assert!(survives, "{bad:?}");
         let parse = [b"\0SELECT '", bad, b"'\0\0\0"].concat();
         let request = [message(b'P', &parse), message(b'S', b"")].concat();
         assert_eq!(
@@ -252,7 +252,7 @@ fn an_error_is_sent_before_sync() {
 }
 
 #[test]
-fn misuse_of_the_extended_protocol_has_its_own_codes() {
+fn extended_protocol_errors_have_the_right_sqlstates() {
     let server = start();
     let sync = message(b'S', b"");
     let parse_int = message(b'P', b"\0SELECT $1::int4\0\0\x01\0\0\0\x17");
@@ -312,7 +312,7 @@ fn misuse_of_the_extended_protocol_has_its_own_codes() {
             "22023",
         ),
         (
-            "text that is no int4",
+            "invalid text for an int4",
             [parse_int.clone(), bind(b"\0\0", b"x1")].concat(),
             "22P02",
         ),
@@ -335,7 +335,7 @@ fn misuse_of_the_extended_protocol_has_its_own_codes() {
 }
 
 #[test]
-fn wrong_statements_and_values_have_their_codes() {
+fn invalid_statements_and_values_have_the_right_sqlstates() {
     let server = start();
     let mut client = Client::connect(&server.address()).unwrap();
     client
@@ -391,10 +391,10 @@ fn wrong_statements_and_values_have_their_codes() {
 }
 
 #[test]
-fn very_deep_statements_get_an_answer() {
+fn deeply_nested_statements_succeed_or_fail_cleanly() {
     const DEPTH: usize = 10_000;
     let server = start();
-    let mut witness = Witness::of(&server);
+    let mut bystander = Bystander::of(&server);
     let mut client = Client::connect(&server.address()).unwrap();
     let nested = |open: &str, middle: &str, close: &str| {
         format!(
@@ -445,12 +445,12 @@ fn very_deep_statements_get_an_answer() {
             }
             Err(other) => panic!("{name}: {other}"),
         }
-        witness.still_works(name);
+        bystander.still_works(name);
     }
 }
 
 #[test]
-fn statements_as_deep_as_allowed_are_run() {
+fn subqueries_nested_100_deep_succeed() {
     const DEPTH: usize = 100;
     let server = start();
     let mut client = Client::connect(&server.address()).unwrap();
@@ -500,9 +500,9 @@ fn large_statements_and_long_pipelines_work() {
 }
 
 #[test]
-fn random_bytes_end_a_session_and_nothing_else() {
+fn random_bytes_do_not_affect_other_sessions() {
     let server = start();
-    let mut witness = Witness::of(&server);
+    let mut bystander = Bystander::of(&server);
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
     let mut random = move || {
         // xorshift64: the same bytes on every run.
@@ -526,14 +526,14 @@ fn random_bytes_end_a_session_and_nothing_else() {
         }
         exchange(&server, &bytes);
         if round % 10 == 0 {
-            witness.still_works(&format!("random bytes, round {round}"));
+            bystander.still_works(&format!("random bytes, round {round}"));
         }
     }
-    witness.still_works("random bytes");
+    bystander.still_works("random bytes");
 }
 
 #[test]
-fn a_cancel_request_needs_the_right_key() {
+fn a_wrong_cancel_key_is_ignored_and_statement_timeout_cancels() {
     let server = start();
     let mut client = Client::connect(&server.address()).unwrap();
     let wrong = [
@@ -547,14 +547,14 @@ fn a_cancel_request_needs_the_right_key() {
     client.query("SET statement_timeout = 200").unwrap();
     let slow = "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b";
     assert_eq!(client.query(slow).unwrap_err().code(), Some("57014"));
-    // When the join has begun: one row meets a million others.
+    // The longer timeout expires inside the join, where each row matches a million others.
     client.query("SET statement_timeout = 1000").unwrap();
     assert_eq!(client.query(slow).unwrap_err().code(), Some("57014"));
     assert_eq!(client.scalar("SELECT 1").unwrap().as_deref(), Some("1"));
 }
 
 #[test]
-fn a_failed_transaction_refuses_until_it_ends() {
+fn a_failed_transaction_rejects_statements_until_it_ends() {
     let server = start();
     let mut client = Client::connect(&server.address()).unwrap();
     client.query("CREATE TABLE t (id int PRIMARY KEY)").unwrap();

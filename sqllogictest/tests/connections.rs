@@ -1,5 +1,5 @@
-//! More connections than the process may have open files: the store keeps what it needs, the surplus
-//! is refused, and an operator gets in.
+//! More connections than the open-file limit allows: the store keeps enough file descriptors, excess
+//! connections are refused, and an operator can still connect.
 
 #![cfg(test)]
 
@@ -15,8 +15,8 @@ const CONNECTIONS: usize = 1_500;
 /// The timeout for an expected event.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Lets this process have more open files than the connections that it makes.
-fn raise_own_limit() {
+/// Raises the test process's open-file limit above the number of connections that it opens.
+fn raise_open_file_limit() {
     let pid = std::process::id().to_string();
     let limit = (4 * CONNECTIONS).to_string();
     let raised = Command::new("prlimit")
@@ -25,20 +25,20 @@ fn raise_own_limit() {
     assert!(raised.unwrap().success());
 }
 
-fn node_with_few_files() -> (PontoonNode, tempfile::TempDir) {
+fn node_with_open_file_limit() -> (PontoonNode, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let limit = format!("--nofile={OPEN_FILES}:{OPEN_FILES}");
-    let home = NodeHost {
+    let host = NodeHost {
         wrapper: vec!["prlimit".to_owned(), limit],
         ..NodeHost::local()
     };
     let path = folder.path().join("data");
-    let node = PontoonNode::start_at(home, &path, &["--insecure"]).unwrap();
+    let node = PontoonNode::start_at(host, &path, &["--insecure"]).unwrap();
     (node, folder)
 }
 
-/// Connects as soon as there is a place.
-fn connect_in_time(node: &PontoonNode) -> Client {
+/// Retries until a connection slot is free.
+fn connect_with_retry(node: &PontoonNode) -> Client {
     let since = Instant::now();
     loop {
         match Client::connect(&node.address()) {
@@ -49,9 +49,9 @@ fn connect_in_time(node: &PontoonNode) -> Client {
 }
 
 #[test]
-fn sessions_take_no_files_from_the_store() {
-    raise_own_limit();
-    let (mut node, _folder) = node_with_few_files();
+fn excess_connections_are_refused_and_the_store_keeps_working() {
+    raise_open_file_limit();
+    let (mut node, _folder) = node_with_open_file_limit();
     let mut early = Client::connect(&node.address()).unwrap();
     early
         .query("CREATE TABLE t (id int PRIMARY KEY, v text)")
@@ -77,20 +77,20 @@ fn sessions_take_no_files_from_the_store() {
         );
         assert_eq!(early.query(&rows).unwrap().affected(), 10);
     }
-    let mut operator = connect_in_time(&node);
+    let mut operator = connect_with_retry(&node);
     let bytes = operator.scalar("SELECT sum(length(v)) FROM t").unwrap();
     assert_eq!(bytes.as_deref(), Some("125829120"));
     assert!(node.is_alive());
 }
 
 #[test]
-fn silent_connections_block_no_client() {
-    raise_own_limit();
-    let (node, _folder) = node_with_few_files();
+fn connections_without_a_startup_message_do_not_block_clients() {
+    raise_open_file_limit();
+    let (node, _folder) = node_with_open_file_limit();
     let silent: Vec<_> = (0..CONNECTIONS / 10)
         .map(|_| node.address().dial().unwrap())
         .collect();
-    let mut client = connect_in_time(&node);
+    let mut client = connect_with_retry(&node);
     assert_eq!(client.scalar("SELECT 1").unwrap().as_deref(), Some("1"));
     drop(silent);
 }

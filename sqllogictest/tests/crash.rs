@@ -1,4 +1,4 @@
-//! kill -9 in the middle of inserts: every acknowledged row is there afterwards, none half.
+//! Crash recovery after kill -9 during inserts: acknowledged transactions are durable, and all are atomic.
 
 #![cfg(test)]
 
@@ -11,7 +11,7 @@ use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
 const ROUNDS: i64 = 10;
 const WRITERS: i64 = 2;
-/// Rows of each transaction; fewer of them in the table would be half a transaction.
+/// Rows per transaction; fewer in the table indicate a partial transaction.
 const PARTS: usize = 3;
 
 /// Inserts until the connection breaks; sends every id whose commit was acknowledged.
@@ -22,9 +22,9 @@ fn write_until_killed(address: &Address, first_id: i64, acknowledged: &Sender<i6
     for id in first_id.. {
         // Alternates between a single statement and a transaction of several.
         let result = if id % 2 == 0 {
-            insert_at_once(&mut client, id)
+            insert_in_one_statement(&mut client, id)
         } else {
-            insert_in_steps(&mut client, id)
+            insert_in_transaction(&mut client, id)
         };
         match result {
             Ok(()) => {
@@ -38,14 +38,14 @@ fn write_until_killed(address: &Address, first_id: i64, acknowledged: &Sender<i6
     }
 }
 
-fn insert_at_once(client: &mut Client, id: i64) -> Result<(), WireError> {
+fn insert_in_one_statement(client: &mut Client, id: i64) -> Result<(), WireError> {
     client.query(&format!(
         "INSERT INTO kept VALUES ({id}, 0, 'a'), ({id}, 1, 'b'), ({id}, 2, 'c')"
     ))?;
     Ok(())
 }
 
-fn insert_in_steps(client: &mut Client, id: i64) -> Result<(), WireError> {
+fn insert_in_transaction(client: &mut Client, id: i64) -> Result<(), WireError> {
     client.query("BEGIN")?;
     for part in 0..PARTS {
         client.query(&format!("INSERT INTO kept VALUES ({id}, {part}, 'step')"))?;
@@ -63,12 +63,12 @@ fn parts_by_id(client: &mut Client) -> BTreeMap<i64, BTreeSet<String>> {
         found.entry(id).or_default().insert(row[1].clone().unwrap());
     }
     let by_key: usize = found.values().map(BTreeSet::len).sum();
-    assert_eq!(by_key, count, "a row came twice");
+    assert_eq!(by_key, count, "duplicate row");
     found
 }
 
 #[test]
-fn acknowledged_rows_survive_kill_9_and_none_is_half() {
+fn transactions_are_durable_and_atomic_across_kill_9() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = PontoonNode::start_in(&folder.path().join("data")).unwrap();
     let mut setup = Client::connect(&node.address()).unwrap();
@@ -90,7 +90,7 @@ fn acknowledged_rows_survive_kill_9_and_none_is_half() {
             })
             .collect();
         drop(sender);
-        // A different number of commits before each kill, so that it meets different moments.
+        // Varies the number of commits before each kill, to crash at different points.
         let wanted = 20 + round * 17;
         for _ in 0..wanted {
             acknowledged.insert(receiver.recv().expect("the writers ended before the kill"));
@@ -111,7 +111,7 @@ fn acknowledged_rows_survive_kill_9_and_none_is_half() {
             );
         }
         for (id, parts) in &found {
-            assert_eq!(parts.len(), PARTS, "round {round}: {id} is half: {parts:?}");
+            assert_eq!(parts.len(), PARTS, "round {round}: {id} is torn: {parts:?}");
         }
         let by_index = client
             .scalar("SELECT count(*) FROM kept WHERE v IN ('a', 'b', 'c', 'step')")

@@ -1,8 +1,8 @@
-//! One flipped bit somewhere in a data directory: the node refuses it, or gives an error, or answers
-//! rightly. It never answers wrongly.
+//! With one bit flipped in its data directory, a node refuses to start, returns an error, or returns correct
+//! results. It never returns a wrong result.
 //!
-//! `PONTOON_FLIPS=n` sets how many bits are flipped, each in a copy of its own; `PONTOON_SEED=n`
-//! where they are.
+//! `PONTOON_FLIPS=n` sets how many bits are flipped, each in a separate copy of the directory;
+//! `PONTOON_SEED=n` selects their positions.
 //!
 //! The last writes are not checked: a damaged final frame looks like an unacknowledged write that a power
 //! failure interrupted.
@@ -18,15 +18,15 @@ use std::time::Duration;
 use pontoon_sqllogictest::server::{PontoonNode, ServerFailure};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
-fn number(name: &str, usual: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     let given = std::env::var(name).ok().and_then(|n| n.parse().ok());
-    given.unwrap_or(usual)
+    given.unwrap_or(default)
 }
 
-/// Numbers that look random, from a seed. Algorithm: splitmix64 (Steele, Lea, Flood 2014).
-struct Draws(u64);
+/// A seeded pseudo-random number generator. Algorithm: splitmix64 (Steele, Lea, Flood 2014).
+struct SplitMix(u64);
 
-impl Draws {
+impl SplitMix {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -60,10 +60,10 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Flips one bit of a file that is in use; of which, and where, is drawn. Each file is as likely as
-/// any other, half of the time one of the log.
-fn flip(store: &Path, draws: &mut Draws) -> String {
-    let folder = ["raftlog", "data"][draws.below(2) as usize];
+/// Flips a random bit in the used part of a random file. The Raft log and the data store are equally likely,
+/// as are the files within each.
+fn flip(store: &Path, random: &mut SplitMix) -> String {
+    let folder = ["raftlog", "data"][random.below(2) as usize];
     let mut files = Vec::new();
     files_below(&store.join(folder), &mut files);
     files.sort();
@@ -74,9 +74,9 @@ fn flip(store: &Path, draws: &mut Draws) -> String {
         Some((path, last as u64 + 1))
     };
     let used: Vec<(PathBuf, u64)> = files.into_iter().filter_map(used).collect();
-    let (path, length) = &used[draws.below(used.len() as u64) as usize];
-    let at = draws.below(*length);
-    let bit = draws.below(8);
+    let (path, length) = &used[random.below(used.len() as u64) as usize];
+    let at = random.below(*length);
+    let bit = random.below(8);
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -95,12 +95,12 @@ fn flip(store: &Path, draws: &mut Draws) -> String {
 /// The behaviour of a node with a damaged directory.
 #[derive(Debug)]
 enum Reaction {
-    /// It does not start, and says why.
+    /// The node refuses to start, and prints the reason.
     Refused(String),
-    /// It starts, and some query fails.
+    /// The node starts, and a query fails.
     Failed(String),
-    /// It answers as if nothing had happened.
-    Unharmed,
+    /// The node returns correct results.
+    Correct,
 }
 
 type Rows = Vec<Vec<Option<String>>>;
@@ -118,11 +118,11 @@ fn answers(client: &mut Client) -> Result<Vec<Rows>, WireError> {
         .collect()
 }
 
-fn react(data: &Path, expected: &[Rows]) -> Reaction {
+fn probe(data: &Path, expected: &[Rows]) -> Reaction {
     let node = match PontoonNode::start_in(data) {
         Ok(node) => node,
         Err(ServerFailure::Ended { output, .. }) => return Reaction::Refused(output),
-        Err(other) => panic!("the node neither starts nor ends: {other}"),
+        Err(other) => panic!("the node neither starts nor exits: {other}"),
     };
     let found = Client::connect(&node.address()).and_then(|mut client| {
         let found = answers(&mut client)?;
@@ -132,17 +132,17 @@ fn react(data: &Path, expected: &[Rows]) -> Reaction {
     });
     match found {
         Ok(found) => {
-            assert!(found == expected, "a wrong answer\n{}", node.log_tail());
-            Reaction::Unharmed
+            assert!(found == expected, "a wrong result\n{}", node.log_tail());
+            Reaction::Correct
         }
         Err(error) => Reaction::Failed(format!("{error}\n{}", node.log_tail())),
     }
 }
 
 #[test]
-fn a_flipped_bit_never_makes_an_answer_wrong() {
-    let flips = number("PONTOON_FLIPS", 12);
-    let mut draws = Draws(number("PONTOON_SEED", 1));
+fn a_flipped_bit_never_causes_a_wrong_result() {
+    let flips = env_number("PONTOON_FLIPS", 12);
+    let mut random = SplitMix(env_number("PONTOON_SEED", 1));
     let folder = tempfile::tempdir().unwrap();
     let original = folder.path().join("original");
     let mut node = PontoonNode::start_in(&original).unwrap();
@@ -156,7 +156,7 @@ fn a_flipped_bit_never_makes_an_answer_wrong() {
             "INSERT INTO kept SELECT i, md5(i::text), i * 7 % 1000 FROM generate_series(1, 5000) i",
         )
         .unwrap();
-    // Some of it is in tables of the store, some in its journal, some in the log only.
+    // Spreads the data over the store's SSTables, its journal and the Raft log.
     node.terminate().unwrap();
     node.wait_for_exit().unwrap();
     node.start_again().unwrap();
@@ -179,14 +179,14 @@ fn a_flipped_bit_never_makes_an_answer_wrong() {
             .unwrap();
     }
     node.kill9().unwrap();
-    let (mut refused, mut failed, mut unharmed) = (0, 0, 0);
+    let (mut refused, mut failed, mut correct) = (0, 0, 0);
     for _ in 0..flips {
         let data = folder.path().join("damaged");
         copy(&original, &data);
-        let what = flip(&data.join("store"), &mut draws);
-        // Seen when the assertion in it fails.
+        let what = flip(&data.join("store"), &mut random);
+        // Identifies the flip if an assertion in `probe` fails.
         println!("{what}");
-        match react(&data, &expected) {
+        match probe(&data, &expected) {
             Reaction::Refused(why) => {
                 refused += 1;
                 let reason = why.lines().find(|line| line.starts_with("pontoon: "));
@@ -196,16 +196,16 @@ fn a_flipped_bit_never_makes_an_answer_wrong() {
                 failed += 1;
                 println!("  {why}");
             }
-            Reaction::Unharmed => unharmed += 1,
+            Reaction::Correct => correct += 1,
         }
         fs::remove_dir_all(&data).unwrap();
         let _ = fs::remove_file(data.with_extension("log"));
     }
-    println!("{flips} flips: {refused} refused, {failed} with errors, {unharmed} without harm");
+    println!("{flips} flips: {refused} refused, {failed} with errors, {correct} correct");
 }
 
 #[test]
-fn an_undamaged_copy_is_unharmed() {
+fn an_undamaged_copy_returns_correct_results() {
     let folder = tempfile::tempdir().unwrap();
     let original = folder.path().join("original");
     let mut node = PontoonNode::start_in(&original).unwrap();
@@ -220,5 +220,5 @@ fn an_undamaged_copy_is_unharmed() {
     node.kill9().unwrap();
     let data = folder.path().join("copy");
     copy(&original, &data);
-    assert!(matches!(react(&data, &expected), Reaction::Unharmed));
+    assert!(matches!(probe(&data, &expected), Reaction::Correct));
 }

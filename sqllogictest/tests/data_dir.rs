@@ -9,7 +9,7 @@ use pontoon_sqllogictest::server::{PontoonNode, SmallDisk};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 #[test]
-fn a_directory_in_use_is_refused_and_its_owner_goes_on() {
+fn a_directory_in_use_is_refused_and_the_running_node_is_unaffected() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let node = PontoonNode::start_in(&data).unwrap();
@@ -27,7 +27,7 @@ fn a_directory_in_use_is_refused_and_its_owner_goes_on() {
 }
 
 #[test]
-fn a_directory_of_another_version_is_refused_and_left_alone() {
+fn a_directory_of_another_format_version_is_refused_and_keeps_its_data() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let mut node = PontoonNode::start_in(&data).unwrap();
@@ -52,7 +52,7 @@ fn a_directory_of_another_version_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_foreign_directory_is_refused_and_unchanged() {
+fn a_directory_with_unrelated_files_is_refused_and_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     fs::create_dir(&data).unwrap();
@@ -72,7 +72,7 @@ fn a_foreign_directory_is_refused_and_unchanged() {
 
 /// How long the disk stays full.
 const FULL_FOR: Duration = Duration::from_secs(20);
-/// The node notices within this time that the disk is full, or has room again.
+/// The node notices within this time that the disk is full, or has free space again.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 fn count(client: &mut Client) -> u32 {
@@ -92,7 +92,7 @@ fn insert_until_full(client: &mut Client, mut rows: u32) -> u32 {
         assert!(rows < 8_000, "800 MB fit on a disk of 400 MB");
     };
     let WireError::Server(refusal) = refusal else {
-        panic!("no answer but {refusal}")
+        panic!("expected a server error, got {refusal}")
     };
     assert_eq!(refusal.code, "53100", "{refusal}");
     assert!(
@@ -122,7 +122,7 @@ fn wait_until_all_writes_are_refused(node: &PontoonNode) {
 fn a_full_disk_loses_nothing_that_was_acknowledged() {
     let folder = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 400) else {
-        println!("left out: mounting a small file system needs root");
+        println!("skipped: mounting a small file system needs root");
         return;
     };
     let mut node = PontoonNode::start_in(&disk.path().join("data")).unwrap();
@@ -137,16 +137,16 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     let mut rows = insert_until_full(&mut client, 1);
     wait_until_all_writes_are_refused(&node);
     let full_since = Instant::now();
-    let mut looks = 0;
+    let mut checks = 0;
     while full_since.elapsed() < FULL_FOR {
         assert_eq!(count(&mut client), rows);
         let mut other = Client::connect(&node.address()).unwrap();
         assert_eq!(count(&mut other), rows);
         let refused = other.query("INSERT INTO t VALUES (-1, 'z')").unwrap_err();
         assert_eq!(refused.code(), Some("53100"), "{refused}");
-        looks += 1;
+        checks += 1;
     }
-    println!("{looks} looks while the disk was full");
+    println!("{checks} checks while the disk was full");
     let health = node.admin_page("/health").unwrap();
     assert!(health.contains("writes are refused"), "{health}");
     let health = node.admin_page("/health?scope=read").unwrap();
@@ -155,13 +155,13 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     assert!(health.starts_with("writes are refused"), "{health}");
 
     disk.free().unwrap();
-    let room_since = Instant::now();
+    let freed_at = Instant::now();
     let insert = format!("INSERT INTO t VALUES ({rows}, 'after')");
     while let Err(error) = client.query(&insert) {
         assert_eq!(error.code(), Some("53100"), "{error}");
-        assert!(room_since.elapsed() < NOTICED_WITHIN, "{error}");
+        assert!(freed_at.elapsed() < NOTICED_WITHIN, "{error}");
     }
-    println!("writes after {} ms", room_since.elapsed().as_millis());
+    println!("writes after {} ms", freed_at.elapsed().as_millis());
     rows += 1;
     let health = node.admin_page("/health").unwrap();
     assert!(!health.contains("refused"), "{health}");
@@ -179,7 +179,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     assert!(rows - before > 300, "only {} rows fit", rows - before);
     assert_eq!(count(&mut client), rows);
     node.kill9().unwrap();
-    // Another program takes the reserve while the node is down.
+    // Another program consumes the reserved space while the node is down.
     disk.fill().unwrap();
     node.start_again().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
@@ -188,7 +188,7 @@ fn a_full_disk_loses_nothing_that_was_acknowledged() {
     drop(disk);
 }
 
-/// Rows of 1 kB that do not compress, a hundred a statement.
+/// Rows of 1 kB that do not compress, 100 per statement.
 fn insert_noise(client: &mut Client, table: &str, batch: u32) -> Result<(), WireError> {
     let insert =
         format!("INSERT INTO {table} SELECT {batch} * 100 + n, v FROM noise WHERE n < 100");
@@ -212,7 +212,7 @@ fn fill_with_noise(client: &mut Client, table: &str, mut batch: u32) -> u32 {
     batch
 }
 
-/// Inserts 20 MB, and waits for room as long as a minute; returns the next batch.
+/// Inserts 20 MB, waiting up to a minute for free space; returns the next batch.
 fn insert_again(client: &mut Client, table: &str) -> u32 {
     const BATCHES: u32 = 200;
     let since = Instant::now();
@@ -230,11 +230,11 @@ fn insert_again(client: &mut Client, table: &str) -> u32 {
 }
 
 #[test]
-fn a_dropped_table_gives_a_full_disk_its_room_back() {
+fn drop_and_truncate_reclaim_space_on_a_full_disk() {
     let rounds = std::env::var("PONTOON_DISK_ROUNDS").map_or(3, |n| n.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(&folder.path().join("disk"), 400) else {
-        println!("left out: mounting a small file system needs root");
+        println!("skipped: mounting a small file system needs root");
         return;
     };
     let mut node = PontoonNode::start_in(&disk.path().join("data")).unwrap();
@@ -278,7 +278,7 @@ fn a_dropped_table_gives_a_full_disk_its_room_back() {
         );
         assert_eq!(count(&mut client), batch * 100);
     }
-    // A read of discarded history fails, and is never empty; other tables keep their history.
+    // A read of discarded history fails instead of returning no rows; other tables keep their history.
     let past = |table| format!("SELECT count(*) FROM {table} AS OF SYSTEM TIME '{before}'");
     let refused = client.query(&past("t")).unwrap_err();
     assert_eq!(refused.code(), Some("55000"), "{refused}");

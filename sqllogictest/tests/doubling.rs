@@ -1,5 +1,5 @@
-//! Short statements whose trees or values double at each level of nesting: a few levels are answered, and
-//! many are answered or refused without filling the memory. Likewise flat lists that become deep trees.
+//! Short statements whose trees or values double at each level of nesting: shallow ones succeed, and deep
+//! ones succeed or fail without exhausting memory. Also covers flat lists that become deep trees.
 
 #![cfg(test)]
 
@@ -79,7 +79,7 @@ fn chains_of_operators_are_limited() {
 }
 
 #[test]
-fn a_condition_that_would_double_stays_above_its_subquery() {
+fn filter_pushdown_through_nested_subqueries_does_not_grow_exponentially() {
     let (_node, mut client) = start();
     for form in [
         "(SELECT n * n AS n FROM @) t",
@@ -108,7 +108,7 @@ fn expansions_of_views_are_limited() {
 }
 
 #[test]
-fn arrays_and_rows_of_one_shared_value_end_at_a_gibibyte() {
+fn arrays_and_rows_that_repeat_a_value_beyond_1_gib_are_refused() {
     let (_node, mut client) = start();
     let long = "(SELECT repeat('x', 1000000 * n) AS v FROM one) t";
     let array = format!("(SELECT ARRAY[v] AS v FROM {long}) t");
@@ -132,7 +132,7 @@ fn listed(item: &str, separator: &str, count: usize) -> String {
 }
 
 #[test]
-fn long_lists_overflow_no_stack() {
+fn long_lists_do_not_overflow_the_stack() {
     let (_node, mut client) = start();
     let (row, ones) = (listed("n", ",", 20_000), listed("1", ",", 20_000));
     let exists = listed("EXISTS (SELECT FROM one WHERE n = o.n)", " AND ", 5_000);
@@ -159,7 +159,7 @@ fn long_rows_are_ordered_by_their_first_difference() {
     const FIELDS: usize = 70;
     let (_node, mut client) = start();
     for at in 0..FIELDS {
-        // The later fields say the opposite.
+        // The later fields compare the opposite way.
         for (here, later, expected) in [("2", "0", "t"), ("0", "2", "f"), ("NULL", "2", "")] {
             let mut fields = vec!["1"; at];
             fields.push(here);
@@ -172,7 +172,7 @@ fn long_rows_are_ordered_by_their_first_difference() {
 }
 
 #[test]
-fn the_deepest_tree_of_views_runs() {
+fn views_nested_up_to_the_depth_limit_can_be_queried() {
     let (_node, mut client) = start();
     let rows = "CREATE TABLE v0 AS SELECT 1 AS n FROM generate_series(1, 600)";
     client.query(rows).unwrap();
@@ -201,9 +201,9 @@ fn many_joins_over_an_input_that_cannot_be_distributed_are_planned() {
 }
 
 #[test]
-fn statements_that_take_long_to_bind_hold_up_no_other_session() {
+fn statements_that_are_slow_to_bind_do_not_block_other_sessions() {
     let (node, mut client) = start();
-    // Each level binds its window twice. The text is too short to announce long work.
+    // Each level binds its window twice. The text is short, so its length does not predict the cost.
     let form = "(SELECT rank() OVER w + rank() OVER w WINDOW w AS (ORDER BY @))";
     let endless = format!("SELECT {}\0", nested(form, "1", MANY));
     // Enough for every thread that serves sessions.

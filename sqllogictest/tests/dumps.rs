@@ -12,7 +12,7 @@ const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/dumps/shop.sql");
 /// Pontoon keeps the text of a view and PostgreSQL its tree, so views are compared by their rows.
 const VIEWS: &str = "SELECT * FROM a_summary FULL JOIN names ON name = buyer ORDER BY name";
 
-/// Runs one of PostgreSQL's programs; returns its output and its messages.
+/// Runs one of PostgreSQL's programs; returns its stdout and stderr.
 fn try_program(name: &str, server: &Server, database: &str, args: &[&str]) -> (String, String) {
     let output = Command::new(postgres_program(name))
         .args(["-h", "127.0.0.1", "-U", "postgres", "-p"])
@@ -31,7 +31,7 @@ fn try_program(name: &str, server: &Server, database: &str, args: &[&str]) -> (S
     (out, messages)
 }
 
-/// The same for a program that must have nothing to complain of.
+/// Like `try_program`, but asserts that stderr is empty.
 fn program(name: &str, server: &Server, database: &str, args: &[&str]) -> String {
     let (out, messages) = try_program(name, server, database, args);
     assert_eq!(messages, "", "{name} {args:?}");
@@ -45,7 +45,7 @@ fn with_shop(engine: Engine) -> Server {
     server
 }
 
-/// Definitions, rows and positions of sequences as sorted lines, and the rows of the views.
+/// Definitions, rows and sequence values as sorted lines, and the rows of the views.
 fn contents(server: &Server, database: &str) -> Vec<String> {
     let text = program("pg_dump", server, database, &["-T", "spending"])
         + &program("psql", server, database, &["-c", VIEWS]);
@@ -76,7 +76,7 @@ fn transfer(format: &str, (source, from): (&Server, &str), (target, to): (&Serve
 }
 
 #[test]
-fn a_database_goes_both_ways_in_every_format() {
+fn pg_dump_round_trips_with_postgresql_in_plain_custom_and_directory_format() {
     let (postgres, pontoon) = (with_shop(Engine::Postgres), with_shop(Engine::Pontoon));
     let original = contents(&postgres, "shop");
     for format in ["plain", "custom", "directory"] {
@@ -92,9 +92,9 @@ fn a_database_goes_both_ways_in_every_format() {
 }
 
 #[test]
-fn rows_go_into_existing_tables_with_their_foreign_keys_off() {
+fn a_data_only_restore_with_disabled_triggers_loads_all_rows() {
     let pontoon = with_shop(Engine::Pontoon);
-    // Its row breaks a check that is NOT VALID, and checks stay on.
+    // The row in `log` violates a NOT VALID check, and `--disable-triggers` does not disable checks.
     program("psql", &pontoon, "shop", &["-c", "DELETE FROM log"]);
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
@@ -117,7 +117,7 @@ fn rows_go_into_existing_tables_with_their_foreign_keys_off() {
 }
 
 #[test]
-fn all_databases_go_both_ways() {
+fn pg_dumpall_round_trips_with_postgresql() {
     let mut source = with_shop(Engine::Postgres);
     let setting = "ALTER DATABASE shop SET lock_timeout = '7s'";
     program("psql", &source, "postgres", &["-c", setting]);
@@ -128,7 +128,7 @@ fn all_databases_go_both_ways() {
         program("pg_dumpall", &source, "postgres", &["-f", path]);
         source = Server::start(engine).unwrap();
         let (_, messages) = try_program("psql", &source, "postgres", &["-f", path]);
-        // Every restore of pg_dumpall reports that one.
+        // Every restore of pg_dumpall reports this error.
         let expected = "role \"postgres\" already exists";
         assert!(
             messages.lines().all(|line| line.ends_with(expected)),

@@ -1,9 +1,9 @@
-//! Extreme statements from many clients, beside an ordinary one: no node exits, no range stops, no sum is
-//! wrong, no error is internal, and the memory is released.
+//! Many clients send extreme statements while an ordinary client runs transfers: no node exits, no range
+//! becomes unavailable, the balances add up, no internal error occurs, and the memory is released.
 //!
-//! `PONTOON_EXTREME_SECONDS` says for how long, `PONTOON_SEED` with which statements. With a duration the
-//! test also judges how long honest statements take: on a machine of its own, with an optimised binary
-//! (`PONTOON_BIN`).
+//! `PONTOON_EXTREME_SECONDS` sets the duration, and `PONTOON_SEED` selects the statements. With an explicit
+//! duration the test also checks the ordinary client's latency, which needs a dedicated machine and an
+//! optimised binary (`PONTOON_BIN`).
 
 #![cfg(test)]
 
@@ -21,10 +21,10 @@ use pontoon_sqllogictest::wire::{Address, Client, WireError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-/// The variable that says for how long; times are judged with it.
+/// The environment variable that sets the duration and enables the latency checks.
 const SECONDS: &str = "PONTOON_EXTREME_SECONDS";
-/// For how long without it.
-const SHORT_SECONDS: u64 = 25;
+/// The default duration.
+const DEFAULT_SECONDS: u64 = 25;
 /// Clients that send extreme statements.
 const CLIENTS: u64 = 8;
 /// The ordinary client's accounts, and the balance of each.
@@ -32,17 +32,17 @@ const ACCOUNTS: i32 = 100;
 const BALANCE: i32 = 1_000;
 /// The memory limit of a node.
 const MEMORY_KIB_MAX: u64 = 4 << 20;
-/// Statements end by then.
+/// Sets the timeout of the extreme statements.
 const STATEMENT_TIMEOUT: &str = "SET statement_timeout = '3s'";
 /// The memory that the column, block and row caches may keep.
 const CACHES_KIB_MAX: u64 = 1 << 20;
 /// The latency limit of the ordinary client.
-const SLOWEST_MAX: Duration = Duration::from_secs(2);
-/// An honest statement that takes longer is printed, with the extreme statements beside it.
-const REPORTED_FROM: Duration = Duration::from_secs(1);
+const LATENCY_MAX: Duration = Duration::from_secs(2);
+/// An ordinary statement that takes longer is printed, with the concurrent extreme statements.
+const SLOW_THRESHOLD: Duration = Duration::from_secs(1);
 /// The interval between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(60);
-/// How long a client waits for the end of a statement that has timed out, where times are judged.
+/// How long a client waits for the end of a statement that has timed out, if latency is checked.
 const STATEMENT_MAX: Duration = Duration::from_secs(20);
 /// The timeout for the release of memory and other expected events.
 const WAIT_MAX: Duration = Duration::from_secs(150);
@@ -52,7 +52,7 @@ fn from_env(name: &str) -> Option<u64> {
     given.map(|text| text.parse().unwrap())
 }
 
-/// A session that waits so long for an answer.
+/// Opens a session whose response timeout is `wait_max`.
 fn connect(node: &PontoonNode, wait_max: Duration) -> Client {
     let address = Address {
         wait_max,
@@ -79,7 +79,7 @@ impl Seen {
     }
 
     fn report_slow(&self, sql: &str, took: Duration) {
-        println!("{took:.2?} for {sql}, beside:");
+        println!("{took:.2?} for {sql}, concurrent with:");
         for (beginning, sent) in self.running.lock().unwrap().values() {
             println!("    {:.2?} {beginning}", sent.elapsed());
         }
@@ -136,9 +136,9 @@ fn extreme_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool)
     }
 }
 
-/// Moves money between accounts, and looks whether it is all there. Returns how many transactions it
-/// has done, and how long the slowest statement took.
-fn honest_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) -> (u64, Duration) {
+/// Transfers money between accounts and checks the total. Returns the number of committed transactions and
+/// the highest statement latency.
+fn bank_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) -> (u64, Duration) {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut client = connect(node, WAIT_MAX);
     let (mut done, mut slowest) = (0, Duration::ZERO);
@@ -159,7 +159,7 @@ fn honest_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) 
             let answer = client.query(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
             let took = since.elapsed();
             slowest = slowest.max(took);
-            if took > REPORTED_FROM {
+            if took > SLOW_THRESHOLD {
                 seen.report_slow(sql, took);
             }
             if sql.starts_with("SELECT") {
@@ -183,7 +183,7 @@ fn prepare(node: &PontoonNode) {
     client.simple(&accounts).unwrap();
 }
 
-/// Every table can be read and written.
+/// Asserts that every table can be read and written.
 fn check_tables(node: &PontoonNode) {
     let mut client = connect(node, WAIT_MAX);
     for table in ["long_keys", "plain", "many", "accounts"] {
@@ -213,7 +213,7 @@ fn show_progress(nodes: &[PontoonNode], duration: Duration, has_failed: impl Fn(
 
 fn run(nodes: &[PontoonNode]) {
     let given = from_env(SECONDS);
-    let seconds = given.unwrap_or(SHORT_SECONDS);
+    let seconds = given.unwrap_or(DEFAULT_SECONDS);
     let seed = from_env("PONTOON_SEED").unwrap_or(1);
     prepare(&nodes[0]);
     let before: Vec<_> = nodes
@@ -227,37 +227,37 @@ fn run(nodes: &[PontoonNode]) {
             let (seen, stop) = (&seen, &stop);
             scope.spawn(move || extreme_client(node, seed * 1_000 + client, seen, stop));
         }
-        let honest = scope.spawn(|| honest_client(&nodes[0], seed, &seen, &stop));
-        show_progress(nodes, Duration::from_secs(seconds), || honest.is_finished());
+        let bank = scope.spawn(|| bank_client(&nodes[0], seed, &seen, &stop));
+        show_progress(nodes, Duration::from_secs(seconds), || bank.is_finished());
         stop.store(true, Ordering::Relaxed);
-        honest.join().unwrap()
+        bank.join().unwrap()
     });
     for ((kind, outcome), count) in seen.outcomes.lock().unwrap().iter() {
         println!("{kind:20} {outcome:10} {count}");
     }
-    println!("seed {seed}: {done} honest transactions, slowest statement {slowest:?}");
+    println!("seed {seed}: {done} transfers, slowest statement {slowest:?}");
     for node in nodes {
         let is_idle = node.wait_for_computing(false, WAIT_MAX);
-        assert!(is_idle, "a node computes for a statement that has ended");
+        assert!(is_idle, "a node is still busy after all statements ended");
     }
     for (node, before) in nodes.iter().zip(before) {
         check_tables(node);
         let peak = node.resident_kib_max().unwrap();
-        println!("{before} KiB before, {peak} at most");
+        println!("{before} KiB before, {peak} at peak");
         assert!(peak < MEMORY_KIB_MAX, "{}", node.log_tail());
         let kept = node.wait_for_resident_kib(before + CACHES_KIB_MAX, WAIT_MAX);
         let kept = kept.unwrap();
         println!("{kept} KiB afterwards");
         assert!(
             kept <= before + CACHES_KIB_MAX,
-            "the memory does not come back"
+            "the node does not release its memory"
         );
     }
     let faults = seen.faults.lock().unwrap();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert!(
-        given.is_none() || slowest < SLOWEST_MAX,
-        "an honest statement took {slowest:?}"
+        given.is_none() || slowest < LATENCY_MAX,
+        "an ordinary statement took {slowest:?}"
     );
     assert!(done > 0);
 }

@@ -26,7 +26,7 @@ struct Sessions {
     _server: Server,
 }
 
-/// The SQLSTATE, or the last value.
+/// The statement's scalar result, or the SQLSTATE of its error.
 fn answer(client: &mut Client, sql: &str) -> String {
     match client.scalar(sql) {
         Ok(value) => value.unwrap_or_default(),
@@ -46,7 +46,7 @@ impl Sessions {
         }
     }
 
-    /// New tables with the parents 1 and 2, and an open transaction in both sessions.
+    /// Recreates the tables with the parents 1 and 2, and begins a transaction in both sessions.
     fn begin(&mut self, schema: &str, clause: &str, level: &str) {
         for client in [&mut self.first, &mut self.second] {
             client.simple("ROLLBACK").unwrap();
@@ -62,7 +62,7 @@ impl Sessions {
         }
     }
 
-    /// The second session's answer to a statement that must wait until the first has committed.
+    /// Asserts that `second` blocks on `first`, commits the first session, and returns the second's result.
     fn race(&mut self, first: &str, second: &str) -> String {
         self.first.simple(first).unwrap();
         let blocked = format!("SELECT pg_blocking_pids({})", self.second.pid());
@@ -79,7 +79,7 @@ impl Sessions {
 }
 
 #[test]
-fn a_new_child_and_the_removal_of_its_parent_wait_for_each_other() {
+fn a_child_insert_conflicts_with_concurrent_removal_of_its_parent() {
     let (insert, delete) = ("INSERT INTO c VALUES (1)", "DELETE FROM p WHERE id = 1");
     let mut sessions = Sessions::start();
     for schema in SCHEMAS {
@@ -103,7 +103,7 @@ fn a_new_child_and_the_removal_of_its_parent_wait_for_each_other() {
 }
 
 #[test]
-fn updates_of_a_parent_and_children_of_other_parents_are_no_conflict() {
+fn child_inserts_do_not_conflict_with_non_key_updates_or_other_parents() {
     let mut sessions = Sessions::start();
     for schema in SCHEMAS {
         for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
@@ -136,7 +136,7 @@ fn a_deferrable_key_is_unique_across_sessions() {
 }
 
 #[test]
-fn copy_checks_its_rows_at_its_end() {
+fn copy_checks_foreign_keys_at_the_end_of_the_statement() {
     let client = &mut Sessions::start().first;
     client
         .simple("CREATE TABLE t (id int PRIMARY KEY, up int REFERENCES t)")

@@ -24,7 +24,7 @@ const RUNAWAYS: &[&str] = &[
     "SELECT generate_series(1, 100000000000)",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r) SELECT max(n) FROM r",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION SELECT (n + 1) % 1000000007 FROM r) SELECT max(n) FROM r",
-    // Operators that take all rows before they give one.
+    // Blocking operators, which consume all input before they emit a row.
     "SELECT a.id FROM s a, s b ORDER BY (a.id * b.id) % 1009, a.id, b.id",
     "SELECT count(*) FROM (SELECT DISTINCT a.id * 10000 + b.id FROM s a, s b) x",
     "SELECT count(DISTINCT a.id * 10000 + b.id) FROM s a, s b",
@@ -60,7 +60,7 @@ const RUNAWAYS: &[&str] = &[
 ];
 
 #[test]
-fn every_statement_ends_when_its_time_is_over() {
+fn statement_timeout_cancels_every_long_running_statement() {
     let server = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&server.address()).unwrap();
     client.query("CREATE TABLE s (id int PRIMARY KEY)").unwrap();
@@ -75,7 +75,7 @@ fn every_statement_ends_when_its_time_is_over() {
         println!("{:>6} ms: {runaway}", took.as_millis());
         let error = ended
             .err()
-            .unwrap_or_else(|| panic!("it ends by itself: {runaway}"));
+            .unwrap_or_else(|| panic!("finished before the timeout: {runaway}"));
         assert_eq!(error.code(), Some("57014"), "{error}: {runaway}");
         assert!(took < WAIT_MAX, "{took:?}: {runaway}");
     }

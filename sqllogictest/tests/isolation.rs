@@ -36,7 +36,7 @@ fn is_conflict(error: &WireError) -> bool {
 }
 
 /// Runs the statements in order; the first error rolls back and is returned.
-fn all(client: &mut Client, statements: &[&str]) -> Result<(), WireError> {
+fn exec(client: &mut Client, statements: &[&str]) -> Result<(), WireError> {
     for sql in statements {
         if let Err(error) = client.query(sql) {
             run(client, "ROLLBACK");
@@ -47,7 +47,7 @@ fn all(client: &mut Client, statements: &[&str]) -> Result<(), WireError> {
 }
 
 #[test]
-fn two_doctors_cannot_both_leave() {
+fn write_skew_is_prevented() {
     let server = start();
     let mut ann = server.session().unwrap();
     let mut bob = server.session().unwrap();
@@ -66,15 +66,15 @@ fn two_doctors_cannot_both_leave() {
             "2"
         );
     }
-    // Each leaves because it saw the other stay.
-    let first = all(
+    // Each doctor goes off call after reading that the other is on call.
+    let first = exec(
         &mut ann,
         &[
             "UPDATE doctors SET on_call = false WHERE name = 'ann'",
             "COMMIT",
         ],
     );
-    let second = all(
+    let second = exec(
         &mut bob,
         &[
             "UPDATE doctors SET on_call = false WHERE name = 'bob'",
@@ -93,7 +93,7 @@ fn two_doctors_cannot_both_leave() {
 }
 
 #[test]
-fn a_row_that_was_not_there_counts_as_read() {
+fn write_skew_through_phantom_rows_is_prevented() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -106,8 +106,8 @@ fn a_row_that_was_not_there_counts_as_read() {
         let free = "SELECT count(*) FROM bookings WHERE room = 1 AND hour BETWEEN 9 AND 10";
         assert_eq!(value(session, free), "0");
     }
-    let first = all(&mut a, &["INSERT INTO bookings VALUES (1, 1, 9)", "COMMIT"]);
-    let second = all(
+    let first = exec(&mut a, &["INSERT INTO bookings VALUES (1, 1, 9)", "COMMIT"]);
+    let second = exec(
         &mut b,
         &["INSERT INTO bookings VALUES (2, 1, 10)", "COMMIT"],
     );
@@ -120,7 +120,7 @@ fn a_row_that_was_not_there_counts_as_read() {
 }
 
 #[test]
-fn an_update_from_an_old_read_is_refused() {
+fn an_update_based_on_a_stale_read_fails_with_a_conflict() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -133,8 +133,8 @@ fn an_update_from_an_old_read_is_refused() {
         run(session, "BEGIN");
         assert_eq!(value(session, "SELECT n FROM counter WHERE id = 1"), "0");
     }
-    all(&mut a, &["UPDATE counter SET n = 1 WHERE id = 1", "COMMIT"]).unwrap();
-    let late = all(&mut b, &["UPDATE counter SET n = 1 WHERE id = 1", "COMMIT"]);
+    exec(&mut a, &["UPDATE counter SET n = 1 WHERE id = 1", "COMMIT"]).unwrap();
+    let late = exec(&mut b, &["UPDATE counter SET n = 1 WHERE id = 1", "COMMIT"]);
     assert!(late.as_ref().is_err_and(is_conflict), "{late:?}");
     assert_eq!(value(&mut b, "SELECT n FROM counter WHERE id = 1"), "1");
 }
@@ -200,7 +200,7 @@ fn no_increment_is_lost_between_two_clients() {
 }
 
 #[test]
-fn a_reader_never_sees_half_of_a_transaction() {
+fn a_reader_never_sees_a_partial_transaction() {
     const TRANSFERS: i64 = 150;
     let server = start();
     let mut setup = server.session().unwrap();
@@ -232,13 +232,13 @@ fn a_reader_never_sees_half_of_a_transaction() {
             done.store(true, Ordering::SeqCst);
         });
         let mut reader = server.session().unwrap();
-        let mut looks = 0;
-        while !done.load(Ordering::SeqCst) || looks < 10 {
+        let mut reads = 0;
+        while !done.load(Ordering::SeqCst) || reads < 10 {
             assert_eq!(
                 value(&mut reader, "SELECT sum(balance) FROM accounts"),
                 "1000"
             );
-            // Two statements of one transaction see one state.
+            // Two statements of one transaction see the same snapshot.
             run(&mut reader, "BEGIN READ ONLY");
             let low = value(
                 &mut reader,
@@ -251,13 +251,13 @@ fn a_reader_never_sees_half_of_a_transaction() {
             run(&mut reader, "COMMIT");
             let sum = low.parse::<i64>().unwrap() + high.parse::<i64>().unwrap();
             assert_eq!(sum, 1000, "{low} + {high}");
-            looks += 1;
+            reads += 1;
         }
     });
 }
 
 #[test]
-fn nothing_uncommitted_is_seen_and_a_commit_is_seen_at_once() {
+fn writes_are_invisible_before_commit_and_visible_right_after() {
     let server = start();
     let mut writer = server.session().unwrap();
     let mut reader = server.session().unwrap();
@@ -278,7 +278,7 @@ fn nothing_uncommitted_is_seen_and_a_commit_is_seen_at_once() {
 }
 
 #[test]
-fn a_lost_session_leaves_nothing_behind() {
+fn a_disconnect_rolls_back_the_open_transaction() {
     let server = start();
     let mut other = server.session().unwrap();
     run(&mut other, "CREATE TABLE t (id int PRIMARY KEY)");
@@ -286,13 +286,13 @@ fn a_lost_session_leaves_nothing_behind() {
     run(&mut gone, "BEGIN");
     run(&mut gone, "INSERT INTO t VALUES (1)");
     drop(gone);
-    // The insert waits for the lost session's lock at most until the server has noticed its end.
+    // The insert waits for the closed session's lock until the server detects the disconnect.
     run(&mut other, "INSERT INTO t VALUES (1)");
     assert_eq!(value(&mut other, "SELECT count(*) FROM t"), "1");
 }
 
 #[test]
-fn rolling_back_a_created_table_leaves_nothing() {
+fn rolling_back_create_table_removes_the_table_and_its_dependents() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -316,7 +316,7 @@ fn rolling_back_a_created_table_leaves_nothing() {
         let left = "SELECT count(*) FROM pg_class WHERE relname LIKE 'shelf%'";
         assert_eq!(value(session, left), "0");
     }
-    // The name is free, for another shape and another session.
+    // Another session can reuse the name with different columns.
     run(&mut b, "CREATE TABLE shelf (title int)");
     assert_eq!(value(&mut a, "SELECT count(*) FROM shelf"), "0");
     assert_eq!(
@@ -327,13 +327,13 @@ fn rolling_back_a_created_table_leaves_nothing() {
     );
 }
 
-/// Whether conflicts that a client need not see are kept from it.
-fn conflicts_are_mended() -> bool {
+/// Whether the engine hides a conflict from the client by replaying the transaction.
+fn replays_transactions() -> bool {
     Engine::under_test() == Engine::Pontoon
 }
 
 #[test]
-fn two_sessions_that_wait_for_each_other_both_get_an_answer() {
+fn a_deadlock_between_two_transactions_is_resolved() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -344,16 +344,16 @@ fn two_sessions_that_wait_for_each_other_both_get_an_answer() {
     run(&mut a, "UPDATE t SET v = v + 1 WHERE id = 1");
     run(&mut b, "UPDATE t SET v = v + 1 WHERE id = 2");
     let (first, second) = thread::scope(|scope| {
-        let other = scope.spawn(|| all(&mut b, &["UPDATE t SET v = v + 1 WHERE id = 1", "COMMIT"]));
-        let mine = all(&mut a, &["UPDATE t SET v = v + 1 WHERE id = 2", "COMMIT"]);
-        (mine, other.join().unwrap())
+        let task = scope.spawn(|| exec(&mut b, &["UPDATE t SET v = v + 1 WHERE id = 1", "COMMIT"]));
+        let mine = exec(&mut a, &["UPDATE t SET v = v + 1 WHERE id = 2", "COMMIT"]);
+        (mine, task.join().unwrap())
     });
     let conflicts = [&first, &second]
         .iter()
         .filter(|r| r.as_ref().is_err_and(is_conflict))
         .count();
-    // One is aborted, and replayed after the other.
-    let expected = if conflicts_are_mended() { 0 } else { 1 };
+    // The victim is aborted; Pontoon replays it after the other transaction.
+    let expected = if replays_transactions() { 0 } else { 1 };
     assert_eq!(conflicts, expected, "{first:?} {second:?}");
     let mut reader = server.session().unwrap();
     let sum = (4 - 2 * conflicts).to_string();
@@ -361,7 +361,7 @@ fn two_sessions_that_wait_for_each_other_both_get_an_answer() {
 }
 
 #[test]
-fn a_transaction_that_would_see_the_same_again_commits() {
+fn a_transaction_commits_if_concurrent_writes_do_not_change_its_results() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -385,7 +385,7 @@ fn a_transaction_that_would_see_the_same_again_commits() {
     run(&mut a, "COMMIT");
     assert_eq!(value(&mut b, "SELECT sum(v) FROM t"), "91");
     assert_eq!(value(&mut b, "SELECT id FROM notes"), id);
-    // Rows that others want as well: each waits for its turn.
+    // Transactions that update a contended row queue for its lock, and all commit.
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -408,7 +408,7 @@ fn a_transaction_that_would_see_the_same_again_commits() {
 }
 
 #[test]
-fn lock_waits_are_listed() {
+fn lock_waits_appear_in_pg_locks_and_pg_blocking_pids() {
     let server = start();
     let mut a = server.session().unwrap();
     let mut b = server.session().unwrap();
@@ -437,7 +437,7 @@ fn lock_waits_are_listed() {
 fn contended_rows_starve_no_client() {
     const EACH: usize = 25;
     const ROWS: usize = 10;
-    // PostgreSQL's default lets in a hundred.
+    // PostgreSQL's default `max_connections` is 100.
     let clients = match Engine::under_test() {
         Engine::Pontoon => 500,
         Engine::Postgres => 80,
@@ -449,7 +449,7 @@ fn contended_rows_starve_no_client() {
     run(&mut setup, &rows);
     let longest = thread::scope(|scope| {
         let workers = (0..clients).map(|number| {
-            // At the usual level, which is READ COMMITTED for PostgreSQL.
+            // At the default isolation level, which is READ COMMITTED for PostgreSQL.
             let mut client = Client::connect(&server.address()).unwrap();
             scope.spawn(move || {
                 let waits = (0..EACH).map(|turn| {

@@ -12,13 +12,13 @@ use pontoon_sqllogictest::wire::{Address, Client};
 /// The memory at which the node refuses large allocations.
 const LIMIT_MIB: u64 = 400;
 /// The allowed excess: running statements continue until their next reservation.
-const BESIDE_MIB: u64 = 200;
+const EXCESS_MIB: u64 = 200;
 /// The memory that the store may keep: its block cache, its active memtables and their overhead.
 const STORE_MIB: u64 = 300;
-/// How long an answer, and the return of the memory, may take on a busy machine.
+/// The timeout for a response, and for the release of memory, on a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(210);
 
-/// Each makes or holds more when nothing stops it.
+/// Statements that would allocate more than the limit.
 const LARGE: &[&str] = &[
     "SELECT length(repeat('x', 500000000))",
     "SELECT length(array_to_string(array_fill(1, ARRAY[100000]), repeat('x', 4000)))",
@@ -34,7 +34,7 @@ const LARGE: &[&str] = &[
     "SELECT jsonb_array_length(('[' || repeat('1,', 20000000) || '1]')::jsonb)",
 ];
 
-/// Each holds gigabytes of short rows when nothing stops it. `WIDE` stands for 1,000 columns.
+/// Statements that would hold gigabytes of short rows. `WIDE` stands for 1,000 columns.
 const MANY_ROWS: &[&str] = &[
     "SELECT generate_series(1, 30000000) ORDER BY 1 DESC LIMIT 1",
     "SELECT max(n) FROM generate_series(1.0, 30000000) n",
@@ -51,7 +51,7 @@ const SHARED_TABLES: &str = "
 CREATE TABLE many AS SELECT i AS id, md5(i::text) AS s FROM generate_series(1, 3000) i;
 CREATE TABLE one AS SELECT 1 AS id, repeat('x', 1000000) AS v";
 
-/// These need few copies of the value at a time, and count 3,000.
+/// These need few copies of the value at a time, and return 3,000.
 const SHARED_STREAMED: &[&str] = &[
     "SELECT count(v || s) FROM many, one",
     "SELECT count(v) FROM many JOIN one ON one.id = least(many.id, 1)",
@@ -59,8 +59,8 @@ const SHARED_STREAMED: &[&str] = &[
     "SELECT count(x) FROM (SELECT id, max((SELECT v FROM one)) OVER () AS x FROM many) w WHERE id > 0",
 ];
 
-/// These make a copy for each row at once.
-const SHARED_HELD: &[&str] = &[
+/// These materialize a copy for every row at the same time.
+const SHARED_MATERIALIZED: &[&str] = &[
     "SELECT count(*) FROM many WHERE s || (SELECT v FROM one) = 'a'",
     "SELECT count(coalesce(nullif(s, s), repeat('x', 1000000))) FROM many",
     "INSERT INTO one SELECT i, repeat('x', 1000000) FROM generate_series(1, 3000) i ON CONFLICT DO NOTHING",
@@ -107,7 +107,7 @@ fn statements_beyond_the_memory_limit_are_refused() {
             .unwrap();
         assert_eq!(done.rows, [[Some("50000000".to_owned())]], "after {sql}");
     }
-    // Several at once fit no better.
+    // They also fail when they run concurrently.
     thread::scope(|scope| {
         for sql in LARGE.iter().take(6) {
             let mut client = connect(&node);
@@ -115,7 +115,7 @@ fn statements_beyond_the_memory_limit_are_refused() {
         }
     });
     let peak = node.resident_kib_max().unwrap() / 1024;
-    assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+    assert!(peak < LIMIT_MIB + EXCESS_MIB, "peak of {peak} MiB");
     wait_for_memory(&node, LIMIT_MIB / 2);
 }
 
@@ -129,12 +129,12 @@ fn many_short_rows_stay_within_the_limit() {
         assert_eq!(answer.map(drop).unwrap_err().code(), Some("53200"), "{sql}");
         let peak = node.resident_kib_max().unwrap() / 1024;
         println!("{peak} MiB: {sql}");
-        assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB: {sql}");
+        assert!(peak < LIMIT_MIB + EXCESS_MIB, "{peak} MiB: {sql}");
     }
 }
 
 #[test]
-fn texts_that_fit_one_by_one_stay_within_the_limit_together() {
+fn concurrent_large_strings_stay_within_the_limit() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with_limit(folder.path());
     let clients: Vec<_> = (0..12).map(|_| connect(&node)).collect();
@@ -148,9 +148,9 @@ fn texts_that_fit_one_by_one_stay_within_the_limit_together() {
             );
         }
     });
-    // Each statement writes 16 MiB between two requests.
+    // Each statement writes 16 MiB between two memory reservations.
     let peak = node.resident_kib_max().unwrap() / 1024;
-    assert!(peak < LIMIT_MIB + BESIDE_MIB + 100, "{peak} MiB at most");
+    assert!(peak < LIMIT_MIB + EXCESS_MIB + 100, "peak of {peak} MiB");
 }
 
 #[test]
@@ -203,16 +203,16 @@ fn a_long_value_that_many_rows_share_stays_within_the_limit() {
         let count = client.scalar(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         assert_eq!(count.as_deref(), Some("3000"), "{sql}");
     }
-    for sql in SHARED_HELD {
+    for sql in SHARED_MATERIALIZED {
         let error = client.query(sql).map(drop).expect_err(sql);
         assert_eq!(error.code(), Some("53200"), "{sql}: {error}");
     }
     let peak = node.resident_kib_max().unwrap() / 1024;
-    assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+    assert!(peak < LIMIT_MIB + EXCESS_MIB, "peak of {peak} MiB");
 }
 
 #[test]
-fn long_rows_are_written_a_few_at_a_time() {
+fn bulk_writes_of_large_rows_use_bounded_memory() {
     /// A transaction's buffer before it spills, plus the node's base memory.
     const PEAK_MIB: u64 = 800;
     let node = PontoonNode::start_fresh().unwrap();
@@ -251,16 +251,16 @@ fn a_statement_whose_syntax_tree_does_not_fit_is_refused() {
         assert_eq!(error.code(), Some("53200"), "{rows} rows: {error}");
     }
     let peak = node.resident_kib_max().unwrap() / 1024;
-    assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+    assert!(peak < LIMIT_MIB + EXCESS_MIB, "peak of {peak} MiB");
 }
 
 #[test]
-fn set_operations_hold_only_the_rows_that_differ() {
+fn set_operations_buffer_only_distinct_rows() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--query-memory-bytes", "4000000"];
     let node = PontoonNode::start_with(folder.path(), &flags).unwrap();
     let mut client = connect(&node);
-    // 400,000 rows of ten different values, which as rows take five times the statement's memory.
+    // 400,000 rows of ten distinct values; buffering all would take five times the query memory limit.
     let many = "(SELECT (n % 10)::numeric FROM a, b)";
     let tables = "CREATE TABLE a AS SELECT n FROM generate_series(1, 10000) n;
         CREATE TABLE b AS SELECT k FROM generate_series(1, 40) k";
@@ -284,22 +284,22 @@ fn set_operations_hold_only_the_rows_that_differ() {
 }
 
 #[test]
-fn a_write_to_many_indexes_holds_the_entries_of_few_rows() {
+fn a_write_to_many_indexes_builds_index_entries_in_bounded_chunks() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with_limit(folder.path());
     let mut client = connect(&node);
     let indexes = "CREATE INDEX ON t (n);".repeat(100);
     let table = format!("CREATE TABLE t (id int PRIMARY KEY, n int); {indexes}");
     client.simple(&table).unwrap();
-    // The entries of all rows take about 1 GB. The first piece fails, so none is buffered.
+    // The entries of all rows take about 1 GB. The first chunk fails, so none is buffered.
     let values = format!("VALUES (1, 1){}", ", (1, 1)".repeat(60_000));
     for rows in [&values, "SELECT 1, 1 FROM generate_series(1, 60000)"] {
         let error = client.query(&format!("INSERT INTO t {rows}")).unwrap_err();
         assert_eq!(error.code(), Some("23505"), "{error}");
         let peak = node.resident_kib_max().unwrap() / 1024;
-        assert!(peak < LIMIT_MIB + BESIDE_MIB, "{peak} MiB at most");
+        assert!(peak < LIMIT_MIB + EXCESS_MIB, "peak of {peak} MiB");
     }
-    // Each of these takes two pieces.
+    // Each of these takes two chunks.
     let error = client.query("INSERT INTO t SELECT i % 700, 0 FROM generate_series(0, 700) i");
     assert_eq!(error.unwrap_err().code(), Some("23505"));
     for sql in [

@@ -13,14 +13,14 @@ use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 /// The timeout for an expected event.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The error that the server sends without being asked.
-fn unasked_error(client: &mut Client) -> ServerError {
+/// Reads the next message, which must be an `ErrorResponse`.
+fn read_error(client: &mut Client) -> ServerError {
     let frame = client.next_frame().unwrap();
     assert_eq!(frame.kind, b'E', "{frame:?}");
     ServerError::parse(&frame.body)
 }
 
-fn is_ended(client: &mut Client) -> bool {
+fn is_closed(client: &mut Client) -> bool {
     matches!(
         client.next_frame(),
         Err(WireError::Closed | WireError::Io(_))
@@ -67,22 +67,22 @@ fn a_client_connects_over_tls() {
             String::from_utf8_lossy(&output.stderr).into_owned(),
         )
     };
-    let (done, answer, errors) = psql("require", "");
-    assert!(done && answer.starts_with("42\n"), "{answer}{errors}");
+    let (ok, answer, errors) = psql("require", "");
+    assert!(ok && answer.starts_with("42\n"), "{answer}{errors}");
     assert!(answer.contains("TLSv1."), "{answer}");
     let known = format!("sslrootcert={}", cert.display());
-    let (done, answer, errors) = psql("verify-full", &known);
-    assert!(done && answer.starts_with("42\n"), "{answer}{errors}");
+    let (ok, answer, errors) = psql("verify-full", &known);
+    assert!(ok && answer.starts_with("42\n"), "{answer}{errors}");
     // Clients of PostgreSQL 17 can begin with TLS at once (sslnegotiation=direct).
     let mut direct = Command::new("openssl");
     let address = format!("127.0.0.1:{}", node.address().port);
     direct.args(["s_client", "-connect", &address, "-alpn", "postgresql"]);
-    let said = direct.stdin(Stdio::null()).output().unwrap().stdout;
-    let said = String::from_utf8_lossy(&said);
-    assert!(said.contains("ALPN protocol: postgresql"), "{said}");
+    let output = direct.stdin(Stdio::null()).output().unwrap().stdout;
+    let output = String::from_utf8_lossy(&output);
+    assert!(output.contains("ALPN protocol: postgresql"), "{output}");
     // Connections without TLS still work.
-    let (done, answer, errors) = psql("disable", "");
-    assert!(done && !answer.contains("TLSv1."), "{answer}{errors}");
+    let (ok, answer, errors) = psql("disable", "");
+    assert!(ok && !answer.contains("TLSv1."), "{answer}{errors}");
 }
 
 #[test]
@@ -104,13 +104,13 @@ fn a_node_without_a_certificate_declines_tls() {
 }
 
 #[test]
-fn sigterm_ends_sessions_with_a_word_and_the_process_with_0() {
+fn sigterm_terminates_sessions_with_57p01_and_exits_with_status_0() {
     let mut node = PontoonNode::start_fresh().unwrap();
     let mut idle = Client::connect(&node.address()).unwrap();
     idle.query("CREATE TABLE t (id int PRIMARY KEY)").unwrap();
-    let mut within = Client::connect(&node.address()).unwrap();
-    within.query("BEGIN").unwrap();
-    within.query("INSERT INTO t VALUES (1)").unwrap();
+    let mut in_txn = Client::connect(&node.address()).unwrap();
+    in_txn.query("BEGIN").unwrap();
+    in_txn.query("INSERT INTO t VALUES (1)").unwrap();
     let mut running = Client::connect(&node.address()).unwrap();
     running
         .send(&pontoon_sqllogictest::wire::message(
@@ -119,11 +119,11 @@ fn sigterm_ends_sessions_with_a_word_and_the_process_with_0() {
         ))
         .unwrap();
     node.terminate().unwrap();
-    for client in [&mut idle, &mut within, &mut running] {
-        let error = unasked_error(client);
+    for client in [&mut idle, &mut in_txn, &mut running] {
+        let error = read_error(client);
         assert_eq!(error.code, "57P01", "{error}");
         assert_eq!(error.severity, "FATAL", "{error}");
-        assert!(is_ended(client));
+        assert!(is_closed(client));
     }
     assert_eq!(
         node.wait_for_exit().unwrap(),
@@ -138,21 +138,21 @@ fn sigterm_ends_sessions_with_a_word_and_the_process_with_0() {
 }
 
 #[test]
-fn a_transaction_left_open_is_ended() {
+fn idle_in_transaction_session_timeout_terminates_the_session() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client
         .query("SET idle_in_transaction_session_timeout = '100ms'")
         .unwrap();
     client.query("BEGIN").unwrap();
-    let error = unasked_error(&mut client);
+    let error = read_error(&mut client);
     assert_eq!(error.code, "25P03", "{error}");
     assert_eq!(error.severity, "FATAL", "{error}");
-    assert!(is_ended(&mut client));
+    assert!(is_closed(&mut client));
 }
 
 #[test]
-fn an_idle_session_is_ended_outside_of_transactions_only() {
+fn idle_session_timeout_applies_only_outside_transactions() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client
@@ -160,15 +160,15 @@ fn an_idle_session_is_ended_outside_of_transactions_only() {
         .unwrap();
     thread::sleep(Duration::from_millis(300));
     client.query("COMMIT").unwrap();
-    let error = unasked_error(&mut client);
+    let error = read_error(&mut client);
     assert_eq!(error.code, "57P05", "{error}");
     assert_eq!(error.severity, "FATAL", "{error}");
-    assert!(is_ended(&mut client));
+    assert!(is_closed(&mut client));
 }
 
-/// More statements than there are processors compute without a pause, for minutes.
+/// Runs more CPU-bound statements than there are processors; each would take minutes.
 #[test]
-fn long_statements_delay_no_other_session() {
+fn cpu_bound_statements_do_not_block_other_sessions() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client.query("CREATE TABLE s (id int PRIMARY KEY)").unwrap();
@@ -181,8 +181,8 @@ fn long_statements_delay_no_other_session() {
     let mut busy: Vec<_> = (0..count)
         .map(|_| {
             let mut busy = Client::connect(&node.address()).unwrap();
-            let question = pontoon_sqllogictest::wire::message(b'Q', long);
-            busy.send(&question).unwrap();
+            let request = pontoon_sqllogictest::wire::message(b'Q', long);
+            busy.send(&request).unwrap();
             busy
         })
         .collect();
@@ -203,14 +203,14 @@ fn long_statements_delay_no_other_session() {
     }
 }
 
-/// Sends a statement and does not wait for its answer.
-fn set_off(node: &PontoonNode, before: &str, statement: &str) -> Client {
+/// Opens a session, runs `before`, and sends `statement` without waiting for its result.
+fn submit(node: &PontoonNode, before: &str, statement: &str) -> Client {
     let mut busy = Client::connect(&node.address()).unwrap();
     busy.query(before).unwrap();
     let mut text = statement.as_bytes().to_vec();
     text.push(0);
-    let question = pontoon_sqllogictest::wire::message(b'Q', &text);
-    busy.send(&question).unwrap();
+    let request = pontoon_sqllogictest::wire::message(b'Q', &text);
+    busy.send(&request).unwrap();
     busy
 }
 
@@ -230,33 +230,33 @@ fn sessions(node: &PontoonNode) -> u64 {
     line.unwrap().parse().unwrap()
 }
 
-/// Statements over large tables that would compute for hours: more of them than there are processors,
-/// ended in each of the three ways.
+/// Runs more long joins than there are processors, and ends them by `statement_timeout`, by a cancel request
+/// and by a disconnect.
 #[test]
-fn runaway_joins_delay_no_writer_and_can_be_cancelled() {
-    /// Each ends by itself no sooner than after minutes.
+fn runaway_joins_do_not_block_writers_and_can_be_cancelled() {
+    /// Each runs for minutes at least.
     const RUNAWAYS: [&str; 2] = [
         "SELECT count(*) FROM s a JOIN s b ON a.id < b.id JOIN s c ON b.id < c.id",
-        // Gives no row to look at in between.
+        // The join emits no row, so it must check for cancellation itself.
         "SELECT count(*) FROM s a, s b, s c WHERE a.id + b.id + c.id < 0",
     ];
     let node = PontoonNode::start_fresh().unwrap();
-    let mut honest = Client::connect(&node.address()).unwrap();
-    honest.query("CREATE TABLE s (id int PRIMARY KEY)").unwrap();
-    honest
+    let mut writer = Client::connect(&node.address()).unwrap();
+    writer.query("CREATE TABLE s (id int PRIMARY KEY)").unwrap();
+    writer
         .query("INSERT INTO s SELECT generate_series(1, 10000)")
         .unwrap();
-    honest.query("CREATE TABLE w (id int PRIMARY KEY)").unwrap();
+    writer.query("CREATE TABLE w (id int PRIMARY KEY)").unwrap();
     let count = thread::available_parallelism().map_or(1, usize::from) + 1;
-    let of_all = |before: &str| -> Vec<Client> {
+    let launch = |before: &str| -> Vec<Client> {
         let runaways = RUNAWAYS.iter().cycle().take(count.max(RUNAWAYS.len()));
-        runaways.map(|join| set_off(&node, before, join)).collect()
+        runaways.map(|join| submit(&node, before, join)).collect()
     };
-    let (mut cancelled, abandoned) = (of_all("SELECT 1"), of_all("SELECT 1"));
-    let mut timed_out = of_all("SET statement_timeout = '2s'");
+    let (mut cancelled, abandoned) = (launch("SELECT 1"), launch("SELECT 1"));
+    let mut timed_out = launch("SET statement_timeout = '2s'");
     for id in 0..200 {
         let insert = format!("INSERT INTO w VALUES ({id})");
-        assert_eq!(honest.query(&insert).unwrap().affected(), 1);
+        assert_eq!(writer.query(&insert).unwrap().affected(), 1);
     }
     for busy in &mut timed_out {
         let error = last_error(busy);
@@ -275,14 +275,14 @@ fn runaway_joins_delay_no_writer_and_can_be_cancelled() {
     while sessions(&node) > left {
         assert!(
             since.elapsed() < WAIT_MAX,
-            "statements without a client go on"
+            "statements keep running after their clients disconnected"
         );
         thread::yield_now();
     }
 }
 
 #[test]
-fn one_connection_too_many_is_refused() {
+fn connections_beyond_max_connections_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--max-connections", "3"];
     let node = PontoonNode::start_with(&folder.path().join("data"), &flags).unwrap();
@@ -300,15 +300,15 @@ fn one_connection_too_many_is_refused() {
     }
     clients.pop();
     while Client::connect(&node.address()).is_err() {
-        assert!(since.elapsed() < WAIT_MAX, "no place becomes free");
+        assert!(since.elapsed() < WAIT_MAX, "no connection slot is freed");
     }
 }
 
 #[test]
-fn idle_sessions_are_cheap() {
+fn idle_sessions_use_little_memory() {
     const SESSIONS: u64 = 2_000;
     /// Far above the measured value, which is printed.
-    const KIB_A_SESSION_MAX: u64 = 64;
+    const SESSION_KIB_MAX: u64 = 64;
     let node = PontoonNode::start_fresh().unwrap();
     let open = || {
         let mut client = Client::connect(&node.address()).unwrap();
@@ -325,7 +325,7 @@ fn idle_sessions_are_cheap() {
         "{SESSIONS} sessions: {each} KiB each, opened in {} ms",
         taken.as_millis()
     );
-    assert!(each <= KIB_A_SESSION_MAX, "{each} KiB a session");
+    assert!(each <= SESSION_KIB_MAX, "{each} KiB per session");
     for client in clients.iter_mut().step_by(100) {
         client.query("SELECT 1").unwrap();
     }
@@ -333,7 +333,7 @@ fn idle_sessions_are_cheap() {
 }
 
 #[test]
-fn the_log_is_quiet_and_on_request_json() {
+fn the_log_is_brief_and_can_be_formatted_as_json() {
     let folder = tempfile::tempdir().unwrap();
     let text = PontoonNode::start_in(&folder.path().join("text")).unwrap();
     let mut client = Client::connect(&text.address()).unwrap();
@@ -347,7 +347,7 @@ fn the_log_is_quiet_and_on_request_json() {
     let mut client = Client::connect(&json.address()).unwrap();
     client.query("CREATE TABLE t (id int PRIMARY KEY)").unwrap();
     json.terminate().unwrap();
-    assert_eq!(unasked_error(&mut client).code, "57P01");
+    assert_eq!(read_error(&mut client).code, "57P01");
     let mut json = json;
     json.wait_for_exit().unwrap();
     let log = json.whole_log();
@@ -355,19 +355,19 @@ fn the_log_is_quiet_and_on_request_json() {
         .lines()
         .map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}")))
         .collect();
-    let says = |text: &str| lines.iter().any(|line| line["fields"]["message"] == text);
-    assert!(says("ready") && says("stopped"), "{log}");
+    let logged = |text: &str| lines.iter().any(|line| line["fields"]["message"] == text);
+    assert!(logged("ready") && logged("stopped"), "{log}");
     for line in &lines {
         assert!(
             line["timestamp"].is_string() && line["level"].is_string(),
             "{line}"
         );
-        let of_a_library = !line["target"].as_str().unwrap().starts_with("pontoon");
-        assert!(!of_a_library || line["level"] != "INFO", "{line}");
+        let is_library = !line["target"].as_str().unwrap().starts_with("pontoon");
+        assert!(!is_library || line["level"] != "INFO", "{line}");
     }
 }
 
-/// Runs a query until it gives this.
+/// Repeats a query until it returns `wanted`.
 fn wait_for(client: &mut Client, sql: &str, wanted: &str) {
     let since = Instant::now();
     loop {
@@ -385,7 +385,7 @@ fn wait_for(client: &mut Client, sql: &str, wanted: &str) {
         let rules = client.query("SELECT * FROM pontoon_internal.placement_rules");
         let rules = rules.map(|outcome| outcome.rows);
         assert!(
-            since.elapsed() < MOVING,
+            since.elapsed() < MOVE_WAIT_MAX,
             "{sql}: {found:?}, not {wanted}; {rules:?}"
         );
         thread::sleep(Duration::from_millis(200));
@@ -393,23 +393,23 @@ fn wait_for(client: &mut Client, sql: &str, wanted: &str) {
 }
 
 /// Longer than moving small ranges takes on a busy machine.
-const MOVING: Duration = Duration::from_secs(120);
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(120);
 
 #[test]
-fn tables_are_where_their_placement_rules_want_them() {
+fn replicas_and_leaders_follow_placement_rules() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes: Vec<PontoonNode> = Vec::new();
-    let places = [
+    let localities = [
         "region=us,zone=a",
         "region=us,zone=b",
         "region=eu,zone=a",
         "region=eu,zone=b",
     ];
-    for (number, place) in (1..).zip(places) {
+    for (number, locality) in (1..).zip(localities) {
         let path = folder.path().join(format!("n{number}"));
         let first = nodes.first().map(PontoonNode::rpc_address);
         let join = first.iter().flat_map(|first| ["--join", first]);
-        let flags: Vec<_> = ["--locality", place].into_iter().chain(join).collect();
+        let flags: Vec<_> = ["--locality", locality].into_iter().chain(join).collect();
         nodes.push(PontoonNode::start_with(&path, &flags).unwrap());
     }
     let mut client = Client::connect(&nodes[0].address()).unwrap();
@@ -430,7 +430,7 @@ fn tables_are_where_their_placement_rules_want_them() {
     let rules =
         "SELECT table_name, satisfied, why FROM pontoon_internal.placement_rules ORDER BY 1";
     wait_for(&mut client, rules, "led|t|-\nsingle|t|-");
-    // Other keys have three replicas; that is what the ranges between and around them show.
+    // Tables with a rule are placed by it; the ranges between and around them keep three replicas.
     let members = "SELECT DISTINCT table_name, leader_node, cardinality(replicas), \
                    replicas[1] FROM pontoon_internal.ranges WHERE table_name = ";
     wait_for(&mut client, &format!("{members}'single'"), "single|4|1|4");
@@ -440,7 +440,7 @@ fn tables_are_where_their_placement_rules_want_them() {
     let others = "SELECT DISTINCT cardinality(replicas) FROM pontoon_internal.ranges \
                   WHERE range_id > 1 AND table_name IS NULL";
     wait_for(&mut client, others, "3");
-    // A rule that cannot be followed is accepted, and leaves everything where it is.
+    // An unsatisfiable rule is accepted, and moves no replica.
     let changed = client.query("ALTER TABLE single SET (placement = 'region=mars')");
     assert_eq!(changed.unwrap().tag, "ALTER TABLE");
     let why = "SELECT satisfied, why LIKE '%on n4, which is not region=mars; there are live nodes \
@@ -450,7 +450,7 @@ fn tables_are_where_their_placement_rules_want_them() {
     let stuck = "SELECT DISTINCT why LIKE '%no other node of region=mars can hold one' \
                  FROM pontoon_internal.moves WHERE what = 'stuck'";
     wait_for(&mut client, stuck, "t");
-    // It moves with another, as does what is written meanwhile; with its storage too.
+    // A satisfiable rule moves the table, including concurrent writes, and still applies after TRUNCATE.
     client
         .query("ALTER TABLE single SET (placement = 'region=us,zone=b'), ALTER v SET NOT NULL")
         .unwrap();
@@ -469,7 +469,7 @@ fn tables_are_where_their_placement_rules_want_them() {
     wait_for(&mut client, rules, "");
 }
 
-/// The names of metrics in a text, those of a histogram's parts as the histogram's.
+/// The metric names in a text, without the suffixes of a histogram's series.
 fn metric_names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|letter: char| !letter.is_ascii_lowercase() && letter != '_');
     let names = words.filter(|word| word.starts_with("pontoon_"));
@@ -485,7 +485,7 @@ fn metric_names(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_manual_has_every_metric_and_alerts_use_no_other() {
+fn the_manual_lists_every_metric_and_monitoring_uses_only_served_metrics() {
     let node = PontoonNode::start_fresh().unwrap();
     let page = node.admin_page("/metrics").unwrap();
     let served = metric_names(&page);

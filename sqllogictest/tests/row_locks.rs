@@ -1,4 +1,4 @@
-//! FOR UPDATE locks the rows that PostgreSQL locks, wherever the clause stands.
+//! FOR UPDATE locks the rows that PostgreSQL locks, wherever the clause appears in a statement.
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 
@@ -77,8 +77,8 @@ const LOCKS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Each takes one job for the worker `ME` and returns it.
-const TAKES: &[&str] = &[
+/// Each statement claims one job for the worker `ME` and returns it.
+const CLAIMS: &[&str] = &[
     "UPDATE jobs SET worker = ME WHERE id = (NEXT) RETURNING id",
     "UPDATE jobs SET worker = ME WHERE id IN (NEXT) RETURNING id",
     "UPDATE jobs SET worker = ME FROM (NEXT) n WHERE n.id = jobs.id RETURNING jobs.id",
@@ -94,7 +94,7 @@ fn with_jobs() -> Server {
     server
 }
 
-fn take(statement: &str, worker: usize) -> String {
+fn claim(statement: &str, worker: usize) -> String {
     statement
         .replace("NEXT", NEXT)
         .replace("ME", &worker.to_string())
@@ -124,34 +124,34 @@ fn subqueries_views_and_with_queries_lock_their_rows() {
 }
 
 #[test]
-fn workers_skip_the_jobs_that_others_hold() {
+fn skip_locked_skips_jobs_locked_by_other_workers() {
     let server = with_jobs();
     let mut workers = Vec::new();
-    for (n, statement) in TAKES.iter().enumerate() {
+    for (n, statement) in CLAIMS.iter().enumerate() {
         let mut worker = server.session().unwrap();
         worker
             .simple(&format!("SET lock_timeout = '5s'; {BEGIN}"))
             .unwrap();
-        let taken = worker.scalar(&take(statement, n)).unwrap();
+        let taken = worker.scalar(&claim(statement, n)).unwrap();
         assert_eq!(taken, Some((n + 1).to_string()), "{statement}");
         workers.push(worker);
     }
     let with = format!("WITH one AS MATERIALIZED (SELECT 1) {NEXT}");
     let next = server.session().unwrap().scalar(&with).unwrap();
-    assert_eq!(next, Some((TAKES.len() + 1).to_string()));
+    assert_eq!(next, Some((CLAIMS.len() + 1).to_string()));
 }
 
 #[test]
-fn concurrent_workers_take_each_job_once() {
+fn concurrent_workers_never_claim_the_same_job() {
     const JOBS_EACH: usize = 25;
     let server = with_jobs();
     let mut taken: Vec<usize> = thread::scope(|scope| {
-        let workers: Vec<_> = TAKES
+        let workers: Vec<_> = CLAIMS
             .iter()
             .enumerate()
             .map(|(n, statement)| {
                 let mut worker = server.session().unwrap();
-                let sql = take(statement, n);
+                let sql = claim(statement, n);
                 scope.spawn(move || {
                     worker
                         .simple("SET default_transaction_isolation = 'read committed'")
@@ -168,11 +168,11 @@ fn concurrent_workers_take_each_job_once() {
     });
     taken.sort_unstable();
     taken.dedup();
-    assert_eq!(taken.len(), TAKES.len() * JOBS_EACH);
+    assert_eq!(taken.len(), CLAIMS.len() * JOBS_EACH);
 }
 
 #[test]
-fn a_rolled_back_upgrade_that_had_waited_keeps_the_earlier_lock() {
+fn rolling_back_a_lock_upgrade_that_waited_keeps_the_share_lock() {
     let server = with_jobs();
     let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
     let job = "SELECT id FROM jobs WHERE id = 1";

@@ -13,22 +13,22 @@ use pontoon_sqllogictest::wire::{Client, WireError};
 /// Longer than anything should take on a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 
-/// A command of the binary, its end, and what it printed.
+/// Runs the `pontoon` binary; returns whether it succeeded, and its output.
 fn run(args: &[&str]) -> (bool, String) {
     let mut command = Command::new(pontoon_binary());
-    let done = command.args(args).stdin(Stdio::null()).output().unwrap();
-    let [said, errors] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
-    (done.status.success(), format!("{said}{errors}"))
+    let exit = command.args(args).stdin(Stdio::null()).output().unwrap();
+    let [out, errors] = [&exit.stdout, &exit.stderr].map(|text| String::from_utf8_lossy(text));
+    (exit.status.success(), format!("{out}{errors}"))
 }
 
-/// A join token of the cluster, made by that node.
+/// Creates a join token on `node`.
 fn token(node: &PontoonNode) -> String {
     let data_dir = node.data_dir().to_str().unwrap();
     let host = node.rpc_address();
     let args = ["node", "token", "--data-dir", data_dir, "--host", &host];
-    let (done, said) = run(&args);
-    assert!(done && said.starts_with("pt1-"), "{said}");
-    said.trim().to_owned()
+    let (ok, out) = run(&args);
+    assert!(ok && out.starts_with("pt1-"), "{out}");
+    out.trim().to_owned()
 }
 
 fn join(path: &Path, with: &PontoonNode, token: &str) -> PontoonNode {
@@ -38,16 +38,16 @@ fn join(path: &Path, with: &PontoonNode, token: &str) -> PontoonNode {
 
 /// The output of a node that exits because its join was refused.
 fn refused(path: &Path, flags: &[&str]) -> String {
-    let (code, said) = PontoonNode::expect_refusal_with(path, flags).unwrap();
-    assert_eq!(code, Some(1), "{said}");
-    said
+    let (code, out) = PontoonNode::expect_refusal_with(path, flags).unwrap();
+    assert_eq!(code, Some(1), "{out}");
+    out
 }
 
 fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     let since = Instant::now();
     loop {
         match what() {
-            Ok(done) => return done,
+            Ok(value) => return value,
             Err(error) if since.elapsed() > WAIT_MAX => panic!("{error}"),
             Err(_) => thread::sleep(Duration::from_millis(50)),
         }
@@ -58,30 +58,30 @@ fn count(node: &PontoonNode) -> Result<Option<String>, WireError> {
     Client::connect(&node.address())?.scalar("SELECT count(*) FROM t")
 }
 
-/// Waits until every range has three members that vote.
+/// Waits until every range has three voting replicas.
 fn wait_for_replicas(node: &PontoonNode) {
     let data_dir = node.data_dir().to_str().unwrap();
     let host = node.rpc_address();
     let since = Instant::now();
     loop {
-        let (done, said) = run(&["node", "status", "--data-dir", data_dir, "--host", &host]);
-        let ranges = said.split("\nrange").nth(1).unwrap_or_default();
+        let (ok, out) = run(&["node", "status", "--data-dir", data_dir, "--host", &host]);
+        let ranges = out.split("\nrange").nth(1).unwrap_or_default();
         let ranges: Vec<_> = ranges
             .lines()
             .skip(1)
             .filter(|line| !line.is_empty())
             .collect();
-        let whole = |line: &&str| line.matches(", n").count() == 2 && !line.contains("learns");
-        if done && ranges.len() >= 2 && ranges.iter().all(whole) {
+        let is_full = |line: &&str| line.matches(", n").count() == 2 && !line.contains("learns");
+        if ok && ranges.len() >= 2 && ranges.iter().all(is_full) {
             return;
         }
-        assert!(since.elapsed() < WAIT_MAX, "{said}\n{}", node.log_tail());
+        assert!(since.elapsed() < WAIT_MAX, "{out}\n{}", node.log_tail());
         thread::sleep(Duration::from_millis(200));
     }
 }
 
 #[test]
-fn nodes_join_by_token_and_are_one_cluster() {
+fn nodes_join_by_token_and_rejoin_after_restarts() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let mut one = PontoonNode::start_secure(&path("n1"), &[]).unwrap();
@@ -91,27 +91,27 @@ fn nodes_join_by_token_and_are_one_cluster() {
         .unwrap();
     let first = token(&one);
     let mut two = join(&path("n2"), &one, &first);
-    // Any node makes tokens, and lets new ones in.
+    // Any node can issue tokens and admit new nodes.
     let mut three = join(&path("n3"), &two, &token(&two));
     assert_eq!(count(&three).unwrap().as_deref(), Some("2"));
 
     let host = one.rpc_address();
-    let said = refused(&path("n4"), &["--join", &host, "--join-token", &first]);
+    let out = refused(&path("n4"), &["--join", &host, "--join-token", &first]);
     assert!(
-        said.contains("it was used, or it has expired") && said.contains("pontoon node token"),
-        "{said}"
+        out.contains("it was used, or it has expired") && out.contains("pontoon node token"),
+        "{out}"
     );
-    assert!(!said.contains(&first[68..]), "the secret is shown: {said}");
+    assert!(!out.contains(&first[68..]), "the secret is shown: {out}");
 
     wait_for_replicas(&one);
-    // A restart needs nothing that the first start needed.
+    // A restart needs neither `--join` nor a token.
     two.kill9().unwrap();
     two.set_flags(&[]);
     two.start_again().unwrap();
     client.query("INSERT INTO t VALUES (3)").unwrap();
     assert_eq!(count(&two).unwrap().as_deref(), Some("3"));
 
-    // A node that has lost its certificate gets another, and is the same node.
+    // A node that has lost its certificate gets a new one, and keeps its node id.
     three.kill9().unwrap();
     std::fs::remove_dir_all(path("n3").join("certs")).unwrap();
     let again = token(&one);
@@ -119,11 +119,8 @@ fn nodes_join_by_token_and_are_one_cluster() {
     three.start_again().unwrap();
     let data_dir = path("n3");
     let args = ["node", "ls", "--data-dir", data_dir.to_str().unwrap()];
-    let (done, said) = run(&[&args[..], &["--host", &host]].concat());
-    assert!(
-        done && said.contains("n3") && !said.contains("n4"),
-        "{said}"
-    );
+    let (ok, out) = run(&[&args[..], &["--host", &host]].concat());
+    assert!(ok && out.contains("n3") && !out.contains("n4"), "{out}");
 
     // After a restart of all nodes, each authenticates without help from another.
     three.set_flags(&[]);
@@ -139,7 +136,7 @@ fn nodes_join_by_token_and_are_one_cluster() {
         assert_eq!(count(node).unwrap().as_deref(), Some("3"));
     }
 
-    // The node that has founded the cluster is not needed.
+    // The cluster works, and admits nodes, without the node that bootstrapped it.
     drop(one);
     let left = retry(|| count(&three));
     assert_eq!(left.as_deref(), Some("3"));
@@ -150,34 +147,34 @@ fn nodes_join_by_token_and_are_one_cluster() {
 }
 
 #[test]
-fn a_refused_node_gets_advice() {
+fn refused_joins_and_commands_report_the_cause() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let ours = PontoonNode::start_secure(&path("ours"), &[]).unwrap();
     let theirs = PontoonNode::start_secure(&path("theirs"), &[]).unwrap();
     let host = ours.rpc_address();
 
-    let said = refused(&path("a"), &["--join", &host]);
+    let out = refused(&path("a"), &["--join", &host]);
     assert!(
-        said.contains("joining a cluster needs a join token"),
-        "{said}"
+        out.contains("joining a cluster needs a join token"),
+        "{out}"
     );
-    let said = refused(&path("b"), &["--join", &host, "--join-token", "pt1-12-34"]);
-    assert!(said.contains("this is no whole join token"), "{said}");
+    let out = refused(&path("b"), &["--join", &host, "--join-token", "pt1-12-34"]);
+    assert!(out.contains("this is no whole join token"), "{out}");
     let foreign = token(&theirs);
-    let said = refused(&path("c"), &["--join", &host, "--join-token", &foreign]);
+    let out = refused(&path("c"), &["--join", &host, "--join-token", &foreign]);
     assert!(
-        said.contains("belongs to another cluster than the join token"),
-        "{said}"
+        out.contains("belongs to another cluster than the join token"),
+        "{out}"
     );
     let good = token(&ours);
-    let said = refused(&path("d"), &["--join-token", &good]);
-    assert!(said.contains("--join 10.0.0.1:26257"), "{said}");
-    // None of that has used the token, and a refused node may try again.
+    let out = refused(&path("d"), &["--join-token", &good]);
+    assert!(out.contains("--join 10.0.0.1:26257"), "{out}");
+    // The failed attempts have not consumed the token, and a refused node can retry.
     let joined = join(&path("c"), &ours, &good);
     drop(joined);
 
-    // One that expires at once.
+    // An expired token is refused.
     let data_dir = ours.data_dir().to_str().unwrap();
     let args = [
         "node",
@@ -191,14 +188,14 @@ fn a_refused_node_gets_advice() {
     ];
     let (_, short) = run(&args);
     thread::sleep(Duration::from_millis(1_100));
-    let said = refused(&path("e"), &["--join", &host, "--join-token", short.trim()]);
-    assert!(said.contains("it was used, or it has expired"), "{said}");
+    let out = refused(&path("e"), &["--join", &host, "--join-token", short.trim()]);
+    assert!(out.contains("it was used, or it has expired"), "{out}");
 
-    let (done, said) = run(&["node", "ls", "--host", &host]);
-    assert!(!done && said.contains("--data-dir DIR"), "{said}");
-    let (done, said) = run(&["node", "ls", "--insecure", "--host", &host]);
-    assert!(!done && said.contains("TLS only"), "{said}");
+    let (ok, out) = run(&["node", "ls", "--host", &host]);
+    assert!(!ok && out.contains("--data-dir DIR"), "{out}");
+    let (ok, out) = run(&["node", "ls", "--insecure", "--host", &host]);
+    assert!(!ok && out.contains("TLS only"), "{out}");
     let other = theirs.data_dir().to_str().unwrap();
-    let (done, said) = run(&["node", "ls", "--data-dir", other, "--host", &host]);
-    assert!(!done && said.contains("another cluster"), "{said}");
+    let (ok, out) = run(&["node", "ls", "--data-dir", other, "--host", &host]);
+    assert!(!ok && out.contains("another cluster"), "{out}");
 }

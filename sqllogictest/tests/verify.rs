@@ -1,4 +1,5 @@
-//! The isolation checkers on one node: they find anomalies at weak levels, and none at strong ones.
+//! The isolation checkers on one node: they detect the anomalies that a level allows, and find none that it
+//! forbids.
 //!
 //! Runs against PostgreSQL with `PONTOON_TEST_ENGINE=postgres`.
 
@@ -10,11 +11,12 @@ use std::time::Duration;
 use pontoon_sqllogictest::server::{Engine, Server};
 use pontoon_sqllogictest::verify::{self, Level, Options, Verdict};
 
-fn verify_for(secs: u64, server: &Server, of: (Level, Level), only: &[&str]) -> Vec<Verdict> {
+/// Runs the checkers for `secs` seconds. `pair` is the level to run at and the level to verify against.
+fn verify_for(secs: u64, server: &Server, pair: (Level, Level), only: &[&str]) -> Vec<Verdict> {
     let options = Options {
         addresses: vec![server.address()],
-        level: of.0,
-        verified_level: of.1,
+        level: pair.0,
+        verified_level: pair.1,
         clients: 4,
         only: only.iter().map(|name| (*name).to_owned()).collect(),
         seed: 1,
@@ -28,27 +30,27 @@ fn verify_for(secs: u64, server: &Server, of: (Level, Level), only: &[&str]) -> 
 }
 
 #[test]
-fn each_checker_finds_what_it_is_for() {
+fn every_checker_detects_an_anomaly_at_read_committed() {
     let server = Server::start(Engine::under_test()).unwrap();
     let mut left = verify::names();
     let weak = (Level::ReadCommitted, Level::Strict);
     for _ in 0..20 {
         let verdicts = verify_for(3, &server, weak, &left);
-        let blind = verdicts
+        let clean = verdicts
             .iter()
             .filter(|verdict| verdict.anomalies.is_empty());
-        left = blind.map(|verdict| verdict.checker).collect();
+        left = clean.map(|verdict| verdict.checker).collect();
         if left.is_empty() {
             return;
         }
     }
-    panic!("these find nothing at READ COMMITTED: {left:?}");
+    panic!("these checkers find no anomaly at READ COMMITTED: {left:?}");
 }
 
 #[test]
-fn each_level_forbids_what_it_says() {
+fn no_isolation_level_shows_an_anomaly_that_it_forbids() {
     let server = Server::start(Engine::under_test()).unwrap();
-    // PostgreSQL promises an order, not one that fits to time.
+    // PostgreSQL guarantees serializability, but not strict serializability.
     let strictest = match Engine::under_test() {
         Engine::Pontoon => Level::Strict,
         Engine::Postgres => Level::Serializable,

@@ -16,9 +16,9 @@ use serde_json::Value;
 
 /// Longer than anything should take on a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(90);
-/// A change is heard of far sooner than a watch would look again by itself.
-const AT_ONCE: Duration = Duration::from_secs(5);
-/// Keys at which the table is split, one after the other.
+/// The limit for delivering a change: far below the interval at which a watch polls.
+const DELAY_MAX: Duration = Duration::from_secs(5);
+/// The number of consecutive splits of the table.
 const SPLITS: u32 = 24;
 
 fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
@@ -33,14 +33,14 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
 }
 
 /// Queries a node in a new session until it answers.
-fn ask(node: &PontoonNode, sql: &str) -> String {
+fn query(node: &PontoonNode, sql: &str) -> String {
     let answer = || Client::connect(&node.address())?.scalar(sql);
     retry(answer).unwrap_or_default()
 }
 
 fn wait_until(node: &PontoonNode, sql: &str) {
     let since = Instant::now();
-    while ask(node, sql) != "t" {
+    while query(node, sql) != "t" {
         assert!(since.elapsed() < WAIT_MAX, "{sql}\n{}", node.log_tail());
         thread::sleep(Duration::from_millis(100));
     }
@@ -60,10 +60,10 @@ impl Watch {
         let mut process = command.spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
         let lines = Arc::new(Mutex::new(Vec::new()));
-        let known = Arc::clone(&lines);
+        let shared = Arc::clone(&lines);
         thread::spawn(move || {
             for line in output.lines().map_while(Result::ok) {
-                known
+                shared
                     .lock()
                     .unwrap()
                     .push(serde_json::from_str(&line).unwrap());
@@ -76,7 +76,7 @@ impl Watch {
         self.lines.lock().unwrap().clone()
     }
 
-    /// The ids that were put, in the order of the lines.
+    /// The ids of the `put` events, in output order.
     fn put(&self) -> Vec<String> {
         let lines = self.lines().into_iter();
         let put = lines.filter(|line| line["kind"] == "put");
@@ -95,14 +95,14 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
 #[test]
-fn a_watch_goes_on_over_the_loss_of_the_coordinator() {
+fn a_watch_delivers_each_event_once_across_a_coordinator_failure() {
     let folder = tempfile::tempdir().unwrap();
     let path = |number: usize| folder.path().join(format!("n{number}"));
     let first = PontoonNode::start_in(&path(1)).unwrap();
@@ -118,17 +118,17 @@ fn a_watch_goes_on_over_the_loss_of_the_coordinator() {
     for node in &nodes {
         let rows = "SELECT count(*) = 3 FROM pontoon_internal.watch('nodes', 0) \
                     WHERE value->>'state' = 'active'";
-        assert_eq!(ask(node, rows), "t");
+        assert_eq!(query(node, rows), "t");
     }
-    ask(&nodes[0], "CREATE TABLE parts (id int PRIMARY KEY)");
+    query(&nodes[0], "CREATE TABLE parts (id int PRIMARY KEY)");
 
     let coordinator = "SELECT node_id FROM pontoon_internal.nodes WHERE is_coordinator";
-    let coordinator: usize = ask(&nodes[0], coordinator).parse().unwrap();
+    let coordinator: usize = query(&nodes[0], coordinator).parse().unwrap();
     let mut lost = nodes.remove(coordinator - 1);
     let [near, far] = &nodes[..] else {
-        panic!("two are left");
+        panic!("expected two remaining nodes");
     };
-    a_change_is_heard_of_at_once(near, far);
+    assert_change_is_delivered_promptly(near, far);
 
     let watch = Watch::start("splits", &near.rpc_address());
     watch.wait_for(|watch| !watch.lines().is_empty());
@@ -136,18 +136,18 @@ fn a_watch_goes_on_over_the_loss_of_the_coordinator() {
         if n == SPLITS / 2 {
             lost.kill9().unwrap();
         }
-        ask(
+        query(
             far,
             &format!("ALTER TABLE parts SPLIT AT VALUES ({})", n * 10),
         );
     }
-    // The one that was there before, and these.
+    // The earlier split, plus those of the loop.
     let all = SPLITS as usize + 1;
     watch.wait_for(|watch| watch.put().len() >= all);
     let put = watch.put();
     assert_eq!(put.len(), all, "{put:?}");
     assert_eq!(put.iter().collect::<BTreeSet<_>>().len(), all, "{put:?}");
-    assert!(put.is_sorted(), "in the order of their commits: {put:?}");
+    assert!(put.is_sorted(), "not in commit order: {put:?}");
     let lines = watch.lines();
     let revisions = lines.iter().map(|line| line["revision"].as_u64().unwrap());
     assert!(revisions.is_sorted(), "{lines:#?}");
@@ -155,29 +155,29 @@ fn a_watch_goes_on_over_the_loss_of_the_coordinator() {
     for node in [near, far] {
         let rows = "SELECT string_agg(id, ' ' ORDER BY id) \
                     FROM pontoon_internal.watch('splits', 0) WHERE id IS NOT NULL";
-        assert_eq!(ask(node, rows), put.join(" "));
+        assert_eq!(query(node, rows), put.join(" "));
     }
 }
 
-/// A watch on one node reports a change made on another.
-fn a_change_is_heard_of_at_once(near: &PontoonNode, far: &PontoonNode) {
-    let revision = ask(near, "SELECT pontoon_internal.revision()");
+/// Asserts that a watch on one node reports a change made on another.
+fn assert_change_is_delivered_promptly(near: &PontoonNode, far: &PontoonNode) {
+    let revision = query(near, "SELECT pontoon_internal.revision()");
     let mut waiting = Client::connect(&near.address()).unwrap();
     let watching = thread::spawn(move || {
         let sql = format!(
             "SELECT count(*) FROM pontoon_internal.watch('splits', {revision}, 60000) \
              WHERE kind = 'put'"
         );
-        let told = waiting.scalar(&sql).unwrap();
-        (told, Instant::now())
+        let events = waiting.scalar(&sql).unwrap();
+        (events, Instant::now())
     });
-    // As far as it matters it waits by now.
+    // Gives the watch time to start waiting.
     thread::sleep(Duration::from_millis(500));
-    ask(far, "ALTER TABLE parts SPLIT AT VALUES (5)");
+    query(far, "ALTER TABLE parts SPLIT AT VALUES (5)");
     let done = Instant::now();
-    let (told, at) = watching.join().unwrap();
-    assert_eq!(told.as_deref(), Some("1"));
-    let late = at.saturating_duration_since(done);
-    println!("heard of {late:?} after it was done");
-    assert!(late < AT_ONCE, "{late:?}");
+    let (events, at) = watching.join().unwrap();
+    assert_eq!(events.as_deref(), Some("1"));
+    let delay = at.saturating_duration_since(done);
+    println!("delivered {delay:?} after the change");
+    assert!(delay < DELAY_MAX, "{delay:?}");
 }

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn white_space_counts() {
+    fn whitespace_is_significant() {
         let normalizer: Normalizer = sqllogictest::default_normalizer;
         let rows = [vec!["a".to_owned(), "b c".to_owned()]];
         assert!(rows_match_exactly(

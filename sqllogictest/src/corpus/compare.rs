@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn order_counts_only_without_a_sort_mode() {
+    fn row_order_matters_only_without_a_sort_mode() {
         let rows = [row(&[Some("2")]), row(&[Some("1")])];
         let expected = ["1".to_owned(), "2".to_owned()];
         assert!(check(Dialect::Rows, "I", SortMode::Rows, &rows, &expected).is_ok());

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tells_skipped_from_uncounted() {
+    fn distinguishes_skipped_from_uncounted_records() {
         let list = Exclusions::parse("a.test\t3\tskip\twhy\nb.test\t4\trun\twhy\n");
         assert_eq!(list.of("a.test", 3), Some(Exclusion::Skip));
         assert_eq!(list.of("b.test", 4), Some(Exclusion::Uncounted));

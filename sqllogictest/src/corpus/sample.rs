@@ -48,13 +48,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_files_are_run_whole() {
+    fn quotas_are_proportional_with_a_minimum_per_file() {
         assert_eq!(quotas(&[10, 4000, 6000], 1000), [10, 400, 600]);
         assert_eq!(quotas(&[300, 9700], 100), [100, 100]);
     }
 
     #[test]
-    fn exactly_the_quota_is_chosen_and_every_statement() {
+    fn a_sample_has_every_statement_and_exactly_the_quota_of_queries() {
         let text = "statement ok\nS\n\n".to_owned() + &"query I\nQ\n----\n1\n\n".repeat(7);
         let records = parse_text(&text, "t", &|_| Ok(Vec::new())).unwrap();
         let marks = chosen(&records, 3);

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn order_counts_only_where_it_is_asked_for() {
+    fn row_order_matters_only_for_ordered_queries() {
         let (one, other) = (answer(&[b"a", b"b"]), answer(&[b"b", b"a"]));
         assert_eq!(compare(&one, Ok(&other), false), Verdict::Same(false));
         assert_eq!(
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_feature_is_no_difference() {
+    fn an_unsupported_feature_is_not_reported_as_a_difference() {
         let verdict = compare(&answer(&[]), Ok(&failed("0A000")), false);
         assert_eq!(
             verdict,

@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_expression_shrinks_to_a_constant_or_a_part_of_its_type() {
+    fn an_expression_shrinks_to_a_constant_or_a_subexpression_of_the_same_type() {
         let value = |ty, form, parts| Tree::form(Role::Value(ty), form, parts);
         let number = value(Type::Int4, "k", Vec::new());
         let truth = value(Type::Bool, "({} = 2)", vec![number]);

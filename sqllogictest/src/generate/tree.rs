@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_follows_the_number_of_outputs() {
+    fn order_by_lists_every_output_column() {
         assert_eq!(
             query(&["a", "b"]).sql(),
             "SELECT a, b ORDER BY 1 DESC, 2 LIMIT 1"
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_counted_from_the_root() {
+    fn nodes_are_indexed_in_preorder() {
         let mut tree = query(&["a", "b"]);
         assert_eq!(tree.size(), 6);
         let node = tree.at_mut(3).map(|node| node.sql());

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_writes_the_same_statement_every_time() {
+    fn the_same_seed_generates_the_same_statements() {
         let written = |seed| {
             let tables = tables(seed);
             let mut generator = Generator::new(&tables, seed);

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_unique_and_grow() {
+    fn duplicate_and_out_of_order_numbers_are_anomalies() {
         let taken = |began, ended, n| {
             let txn_outcome = TxnOutcome::Committed;
             (

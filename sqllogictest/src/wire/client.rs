@@ -465,7 +465,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_tells_null_from_empty() {
+    fn a_data_row_distinguishes_null_from_the_empty_string() {
         let body = [0, 3, 0, 0, 0, 1, b'x', 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0];
         assert_eq!(
             data_row(&body),
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tag_counts_rows() {
+    fn affected_rows_are_parsed_from_the_command_tag() {
         let outcome = Outcome {
             tag: "INSERT 0 3".to_owned(),
             ..Outcome::default()

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_counts_its_length_but_not_its_type() {
+    fn the_length_field_includes_itself_but_not_the_type_byte() {
         assert_eq!(message(b'Q', b"x\0"), b"Q\0\0\0\x06x\0");
     }
 

@@ -1,4 +1,4 @@
-//! Statements at and beyond a server's limits, drawn from a seed.
+//! Statements at and beyond a server's limits, generated from a seed.
 
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -15,13 +15,13 @@ pub(crate) struct Extreme {
 }
 
 impl Extreme {
-    /// As much of its text as a report shows.
+    /// The prefix of its text that a report shows.
     pub(crate) fn beginning(&self) -> String {
         self.sql.chars().take(150).collect()
     }
 }
 
-/// Tables that the statements read and write, apart from those of the honest clients.
+/// Tables that the statements read and write, apart from those of the ordinary client.
 pub(crate) const TABLES: &str = "
 CREATE TABLE long_keys (k text PRIMARY KEY, v text);
 CREATE TABLE plain (id int, v text);
@@ -47,7 +47,7 @@ const KINDS: &[(&str, Draw)] = &[
     ("long list", long_list),
 ];
 
-/// The next statement of a seed.
+/// Generates the next random statement.
 pub(crate) fn draw(random: &mut SmallRng) -> Extreme {
     // As often as any other kind.
     if random.random_range(0..=KINDS.len()) == 0 {
@@ -69,7 +69,7 @@ fn pick_number(random: &mut SmallRng, from: &[usize]) -> usize {
     *from.choose(random).unwrap()
 }
 
-/// Lengths about those at which keys, values and messages end.
+/// A length near a size limit of keys, values or messages.
 fn length(random: &mut SmallRng) -> usize {
     let at = [
         2_704,
@@ -247,7 +247,7 @@ fn huge_value(random: &mut SmallRng) -> String {
     }
 }
 
-/// One long value for each of many rows.
+/// Statements that repeat one long value for each of many rows.
 fn shared_value(random: &mut SmallRng) -> String {
     let n = pick_number(random, &[10_000, 200_000, 1_000_000]);
     let one = format!("(SELECT id, repeat(left(s, 1), {n}) AS v FROM many WHERE id = 1) one");
@@ -324,14 +324,14 @@ fn long_list(random: &mut SmallRng) -> String {
 
 fn many_parameters(random: &mut SmallRng) -> Extreme {
     let n = pick_number(random, &[1_000, 60_000, 65_535]);
-    let holes = (1..=n)
+    let placeholders = (1..=n)
         .map(|i| format!("${i}"))
         .collect::<Vec<_>>()
         .join(", ");
     let sql = match random.random_range(0..2) {
-        0 => format!("SELECT count(*) FROM many WHERE id IN ({holes})"),
+        0 => format!("SELECT count(*) FROM many WHERE id IN ({placeholders})"),
         _ => {
-            let rows = holes.replace(", ", ", ''), (");
+            let rows = placeholders.replace(", ", ", ''), (");
             format!("INSERT INTO plain VALUES ({rows}, '')")
         }
     };

@@ -29,7 +29,7 @@ fn assert_page(
 }
 
 #[test]
-fn options() {
+fn the_options_page_is_current() {
     let help = Command::new(pontoon_binary())
         .args(["start", "--help"])
         .output()
@@ -47,7 +47,7 @@ fn options() {
 }
 
 #[test]
-fn settings() {
+fn the_settings_page_is_current() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     let sql = "SELECT name, current_setting(name), \
@@ -68,7 +68,7 @@ fn settings() {
 }
 
 #[test]
-fn metrics() {
+fn the_metrics_page_is_current() {
     let node = PontoonNode::start_fresh().unwrap();
     let page = node.admin_page("/metrics").unwrap();
     let lines = |prefix| {
@@ -90,7 +90,7 @@ fn metrics() {
 }
 
 #[test]
-fn errors() {
+fn the_errors_page_is_current() {
     let lines = include_str!("../../../sql/src/error.rs").lines();
     let mut states: Vec<_> = lines
         .filter_map(|line| line.trim().strip_suffix("\";")?.split_once(" = b\""))

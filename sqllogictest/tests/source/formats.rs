@@ -56,7 +56,7 @@ fn formats(name: &str) -> String {
 }
 
 #[test]
-fn serialized_types_and_tags_are_as_pinned() {
+fn serialized_types_and_tags_match_the_golden_files() {
     for name in ["raft", "kv", "sql", "server"] {
         golden::assert_file(&format!("{name}/formats.txt"), &formats(name));
     }

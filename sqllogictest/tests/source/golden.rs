@@ -26,7 +26,7 @@ pub(crate) fn assert_file(path: &str, actual: &str) {
     assert_eq!(committed.len(), actual.len(), "the length of {path}");
 }
 
-/// Named byte strings, one a line.
+/// Named byte strings, one per line.
 #[derive(Default)]
 pub(crate) struct Samples(String);
 

@@ -59,13 +59,13 @@ fn cycle(files: &[(String, String)]) -> Option<Vec<String>> {
             }
         }
     }
-    let tangle = tarjan_scc(&graph)
+    let component = tarjan_scc(&graph)
         .into_iter()
         .find(|nodes| nodes.len() > 1)?;
     let next = graph
-        .neighbors(tangle[0])
-        .find(|next| tangle.contains(next))?;
-    let (_, mut path) = astar(&graph, next, |node| node == tangle[0], |_| 1, |_| 0)?;
+        .neighbors(component[0])
+        .find(|next| component.contains(next))?;
+    let (_, mut path) = astar(&graph, next, |node| node == component[0], |_| 1, |_| 0)?;
     path.push(next);
     path.windows(2)
         .map(|pair| Some(graph[graph.find_edge(pair[0], pair[1])?].clone()))
@@ -80,7 +80,7 @@ fn no_module_is_in_an_import_cycle() {
 }
 
 #[test]
-fn a_cycle_is_found_through_braces_super_and_exports() {
+fn cycles_are_found_through_grouped_imports_super_and_re_exports() {
     let files = [
         ("lib.rs", "pub use a::{First, Second};"),
         ("a.rs", "use crate::{d, b::Item};"),
