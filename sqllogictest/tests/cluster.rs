@@ -1,4 +1,5 @@
-//! Several nodes on one machine: they join, any of them serves queries, and any one may fail.
+//! Multi-node clusters on one machine: joining, queries on any node, distributed execution, range merges and
+//! node failures. Also holds the `Cluster` fixture that the submodules share.
 
 #![cfg(test)]
 #![expect(clippy::cast_possible_truncation, reason = "tests cast small numbers")]
@@ -52,12 +53,12 @@ use std::time::{Duration, Instant};
 use pontoon_sqllogictest::server::{PontoonNode, pontoon_binary};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
-use joins::{explained, sum};
+use joins::{explain_dist, sum};
 
-/// Longer than anything should take on a busy machine.
+/// The timeout of every wait, long enough for a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 
-/// Nodes that have joined the first.
+/// The node processes of a test cluster. The first node bootstraps it, and the others join.
 struct Cluster {
     nodes: Vec<PontoonNode>,
     folder: tempfile::TempDir,
@@ -94,7 +95,7 @@ impl Cluster {
         Client::connect(&self.nodes[node].address()).unwrap()
     }
 
-    /// The lines of the table of ranges on the pages of all nodes.
+    /// The rows of the range table on the `/cluster` pages of all nodes.
     fn ranges(&self) -> Vec<String> {
         let pages = self.nodes.iter().map(|node| node.admin_page("/cluster"));
         let pages = pages.filter_map(Result::ok);
@@ -109,18 +110,18 @@ impl Cluster {
         lines.collect()
     }
 
-    /// Messages of the class that carries parts of queries, of all nodes since their start.
+    /// The number of bulk-class RPC messages, which carry plan fragments, that all nodes have sent.
     fn bulk_messages(&self) -> u64 {
         self.metric("pontoon_rpc_sent_total{class=\"bulk\"}")
     }
 
-    /// A figure of all nodes together.
+    /// The sum of a metric over all nodes.
     fn metric(&self, name: &str) -> u64 {
         let nodes = 0..self.nodes.len();
         nodes.map(|node| self.metric_of(node, name)).sum()
     }
 
-    /// A figure of one node; 0 when it does not answer.
+    /// A metric of one node; 0 if the node does not respond.
     fn metric_of(&self, node: usize, name: &str) -> u64 {
         let page = self.nodes[node].admin_page("/metrics").unwrap_or_default();
         let mut lines = page.lines();
@@ -129,7 +130,7 @@ impl Cluster {
         count.unwrap_or_default()
     }
 
-    /// Waits until every range has three members and no learner.
+    /// Waits until every range has three voters and no learner.
     fn wait_for_replicas(&self) {
         let since = Instant::now();
         loop {
@@ -142,7 +143,7 @@ impl Cluster {
             }
             assert!(
                 since.elapsed() < WAIT_MAX,
-                "the ranges do not get their replicas: {ranges:#?}\n{}",
+                "the ranges are not fully replicated: {ranges:#?}\n{}",
                 self.nodes[0].log_tail()
             );
             thread::sleep(Duration::from_millis(100));
@@ -173,7 +174,7 @@ impl Cluster {
     }
 }
 
-/// Waits until a page, a log or a command's output contains a text, and returns the whole.
+/// Waits until a page, a log or a command's output contains a text, and returns the full output.
 fn wait_for(what: &str, mut read: impl FnMut() -> String) -> String {
     let since = Instant::now();
     loop {
@@ -197,12 +198,12 @@ fn retry<T>(mut what: impl FnMut() -> Result<T, WireError>) -> T {
     }
 }
 
-/// Runs a command of the binary to its end, and returns what it prints.
+/// Runs a `pontoon` command, asserts that it succeeds, and returns its standard output.
 fn run(args: &[&str]) -> String {
     run_within(WAIT_MAX, args)
 }
 
-/// The same; it may take so long.
+/// Like [`run`], with the timeout `wait_max`.
 fn run_within(wait_max: Duration, args: &[&str]) -> String {
     let mut command = Command::new(pontoon_binary());
     command.args(args).stdin(Stdio::null());
@@ -212,7 +213,7 @@ fn run_within(wait_max: Duration, args: &[&str]) -> String {
         thread::sleep(Duration::from_millis(20));
     }
     let in_time = child.try_wait().unwrap().is_some();
-    // It has ended, or ends now.
+    // Kills the process if it is still running.
     let _ = child.kill();
     let done = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -224,20 +225,20 @@ fn run_within(wait_max: Duration, args: &[&str]) -> String {
 }
 
 #[test]
-fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
+fn killed_quiescent_leader_is_replaced_and_health_reports_quorum_loss() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut client = cluster.client(0);
     client
         .query("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
         .unwrap();
-    let asleep = Instant::now();
-    // All but range 1, whose leader coordinates.
+    let idle = Instant::now();
+    // All ranges quiesce except range 1, whose leader is the coordinator.
     while cluster.metric("pontoon_replicas_quiescent") < cluster.metric("pontoon_replicas") - 3 {
-        assert!(asleep.elapsed() < WAIT_MAX, "idle ranges do not rest");
+        assert!(idle.elapsed() < WAIT_MAX, "idle ranges do not quiesce");
         thread::sleep(Duration::from_millis(200));
     }
-    println!("asleep after {:?}", asleep.elapsed());
+    println!("quiescent after {:?}", idle.elapsed());
     let led = cluster
         .ranges()
         .into_iter()
@@ -247,7 +248,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
         let name = format!("n{}", node + 1);
         led.split_whitespace().nth(3) == Some(&name)
     });
-    let leader = leader.unwrap_or_else(|| panic!("nobody leads: {led}"));
+    let leader = leader.unwrap_or_else(|| panic!("the range has no leader: {led}"));
     cluster.nodes[leader].kill9().unwrap();
     let killed = Instant::now();
     let other = cluster.nodes[(leader + 1) % 3].address();
@@ -263,7 +264,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
         .unwrap();
     assert_eq!(first.as_deref(), Some("1"));
 
-    // The last node's own report.
+    // The health endpoint of the last surviving node reports the loss of quorum.
     let last = (leader + 1) % 3;
     let health = |cluster: &Cluster, query: &str| {
         let page = cluster.nodes[last].admin_page(&format!("/health{query}"));
@@ -272,20 +273,20 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
     assert!(health(&cluster, "?scope=write").starts_with("ok"));
     cluster.nodes[(leader + 2) % 3].kill9().unwrap();
     for scope in ["read", "write"] {
-        // Leases last for a moment.
+        // Leases stay valid for a short time after the kill.
         let since = Instant::now();
         let cannot = format!("cannot {scope}: ");
         while !health(&cluster, &format!("?scope={scope}")).starts_with(&cannot) {
             assert!(
                 since.elapsed() < WAIT_MAX,
-                "it can {scope} without the others"
+                "the node can {scope} without a quorum"
             );
             thread::sleep(Duration::from_millis(50));
         }
     }
     let since = Instant::now();
     while cluster.metric("pontoon_replicas_without_quorum") < 2 {
-        assert!(since.elapsed() < WAIT_MAX, "it does not miss the others");
+        assert!(since.elapsed() < WAIT_MAX, "quorum loss is not reported");
         thread::sleep(Duration::from_millis(50));
     }
     assert_eq!(
@@ -300,7 +301,7 @@ fn a_leader_killed_in_its_sleep_is_replaced_when_it_is_needed() {
 }
 
 #[test]
-fn any_node_answers() {
+fn every_node_serves_queries_across_join_decommission_and_restart() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut two = cluster.client(1);
@@ -365,7 +366,7 @@ fn any_node_answers() {
 }
 
 #[test]
-fn nodes_that_have_moved_are_found_again() {
+fn cluster_recovers_when_nodes_restart_on_new_ports() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut one = cluster.client(0);
@@ -376,7 +377,7 @@ fn nodes_that_have_moved_are_found_again() {
     for node in &mut cluster.nodes {
         node.kill9().unwrap();
     }
-    // Only the node that the others have joined is where it was. None is up without another.
+    // Only the first node keeps its address. The nodes start concurrently, because startup needs a quorum.
     thread::scope(|all| {
         for (number, node) in cluster.nodes.iter_mut().enumerate() {
             all.spawn(move || match number {
@@ -393,7 +394,7 @@ fn nodes_that_have_moved_are_found_again() {
 }
 
 /// Queries of a table with many types, some of which can be distributed.
-const QUESTIONS: &[&str] = &[
+const QUERIES: &[&str] = &[
     "SELECT count(*), sum(big), avg(big), min(name), max(day), sum(price), avg(price) FROM parts",
     "SELECT count(*) FROM parts WHERE price > 700 AND name LIKE '%7%'",
     "SELECT small, count(*), sum(price), max(big) FROM parts GROUP BY small ORDER BY small",
@@ -419,7 +420,7 @@ const QUESTIONS: &[&str] = &[
 
 /// Distributed and local execution return the same results.
 #[test]
-fn parts_of_queries_are_run_where_the_rows_are() {
+fn distributed_queries_return_the_same_results_as_local_ones() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut one = cluster.client(0);
@@ -439,26 +440,26 @@ fn parts_of_queries_are_run_where_the_rows_are() {
         .unwrap();
     cluster.wait_for_replicas();
     cluster.wait_for_leaders();
-    the_cluster_is_shown(&cluster);
-    parts_are_explained(&mut cluster.client(0));
+    check_cluster_views(&cluster);
+    check_explain_dist(&mut cluster.client(0));
     let before = cluster.bulk_messages();
     for node in 0..3 {
         let mut client = cluster.client(node);
-        for question in QUESTIONS {
+        for query in QUERIES {
             let mut answers = Vec::new();
             // The second run may use the column cache.
-            for way in ["off", "on", "on"] {
+            for mode in ["off", "on", "on"] {
                 client
-                    .query(&format!("SET pontoon.distribute = {way}"))
+                    .query(&format!("SET pontoon.distribute = {mode}"))
                     .unwrap();
-                answers.push(match client.query(question) {
+                answers.push(match client.query(query) {
                     Ok(answer) => Ok(answer.rows),
                     Err(WireError::Server(error)) => Err((error.code, error.message)),
-                    Err(other) => panic!("{question}: {other}"),
+                    Err(other) => panic!("{query}: {other}"),
                 });
             }
-            assert_eq!(answers[0], answers[1], "n{}: {question}", node + 1);
-            assert_eq!(answers[0], answers[2], "n{}: {question}", node + 1);
+            assert_eq!(answers[0], answers[1], "n{}: {query}", node + 1);
+            assert_eq!(answers[0], answers[2], "n{}: {query}", node + 1);
         }
     }
     let messages = cluster.bulk_messages() - before;
@@ -474,9 +475,9 @@ fn parts_of_queries_are_run_where_the_rows_are() {
     two.query("INSERT INTO parts (id, big) VALUES (-1, 1000000000)")
         .unwrap();
     assert_ne!(two.query(sum).unwrap().rows, first);
-    // Another transaction changed a row that it read, so it may not write.
+    // Another transaction changed a row in the read set, so the commit fails.
     let Err(WireError::Server(error)) = two.query("COMMIT") else {
-        panic!("a write skew was not noticed");
+        panic!("the commit succeeds despite a read-write conflict");
     };
     assert_eq!(error.code, "40001");
     // After a node dies, the others answer once they lead its ranges.
@@ -485,18 +486,18 @@ fn parts_of_queries_are_run_where_the_rows_are() {
     let answer = retry(|| Client::connect(&cluster.nodes[0].address())?.query(sum));
     assert_eq!(answer.rows, expected);
     cluster.nodes[1].kill9().unwrap();
-    the_coordinator_is_missed(&cluster.nodes[0]);
+    wait_until_nodes_view_fails(&cluster.nodes[0]);
 }
 
 /// Ranges merge while other nodes write to them and a node is killed. Every acknowledged row exists once.
 #[test]
-fn ranges_become_one_while_rows_are_written() {
+fn range_merges_under_writes_lose_no_acknowledged_row() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut one = cluster.client(0);
     one.query("CREATE TABLE parted (id int PRIMARY KEY, part int)")
         .unwrap();
-    let founded = cluster.ranges().len();
+    let baseline = cluster.ranges().len();
     let points = "SELECT n * 1000 FROM generate_series(1, 8) n";
     let wait_for = |what: &str, enough: &dyn Fn(usize) -> bool| {
         let since = Instant::now();
@@ -517,7 +518,7 @@ fn ranges_become_one_while_rows_are_written() {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    // Writes to all ranges; every second one spans two.
+                    // The inserts cover all ranges; every second one writes two rows.
                     let id = |n: u64| n * 2_654_435_761 % 9_000 * 2 + node as u64;
                     let ids = [id(2 * n), id(2 * n + 1)];
                     let ids = &ids[..1 + n as usize % 2];
@@ -528,7 +529,7 @@ fn ranges_become_one_while_rows_are_written() {
                     );
                     match client.query(&insert) {
                         Ok(_) => acknowledged.lock().unwrap().extend(ids),
-                        // It failed, or its outcome is unknown.
+                        // The insert failed, or its outcome is unknown.
                         Err(_) => client = retry(|| Client::connect(&address)),
                     }
                 }
@@ -536,12 +537,12 @@ fn ranges_become_one_while_rows_are_written() {
         }
         for _ in 0..3 {
             let split = format!("ALTER TABLE parted SPLIT AT {points}");
-            wait_for(&split, &|ranges| ranges >= founded + 8);
+            wait_for(&split, &|ranges| ranges >= baseline + 8);
             cluster.wait_for_replicas();
             one.query("ALTER TABLE parted UNSPLIT ALL").unwrap();
-            // The ranges that could not be merged while they moved.
+            // Retries the merges that failed while replicas were moving.
             let unsplit = format!("ALTER TABLE parted UNSPLIT AT {points}");
-            wait_for(&unsplit, &|ranges| ranges <= founded);
+            wait_for(&unsplit, &|ranges| ranges <= baseline);
         }
         stop.store(true, Ordering::Relaxed);
     });
@@ -570,12 +571,11 @@ fn ranges_become_one_while_rows_are_written() {
     retry(|| check(&mut Client::connect(&cluster.nodes[0].address())?));
 }
 
-/// Whoever has joined is found again, however soon it is killed and wherever it comes back: before
-/// pontoon_internal, by way of each node.
-fn the_cluster_is_shown(cluster: &Cluster) {
+/// Checks the `pontoon_internal` views of nodes, ranges and replicas on each node.
+fn check_cluster_views(cluster: &Cluster) {
     for node in 0..3 {
         let mut client = cluster.client(node);
-        let mut ask = |question: &str| client.scalar(question).unwrap().unwrap_or_default();
+        let mut ask = |sql: &str| client.scalar(sql).unwrap().unwrap_or_default();
         let nodes = "SELECT string_agg(node_id || ' ' || is_live::text || ' ' || state, ', ' \
                      ORDER BY node_id) FROM pontoon_internal.nodes";
         assert_eq!(ask(nodes), "1 true active, 2 true active, 3 true active");
@@ -602,15 +602,15 @@ fn the_cluster_is_shown(cluster: &Cluster) {
     }
 }
 
-/// EXPLAIN (DIST), asked of n1 while all three lead some of the table.
-fn parts_are_explained(client: &mut Client) {
-    let mut explain = |options: &str, question: &str| explained(client, options, question);
-    for question in [
+/// Checks `EXPLAIN (DIST)` on n1 while each of the three nodes leads ranges of the table.
+fn check_explain_dist(client: &mut Client) {
+    let mut explain = |options: &str, query: &str| explain_dist(client, options, query);
+    for query in [
         "SELECT id, name FROM parts WHERE big IS NOT NULL",
         "SELECT small, count(*), sum(big) FROM parts GROUP BY small",
     ] {
-        let planned = explain("DIST", question);
-        let lines = explain("ANALYZE, DIST", question);
+        let planned = explain("DIST", query);
+        let lines = explain("ANALYZE, DIST", query);
         println!("{}", lines.join("\n"));
         for (node, read) in [
             ("    n2: ", true),
@@ -631,7 +631,7 @@ fn parts_are_explained(client: &mut Client) {
         assert_eq!(sum(&lines, " rows read"), 12_000, "{lines:#?}");
         assert!(sum(&lines, " bytes came") > 100, "{lines:#?}");
     }
-    // No node gives more than the first rows.
+    // The limit is pushed down: each node returns only its top rows.
     let top = "SELECT id, name FROM parts ORDER BY big DESC NULLS LAST, id LIMIT 5";
     let lines = explain("ANALYZE, DIST", top);
     println!("{}", lines.join("\n"));
@@ -644,7 +644,7 @@ fn parts_are_explained(client: &mut Client) {
     println!("{}", lines.join("\n"));
     assert_eq!(lines[1], "  First 1300 rows of parts");
     assert!(explain("DIST", few).len() > 3);
-    // Keys that are read one by one, wherever they are.
+    // Point lookups go to their ranges directly, without plan fragments.
     let lines = explain(
         "ANALYZE, DIST",
         "SELECT * FROM parts WHERE id IN (5, 5500, 11500)",
@@ -654,8 +654,8 @@ fn parts_are_explained(client: &mut Client) {
     assert_eq!(asked.count(), 3, "{lines:#?}");
 }
 
-/// Without a coordinator that can be asked the cluster is not shown, once leases are over.
-fn the_coordinator_is_missed(node: &PontoonNode) {
+/// Without a coordinator, reading `pontoon_internal.nodes` fails once the leases expire.
+fn wait_until_nodes_view_fails(node: &PontoonNode) {
     let since = Instant::now();
     loop {
         let asked = Client::connect(&node.address());
@@ -666,14 +666,14 @@ fn the_coordinator_is_missed(node: &PontoonNode) {
             }
             // The connection fails or is closed.
             Err(_) => return,
-            Ok(_) => assert!(since.elapsed() < WAIT_MAX, "it shows what it cannot know"),
+            Ok(_) => assert!(since.elapsed() < WAIT_MAX, "the view is still served"),
         }
         thread::sleep(Duration::from_millis(100));
     }
 }
 
 #[test]
-fn nodes_that_move_as_soon_as_they_have_joined_are_found_again() {
+fn nodes_killed_right_after_joining_rejoin_on_new_ports() {
     for after in [0, 250, 500, 750, 1_000] {
         let mut cluster = Cluster::start(3);
         thread::sleep(Duration::from_millis(after));

@@ -8,20 +8,20 @@ use pontoon_sqllogictest::wire::Client;
 use super::{Cluster, WAIT_MAX, retry};
 
 #[test]
-fn an_advisory_lock_is_one_for_all_nodes_and_outlives_none() {
+fn advisory_lock_is_cluster_wide_and_released_when_its_node_dies() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let answer = |client: &mut Client, sql: &str| client.scalar(sql).unwrap().unwrap_or_default();
-    let free = "SELECT pg_try_advisory_xact_lock(5)";
+    let try_lock = "SELECT pg_try_advisory_xact_lock(5)";
     let [mut one, mut two, mut three] = [0, 1, 2].map(|node| cluster.client(node));
     for round in 0..5 {
         answer(&mut three, "SELECT pg_advisory_lock(5)");
-        assert_eq!(answer(&mut one, free), "f", "round {round}");
-        assert_eq!(answer(&mut two, free), "f", "round {round}");
+        assert_eq!(answer(&mut one, try_lock), "f", "round {round}");
+        assert_eq!(answer(&mut two, try_lock), "f", "round {round}");
         assert_eq!(answer(&mut three, "SELECT pg_advisory_unlock(5)"), "t");
-        // At once, wherever that is asked.
-        assert_eq!(answer(&mut one, free), "t", "round {round}");
-        assert_eq!(answer(&mut two, free), "t", "round {round}");
+        // The release is visible on every node immediately.
+        assert_eq!(answer(&mut one, try_lock), "t", "round {round}");
+        assert_eq!(answer(&mut two, try_lock), "t", "round {round}");
     }
     answer(&mut three, "SELECT pg_advisory_lock(5)");
     let held = "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted";
@@ -38,7 +38,7 @@ fn an_advisory_lock_is_one_for_all_nodes_and_outlives_none() {
         let waits = [wait(one), wait(two)].map(|wait| scope.spawn(wait));
         cluster.nodes[2].kill9().unwrap();
         let waited = waits.map(|wait| wait.join().unwrap());
-        println!("taken {waited:?} after the kill");
+        println!("acquired {waited:?} after the kill");
         assert!(waited.iter().all(|waited| *waited < WAIT_MAX / 2));
     });
 }

@@ -12,30 +12,30 @@ use pontoon_sqllogictest::wire::Client;
 use super::{Cluster, retry, wait_for};
 
 /// A command's standard output and error, whether it succeeds or not.
-fn command(asked: &PontoonNode, words: &[&str], access: &[&str]) -> String {
+fn command(node: &PontoonNode, words: &[&str], access: &[&str]) -> String {
     let mut command = Command::new(pontoon_binary());
     command.args(words).args(access);
     let done = command
-        .args(["--host", &asked.rpc_address()])
+        .args(["--host", &node.rpc_address()])
         .output()
         .unwrap();
     String::from_utf8([done.stdout, done.stderr].concat()).unwrap()
 }
 
-fn ask(asked: &PontoonNode, words: &[&str]) -> String {
-    command(asked, words, &["--insecure"])
+fn cli(node: &PontoonNode, words: &[&str]) -> String {
+    command(node, words, &["--insecure"])
 }
 
 /// Waits until `node status` prints a text.
-fn status_says(asked: &PontoonNode, what: &str) -> String {
+fn wait_for_status(node: &PontoonNode, what: &str) -> String {
     let since = Instant::now();
-    let said = wait_for(what, || ask(asked, &["node", "status"]));
+    let said = wait_for(what, || cli(node, &["node", "status"]));
     println!("after {:.1?}:\n{said}", since.elapsed());
     said
 }
 
 /// The output of a start that fails.
-fn refusal(data_dir: &Path, flags: &[&str]) -> String {
+fn failed_start(data_dir: &Path, flags: &[&str]) -> String {
     // The log of an earlier refusal would be read too.
     let _ = std::fs::remove_file(data_dir.with_extension("refusal.log"));
     let (code, said) = PontoonNode::expect_refusal_with(data_dir, flags).unwrap();
@@ -44,17 +44,17 @@ fn refusal(data_dir: &Path, flags: &[&str]) -> String {
     said
 }
 
-/// No line is an error or shows the program's insides.
-pub(super) fn assert_no_insides(log: &str) {
+/// Asserts that no log line is an error or contains internals such as Rust debug output.
+pub(super) fn assert_no_errors_or_internals(log: &str) {
     for word in ["ERROR", "Id(", "Some(", "docs.rs", "b\""] {
         assert_eq!(log.lines().find(|line| line.contains(word)), None);
     }
 }
 
-/// [`assert_no_insides`], and no warning is repeated.
-fn assert_plain(log: &str) {
+/// Like [`assert_no_errors_or_internals`], and also asserts that no warning appears three times.
+fn assert_clean_log(log: &str) {
     println!("{log}");
-    assert_no_insides(log);
+    assert_no_errors_or_internals(log);
     let warnings = log.lines().filter_map(|line| line.split_once("WARN"));
     let mut warnings: Vec<&str> = warnings.map(|(_, text)| text).collect();
     warnings.sort_unstable();
@@ -63,19 +63,19 @@ fn assert_plain(log: &str) {
 }
 
 #[test]
-fn a_living_node_names_the_dead_ones() {
+fn surviving_nodes_report_dead_nodes_and_quorum_loss() {
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     cluster
         .client(0)
         .query("CREATE TABLE t AS SELECT 7 AS n")
         .unwrap();
-    status_says(&cluster.nodes[2], "all 3 nodes answer\n");
+    wait_for_status(&cluster.nodes[2], "all 3 nodes answer\n");
 
-    // The first node coordinates.
+    // The first node is the coordinator.
     cluster.nodes[0].kill9().unwrap();
     for node in &cluster.nodes[1..] {
-        let said = status_says(node, "have a majority but too few replicas");
+        let said = wait_for_status(node, "have a majority but too few replicas");
         assert!(said.starts_with("n1 has not answered since 20"), "{said}");
         assert!(
             node.admin_page("/health")
@@ -88,7 +88,7 @@ fn a_living_node_names_the_dead_ones() {
 
     cluster.nodes[1].kill9().unwrap();
     let last = &cluster.nodes[2];
-    let said = status_says(last, "no majority, so no table can be read or written");
+    let said = wait_for_status(last, "no majority, so no table can be read or written");
     let sentence = said.lines().next().unwrap();
     assert!(
         sentence.starts_with("n1 and n2 have not answered"),
@@ -118,7 +118,7 @@ fn a_living_node_names_the_dead_ones() {
         &["range", "status", "1"],
         &["range", "split", "--table", "t", "--at", "1"],
     ] {
-        let said = ask(last, words);
+        let said = cli(last, words);
         assert!(
             said.contains(sentence) && !said.contains("--host"),
             "{said}"
@@ -135,20 +135,20 @@ fn a_living_node_names_the_dead_ones() {
     assert!(health.starts_with("the database system is starting up\n"));
     let refused = Client::connect(&last.address()).map(drop).unwrap_err();
     assert_eq!(refused.code(), Some("57P03"), "{refused}");
-    status_says(last, "n1 and n2 have not answered");
+    wait_for_status(last, "n1 and n2 have not answered");
 
     cluster.nodes[0].start_again().unwrap();
     cluster.nodes[1].start_again().unwrap();
-    status_says(&cluster.nodes[2], "all 3 nodes answer\n");
+    wait_for_status(&cluster.nodes[2], "all 3 nodes answer\n");
     let kept = retry(|| Client::connect(&cluster.nodes[2].address())?.scalar("SELECT n FROM t"));
     assert_eq!(kept.as_deref(), Some("7"));
     for node in &cluster.nodes {
-        assert_plain(&node.whole_log());
+        assert_clean_log(&node.whole_log());
     }
 }
 
 #[test]
-fn a_table_whose_only_replica_is_silent_is_named() {
+fn status_reports_a_table_whose_only_replica_is_down() {
     let mut cluster = Cluster::start(2);
     cluster.join_as(3, &["--locality", "zone=c"]);
     cluster.wait_for_replicas();
@@ -185,7 +185,7 @@ fn a_table_whose_only_replica_is_silent_is_named() {
     let mut watch = watch.spawn().unwrap();
     cluster.nodes[2].kill9().unwrap();
     let sentence = "so rows of audit are unavailable";
-    let said = status_says(&cluster.nodes[0], sentence);
+    let said = wait_for_status(&cluster.nodes[0], sentence);
     // The range before it ends at the table's name.
     assert!(
         said.contains(" audit ") && said.matches("audit").count() > 1,
@@ -197,27 +197,27 @@ fn a_table_whose_only_replica_is_silent_is_named() {
 }
 
 #[test]
-fn a_dead_node_is_removed_by_hand_and_stays_out() {
+fn decommissioned_dead_node_cannot_rejoin() {
     let mut cluster = Cluster::start(4);
     cluster.wait_for_replicas();
     cluster.nodes[1].kill9().unwrap();
     let since = Instant::now();
-    let said = ask(&cluster.nodes[0], &["node", "decommission", "n2"]);
+    let said = cli(&cluster.nodes[0], &["node", "decommission", "n2"]);
     println!("after {:.1?}:\n{said}", since.elapsed());
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
-    status_says(&cluster.nodes[2], "all 3 nodes answer\n");
-    let said = ask(&cluster.nodes[0], &["node", "decommission", "n9"]);
+    wait_for_status(&cluster.nodes[2], "all 3 nodes answer\n");
+    let said = cli(&cluster.nodes[0], &["node", "decommission", "n9"]);
     assert_eq!(said, "pontoon: there is no n9 in the cluster\n");
 
     cluster.nodes[1].spawn_again().unwrap();
     cluster.nodes[1].wait_for_exit().unwrap();
     let log = cluster.nodes[1].whole_log();
     assert!(log.contains("n2 has left the cluster for good"), "{log}");
-    assert_plain(&cluster.nodes[0].whole_log());
+    assert_clean_log(&cluster.nodes[0].whole_log());
 }
 
 #[test]
-fn a_dead_node_is_forgotten_once_no_range_counts_on_it() {
+fn dead_node_is_removed_automatically_only_if_it_has_no_replicas() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--forget-dead-after", "5s"];
     let first = PontoonNode::start_with(&folder.path().join("n1"), &flags).unwrap();
@@ -227,15 +227,15 @@ fn a_dead_node_is_forgotten_once_no_range_counts_on_it() {
     cluster.wait_for_replicas();
     cluster.join_as(4, &[&flags[..], &["--role", "query"]].concat());
     cluster.nodes[2].kill9().unwrap();
-    status_says(&cluster.nodes[0], "n3 has not answered");
+    wait_for_status(&cluster.nodes[0], "n3 has not answered");
     cluster.nodes[3].kill9().unwrap();
     wait_for("n4 is removed from the cluster", || {
         cluster.nodes[0].whole_log() + &cluster.nodes[1].whole_log()
     });
-    // It has been silent for longer, and has votes that no other node can take.
-    status_says(&cluster.nodes[0], "n3 has not answered");
+    // n3 has been down for longer, but stays a member: no other node can take over its voting replicas.
+    wait_for_status(&cluster.nodes[0], "n3 has not answered");
     cluster.nodes[2].start_again().unwrap();
-    status_says(&cluster.nodes[0], "all 3 nodes answer\n");
+    wait_for_status(&cluster.nodes[0], "all 3 nodes answer\n");
 }
 
 #[test]
@@ -243,10 +243,10 @@ fn a_directory_of_another_cluster_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let first = PontoonNode::start_in(&path("n1")).unwrap();
-    let forgetful = PontoonNode::start_in(&path("n2")).unwrap();
-    assert!(forgetful.whole_log().contains("founds a new cluster"));
-    drop(forgetful);
-    let said = refusal(&path("n2"), &["--insecure", "--join", &first.rpc_address()]);
+    let unjoined = PontoonNode::start_in(&path("n2")).unwrap();
+    assert!(unjoined.whole_log().contains("founds a new cluster"));
+    drop(unjoined);
+    let said = failed_start(&path("n2"), &["--insecure", "--join", &first.rpc_address()]);
     assert!(said.contains("another cluster than the node at"), "{said}");
 
     let first = PontoonNode::start_secure(&path("s1"), &[]).unwrap();
@@ -254,18 +254,18 @@ fn a_directory_of_another_cluster_is_refused() {
     let access = ["--data-dir", first.data_dir().to_str().unwrap()];
     let token = command(&first, &["node", "token"], &access);
     let flags = ["--join", &first.rpc_address(), "--join-token", token.trim()];
-    let said = refusal(&path("s2"), &flags);
+    let said = failed_start(&path("s2"), &flags);
     assert!(
         said.contains("another cluster than the join token"),
         "{said}"
     );
-    let said = refusal(&path("s2"), &flags[..2]);
+    let said = failed_start(&path("s2"), &flags[..2]);
     assert!(said.contains("another cluster than the node at"), "{said}");
     // The directory is as it was, and the token is unused.
     drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
     let mut joined = PontoonNode::start_secure(&path("s3"), &flags).unwrap();
 
-    // With certificates, too, a node learns that it has left.
+    // With certificates, too, a node learns that it was decommissioned.
     joined.kill9().unwrap();
     let said = command(&first, &["node", "decommission", "n2"], &access);
     assert!(said.contains("n2 has left the cluster for good"), "{said}");
@@ -276,7 +276,7 @@ fn a_directory_of_another_cluster_is_refused() {
 }
 
 #[test]
-fn a_join_that_can_never_work_ends_the_start() {
+fn invalid_join_address_fails_startup() {
     let folder = tempfile::tempdir().unwrap();
     let first = PontoonNode::start_in(&folder.path().join("n1")).unwrap();
     let secure = PontoonNode::start_secure(&folder.path().join("s1"), &[]).unwrap();
@@ -288,7 +288,7 @@ fn a_join_that_can_never_work_ends_the_start() {
         (&first.admin_address(), "the port of the status pages"),
         (&secure.rpc_address(), "by TLS only"),
     ] {
-        let said = refusal(&path, &["--insecure", "--join", address]);
+        let said = failed_start(&path, &["--insecure", "--join", address]);
         assert!(said.contains(named), "{said}");
     }
     let both = format!("{sql},{}", first.rpc_address());
@@ -296,15 +296,15 @@ fn a_join_that_can_never_work_ends_the_start() {
 }
 
 #[test]
-fn a_node_keeps_its_locality_and_comes_back_from_a_drain() {
+fn locality_survives_a_restart_and_recommission_ends_a_drain() {
     let mut cluster = Cluster::start(1);
     cluster.join_as(2, &["--locality", "region=eu,zone=a"]);
     let restart = |cluster: &mut Cluster, flags: &[&str]| {
         cluster.nodes[1].kill9().unwrap();
         cluster.nodes[1].set_flags(&[&["--insecure"], flags].concat());
-        // The new address shows that the row is the one of this start.
+        // The new address shows that the status row is from after this restart.
         cluster.nodes[1].start_on_new_ports().unwrap();
-        status_says(&cluster.nodes[0], &cluster.nodes[1].rpc_address())
+        wait_for_status(&cluster.nodes[0], &cluster.nodes[1].rpc_address())
     };
     assert!(restart(&mut cluster, &[]).contains("region=eu,zone=a"));
     assert!(!restart(&mut cluster, &["--locality", "none"]).contains("region=eu"));
@@ -314,11 +314,11 @@ fn a_node_keeps_its_locality_and_comes_back_from_a_drain() {
         "{log}"
     );
 
-    ask(&cluster.nodes[1], &["node", "drain"]);
-    status_says(&cluster.nodes[0], "stopping");
-    ask(&cluster.nodes[0], &["node", "recommission", "n2"]);
+    cli(&cluster.nodes[1], &["node", "drain"]);
+    wait_for_status(&cluster.nodes[0], "stopping");
+    cli(&cluster.nodes[0], &["node", "recommission", "n2"]);
     wait_for("false", || {
-        let nodes = ask(&cluster.nodes[0], &["node", "ls"]);
+        let nodes = cli(&cluster.nodes[0], &["node", "ls"]);
         nodes.contains("stopping").to_string()
     });
 }

@@ -4,7 +4,7 @@ use pontoon_sqllogictest::wire::{Client, Outcome, WireError, bind_body, message}
 
 use super::Cluster;
 
-/// Runs a batch of prepared statements in one go, each with its parameters, and then Sync.
+/// Pipelines prepared statements, each with its parameters, followed by one Sync.
 fn batch(client: &mut Client, statements: &[(&str, &[i64])]) -> Result<Vec<Outcome>, WireError> {
     let mut out = Vec::new();
     for (name, parameters) in statements {
@@ -19,8 +19,8 @@ fn batch(client: &mut Client, statements: &[(&str, &[i64])]) -> Result<Vec<Outco
     client.collect(None)
 }
 
-/// Three nodes with 500 things in stock, ten of each.
-fn stocked() -> Cluster {
+/// Three nodes and a table `stock` of 500 rows, each with `n = 10`.
+fn cluster_with_stock() -> Cluster {
     let cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut setup = cluster.client(0);
@@ -35,8 +35,8 @@ fn stocked() -> Cluster {
 }
 
 #[test]
-fn a_batch_does_what_its_statements_do_one_by_one() {
-    let cluster = stocked();
+fn pipelined_statements_run_in_order_in_one_transaction() {
+    let cluster = cluster_with_stock();
     let sum = |client: &mut Client| client.scalar("SELECT sum(n) FROM stock").unwrap().unwrap();
     for node in 0..3 {
         let mut client = cluster.client(node);
@@ -83,7 +83,7 @@ fn a_batch_does_what_its_statements_do_one_by_one() {
             "6",
         ];
         assert_eq!(seen.collect::<Vec<_>>(), expected, "node {node}");
-        // It is one transaction: a statement that fails takes the others along, and their locks.
+        // A batch is one transaction: a failed statement rolls back the others and releases their locks.
         statements.insert(4, ("take", &[9, 11]));
         let failed = batch(&mut client, &statements);
         assert!(
@@ -99,10 +99,10 @@ fn a_batch_does_what_its_statements_do_one_by_one() {
 }
 
 #[test]
-fn the_rows_of_a_batch_are_asked_for_together() {
-    let cluster = stocked();
+fn pipelined_updates_are_batched_into_few_rpcs() {
+    let cluster = cluster_with_stock();
     // Of three nodes two do not lead the table.
-    let mut asked = [0, 1, 2].map(|node| {
+    let mut rpcs = [0, 1, 2].map(|node| {
         let mut client = cluster.client(node);
         client
             .simple("PREPARE take (bigint) AS UPDATE stock SET n = n - 1 WHERE id = $1")
@@ -117,7 +117,7 @@ fn the_rows_of_a_batch_are_asked_for_together() {
         assert!(done.iter().all(|done| done.tag == "UPDATE 1"));
         requests() - before
     });
-    asked.sort_unstable();
-    println!("requests to other nodes for 100 updates: {asked:?}");
-    assert!(asked[2] < 50, "{asked:?}");
+    rpcs.sort_unstable();
+    println!("requests to other nodes for 100 updates: {rpcs:?}");
+    assert!(rpcs[2] < 50, "{rpcs:?}");
 }

@@ -1,6 +1,6 @@
-/* Wrong clocks for processes under test, by LD_PRELOAD: adds the seconds that the first eight bytes
- * of the file PONTOON_TEST_CLOCK hold to the time of day. Clocks that only run forward, by which a
- * process measures how long something takes, stay right, as they do where somebody sets a clock. */
+/* An LD_PRELOAD library that skews the wall clock of a process under test: it adds the seconds in
+ * the first eight bytes of the file PONTOON_TEST_CLOCK to CLOCK_REALTIME. Monotonic clocks are
+ * unaffected, as they are when the system clock is set. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>

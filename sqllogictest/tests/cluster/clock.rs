@@ -18,7 +18,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Sets it so many seconds ahead of the machine's, or behind.
+    /// Sets the clock's offset from the machine's clock, in seconds. A negative offset sets it behind.
     pub(super) fn set_ahead(&self, seconds: i64) {
         self.ahead.write_all_at(&seconds.to_ne_bytes(), 0).unwrap();
     }
@@ -37,24 +37,24 @@ pub(super) fn compile(folder: &Path) -> String {
     library.to_owned()
 }
 
-/// Three nodes, each with a clock of its own.
+/// Starts three nodes, each with a separately adjustable clock.
 pub(super) fn start_cluster() -> (Cluster, Vec<Clock>) {
     let folder = tempfile::tempdir().unwrap();
     let library = &compile(folder.path());
     let (mut nodes, mut clocks) = (Vec::<PontoonNode>::new(), Vec::new());
     for number in 1..=3 {
         let path = folder.path().join(format!("n{number}"));
-        let (clock, home) = make(&path.with_extension("clock"), library);
+        let (clock, host) = make(&path.with_extension("clock"), library);
         let first = nodes.first().map(PontoonNode::rpc_address);
         let mut flags = vec!["--insecure"];
         flags.extend(first.iter().flat_map(|first| ["--join", first]));
-        nodes.push(PontoonNode::start_at(home, &path, &flags).unwrap());
+        nodes.push(PontoonNode::start_at(host, &path, &flags).unwrap());
         clocks.push(clock);
     }
     (Cluster { nodes, folder }, clocks)
 }
 
-/// A clock that is kept in the file `path`, and how to run a process with it.
+/// Creates a clock whose offset is stored in the file `path`, and a host that runs processes with it.
 pub(super) fn make(path: &Path, library: &str) -> (Clock, NodeHost) {
     fs::write(path, 0_i64.to_ne_bytes()).unwrap();
     let ahead = File::options().write(true).open(path).unwrap();
@@ -63,9 +63,9 @@ pub(super) fn make(path: &Path, library: &str) -> (Clock, NodeHost) {
         format!("LD_PRELOAD={library}"),
         format!("PONTOON_TEST_CLOCK={}", path.display()),
     ];
-    let home = NodeHost {
+    let host = NodeHost {
         wrapper,
         ..NodeHost::local()
     };
-    (Clock { ahead }, home)
+    (Clock { ahead }, host)
 }

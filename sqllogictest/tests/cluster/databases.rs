@@ -63,7 +63,7 @@ fn a_database_is_used_copied_and_dropped_from_any_node() {
 }
 
 #[test]
-fn parents_and_children_written_from_all_nodes_leave_no_orphan() {
+fn foreign_key_leaves_no_orphan_under_writes_from_all_nodes() {
     const PARENTS: usize = 60;
     let cluster = Cluster::start(3);
     cluster.wait_for_replicas();

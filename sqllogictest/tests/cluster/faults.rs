@@ -1,9 +1,9 @@
-//! Three nodes in separate network namespaces, under load from clients of every node. The faults are full, one-
-//! way and partial partitions, a frozen process and a slow disk.
+//! Three nodes in separate network namespaces, under load from clients of every node. The faults are full,
+//! one-way and partial partitions, a frozen process and a slow disk.
 //!
 //! Nodes that reach a majority resume within [`RESUMES_WITHIN`], and the others return an error within
-//! `statement_timeout`. All work again within [`HEALS`] of the end of the fault. Every acknowledged write is
-//! complete and visible, and leadership settles.
+//! `statement_timeout`. All work again within [`HEALS_WITHIN`] of the end of the fault. Every acknowledged
+//! write is complete and visible, and leadership settles.
 //!
 //! `PONTOON_FAULT_ROUNDS=n` injects every fault n times, each time at the current coordinator.
 //! `PONTOON_FAULT_VERIFY=1` adds the isolation checkers; they overload two processors, so times and elections
@@ -16,30 +16,30 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use lab::{Disk, Lab, tool};
-use load::{APART, Asked, Load, STATEMENT_MAX};
+use load::{Load, Op, PAIR_OFFSET, STATEMENT_MAX};
 use pontoon_sqllogictest::server::PontoonNode;
 use pontoon_sqllogictest::verify::{self, Level, Options};
 use pontoon_sqllogictest::wire::Client;
 
 use super::{Cluster, WAIT_MAX};
 
-/// A majority is without an answer no longer.
+/// The longest time that nodes in the majority may be unavailable during a fault.
 const RESUMES_WITHIN: Duration = Duration::from_secs(5);
-/// Every node works again so long after the end of a fault.
-const HEALS: Duration = Duration::from_secs(5);
+/// Every node serves requests again within this time after a fault ends.
+const HEALS_WITHIN: Duration = Duration::from_secs(5);
 /// The allowed delay beyond `statement_timeout`, on a busy machine.
-const ANSWERS: Duration = Duration::from_millis(500);
-/// How long a fault lasts: longer than a statement and the time to notice.
-const LASTS: Duration = Duration::from_secs(9);
-/// Quiet between two faults.
-const CALM: Duration = Duration::from_secs(2);
-/// Without a fault, at the end.
-const STEADY: Duration = Duration::from_secs(20);
-/// Elections of a range in a minute at most.
-const ELECTIONS_A_MINUTE: u64 = 3;
+const TIMEOUT_SLACK: Duration = Duration::from_millis(500);
+/// How long a fault lasts: longer than a statement plus the failure detection time.
+const FAULT_DURATION: Duration = Duration::from_secs(9);
+/// The pause between two faults.
+const FAULT_INTERVAL: Duration = Duration::from_secs(2);
+/// The duration of the final phase without faults.
+const STEADY_TIME: Duration = Duration::from_secs(20);
+/// The maximum number of elections per range and minute.
+const ELECTION_RATE_MAX: u64 = 3;
 
-/// A cluster in a lab.
-struct Trial {
+/// A cluster in network namespaces, with the failures found so far.
+struct Testbed {
     cluster: Cluster,
     disks: Vec<Disk>,
     lab: Lab,
@@ -49,7 +49,7 @@ struct Trial {
     failures: Vec<String>,
 }
 
-impl Drop for Trial {
+impl Drop for Testbed {
     fn drop(&mut self) {
         self.cluster.nodes.clear();
         // Dropped before their folder.
@@ -64,11 +64,11 @@ struct Fault {
     majority: Vec<usize>,
     /// Nodes that must return errors.
     minority: Vec<usize>,
-    /// The node whose process does not run, if one does not.
+    /// The node whose process is stopped by SIGSTOP, if any.
     frozen: Option<usize>,
 }
 
-impl Trial {
+impl Testbed {
     fn start() -> Self {
         let lab = Lab::make(3);
         let folder = tempfile::tempdir().unwrap();
@@ -78,13 +78,13 @@ impl Trial {
             let path = folder.path().join(format!("n{}", number + 1));
             match Disk::make(&path) {
                 Ok(disk) => disks.push(disk),
-                // Whatever is there of it is a directory.
-                Err(reason) => println!("the slow disk is left out: {reason}"),
+                // The node uses a plain directory instead.
+                Err(reason) => println!("the slow disk is skipped: {reason}"),
             }
             let first = nodes.first().map(PontoonNode::rpc_address);
             let mut flags = vec!["--insecure"];
             flags.extend(first.iter().flat_map(|first| ["--join", first]));
-            nodes.push(PontoonNode::start_at(lab.home(number), &path, &flags).unwrap());
+            nodes.push(PontoonNode::start_at(lab.node_host(number), &path, &flags).unwrap());
         }
         let cluster = Cluster { nodes, folder };
         cluster.wait_for_replicas();
@@ -92,7 +92,7 @@ impl Trial {
         client
             .query("CREATE TABLE kept (id bigint PRIMARY KEY, other bigint NOT NULL)")
             .unwrap();
-        let split = format!("ALTER TABLE kept SPLIT AT VALUES ({APART})");
+        let split = format!("ALTER TABLE kept SPLIT AT VALUES ({PAIR_OFFSET})");
         client.query(&split).unwrap();
         cluster.wait_for_replicas();
         let count = "SELECT count(*) FROM pontoon_internal.ranges";
@@ -116,19 +116,19 @@ impl Trial {
                 let line = lines.find(|line| line.contains("alive, coordinates"));
                 line.and_then(|line| line.get(..2)).map(str::to_owned)
             });
-            let said: Vec<_> = pages.collect();
+            let views: Vec<_> = pages.collect();
             for (node, others) in [(0, [1, 2]), (1, [2, 0]), (2, [0, 1])] {
                 let name = format!("n{}", node + 1);
-                if said.iter().all(|said| said.as_ref() == Some(&name)) {
+                if views.iter().all(|view| view.as_ref() == Some(&name)) {
                     return (node, others);
                 }
             }
-            assert!(since.elapsed() < WAIT_MAX, "who coordinates? {said:?}");
+            assert!(since.elapsed() < WAIT_MAX, "coordinators: {views:?}");
             thread::sleep(Duration::from_millis(50));
         }
     }
 
-    /// Elections that were won so far, those of all ranges.
+    /// The number of elections won so far in all ranges, excluding the frozen node.
     fn elections(&self, frozen: Option<usize>) -> u64 {
         let nodes = self.cluster.nodes.iter().enumerate();
         let nodes = nodes.filter(|(number, _)| Some(*number) != frozen);
@@ -141,15 +141,15 @@ impl Trial {
         won.sum()
     }
 
-    fn expect(&mut self, is_so: bool, what: String) {
-        if !is_so {
-            println!("    NOT AS ASKED FOR: {what}");
+    fn expect(&mut self, holds: bool, what: String) {
+        if !holds {
+            println!("    FAILED: {what}");
             self.failures.push(what);
         }
     }
 
     /// Injects and heals a fault, and measures its effect on the clients.
-    fn strike<T>(
+    fn inject<T>(
         &mut self,
         load: &Load,
         fault: &Fault,
@@ -158,15 +158,15 @@ impl Trial {
     ) {
         let name = fault.name;
         let before = self.elections(None);
-        let struck = load.now();
+        let injected = load.now();
         let begun = begin(self);
         thread::sleep(RESUMES_WITHIN);
         let early = self.elections(fault.frozen);
-        thread::sleep(LASTS.saturating_sub(RESUMES_WITHIN));
+        thread::sleep(FAULT_DURATION.saturating_sub(RESUMES_WITHIN));
         let late = self.elections(fault.frozen) - early;
         let ends = load.now();
         end(self, begun);
-        println!("{name}, at {:.1} s:", struck.as_secs_f64());
+        println!("{name}, at {:.1} s:", injected.as_secs_f64());
         // Requests that were pending at the end of the fault have finished by then.
         for node in 0..3 {
             let healed = self.wait_until_it_works(load, node, ends);
@@ -176,22 +176,22 @@ impl Trial {
                 healed.as_millis()
             );
             let text = format!("{name}: n{} worked only {healed:?} after the end", node + 1);
-            self.expect(healed <= HEALS, text);
+            self.expect(healed <= HEALS_WITHIN, text);
         }
         for node in &fault.majority {
-            for asked in [Asked::Write, Asked::Read] {
-                let pause = longest_pause(load, *node, asked, (struck, ends));
+            for op in [Op::Write, Op::Read] {
+                let pause = longest_pause(load, *node, op, (injected, ends));
                 println!(
-                    "    n{} {asked:?}: {} ms without success",
+                    "    n{} {op:?}: {} ms without success",
                     node + 1,
                     pause.as_millis()
                 );
-                let text = format!("{name}: n{} {asked:?} stood still for {pause:?}", node + 1);
+                let text = format!("{name}: n{} {op:?} stalled for {pause:?}", node + 1);
                 self.expect(pause <= RESUMES_WITHIN, text);
             }
         }
         for node in &fault.minority {
-            let (slowest, refused) = answers(load, *node, (struck, ends));
+            let (slowest, refused) = slowest_and_first_error(load, *node, (injected, ends));
             println!(
                 "    n{}: the slowest answer took {} ms, the first error came after {:?}",
                 node + 1,
@@ -199,32 +199,32 @@ impl Trial {
                 refused
             );
             let text = format!("{name}: n{} took {slowest:?} to answer", node + 1);
-            self.expect(slowest <= STATEMENT_MAX + ANSWERS, text);
+            self.expect(slowest <= STATEMENT_MAX + TIMEOUT_SLACK, text);
             let text = format!("{name}: n{} answered no error", node + 1);
             self.expect(refused.is_some(), text);
         }
-        thread::sleep(CALM);
+        thread::sleep(FAULT_INTERVAL);
         let all = self.elections(None) - before;
         println!(
-            "    elections of {} ranges: {all}, of which {late} while the fault lasted on",
+            "    elections of {} ranges: {all}, of which {late} late in the fault",
             self.ranges
         );
         let text = format!("{name}: {all} elections, {late} of them late");
-        // A quiescent range elects a leader on its first request, which may be late; but none keeps changing
-        // leaders.
-        let in_turn = late > 0 && all > self.ranges;
-        self.expect(all <= ELECTIONS_A_MINUTE * self.ranges && !in_turn, text);
+        // A quiescent range elects a leader on its first request, which may be late; but none keeps
+        // changing leaders.
+        let flapping = late > 0 && all > self.ranges;
+        self.expect(all <= ELECTION_RATE_MAX * self.ranges && !flapping, text);
     }
 
     /// The time from `since` until the node has served both a read and a write.
     fn wait_until_it_works(&self, load: &Load, node: usize, since: Duration) -> Duration {
         loop {
             let answers = load.answers(node, since);
-            let first = |asked: Asked| {
-                let mut good = answers.iter().filter(|a| a.asked == asked && a.good);
-                good.find(|a| a.began >= since).map(|a| a.ended - since)
+            let first = |op: Op| {
+                let mut ok = answers.iter().filter(|a| a.op == op && a.ok);
+                ok.find(|a| a.began >= since).map(|a| a.ended - since)
             };
-            if let (Some(write), Some(read)) = (first(Asked::Write), first(Asked::Read)) {
+            if let (Some(write), Some(read)) = (first(Op::Write), first(Op::Read)) {
                 return write.max(read);
             }
             assert!(
@@ -237,7 +237,7 @@ impl Trial {
         }
     }
 
-    /// Every fault once.
+    /// Injects every fault once.
     fn round(&mut self, load: &Load) {
         self.partitions(load);
         let (leader, others) = self.coordinator();
@@ -248,13 +248,13 @@ impl Trial {
             frozen: Some(leader),
         };
         let signal = |signal: &'static str| {
-            move |trial: &Self| {
-                let process = trial.cluster.nodes[leader].pid().to_string();
+            move |bed: &Self| {
+                let process = bed.cluster.nodes[leader].pid().to_string();
                 tool("kill", &[signal, &process]).unwrap();
             }
         };
-        self.strike(load, &frozen, signal("-STOP"), |trial, ()| {
-            signal("-CONT")(trial)
+        self.inject(load, &frozen, signal("-STOP"), |bed, ()| {
+            signal("-CONT")(bed)
         });
         if self.disks.len() == 3 {
             let (leader, _) = self.coordinator();
@@ -264,21 +264,21 @@ impl Trial {
                 minority: Vec::new(),
                 frozen: None,
             };
-            self.strike(
+            self.inject(
                 load,
                 &slow,
-                |trial| trial.disks[leader].slow(),
+                |bed| bed.disks[leader].slow(),
                 |_, slow| drop(slow),
             );
         }
     }
 
-    /// Ways that are cut.
+    /// Injects each kind of network partition.
     fn partitions(&mut self, load: &Load) {
         let kinds = [
             "a coordinator cut off",
-            "a coordinator that is not heard",
-            "a coordinator that hears nobody",
+            "a coordinator that cannot send",
+            "a coordinator that cannot receive",
             "a follower cut off",
             "a coordinator and a follower cut off from each other",
         ];
@@ -290,10 +290,10 @@ impl Trial {
                     [both(leader, one), both(leader, other)].concat(),
                     Some(leader),
                 ),
-                "a coordinator that is not heard" => {
+                "a coordinator that cannot send" => {
                     (vec![(leader, one), (leader, other)], Some(leader))
                 }
-                "a coordinator that hears nobody" => {
+                "a coordinator that cannot receive" => {
                     (vec![(one, leader), (other, leader)], Some(leader))
                 }
                 "a follower cut off" => ([both(one, leader), both(one, other)].concat(), Some(one)),
@@ -306,19 +306,19 @@ impl Trial {
                 minority: minority.into_iter().collect(),
                 frozen: None,
             };
-            let begin = |trial: &Self| cuts.iter().for_each(|(from, to)| trial.lab.cut(*from, *to));
-            self.strike(load, &fault, begin, |trial, ()| trial.lab.heal());
+            let begin = |bed: &Self| cuts.iter().for_each(|(from, to)| bed.lab.cut(*from, *to));
+            self.inject(load, &fault, begin, |bed, ()| bed.lab.heal());
         }
     }
 
-    /// No fault.
+    /// Checks that leadership is stable without faults.
     fn steady(&mut self, load: &Load) {
         let before = self.elections(None);
         let since = load.now();
-        thread::sleep(STEADY);
+        thread::sleep(STEADY_TIME);
         let until = load.now();
         for node in 0..3 {
-            let pause = longest_pause(load, node, Asked::Write, (since, until));
+            let pause = longest_pause(load, node, Op::Write, (since, until));
             println!(
                 "steady: n{} without success for {} ms",
                 node + 1,
@@ -326,35 +326,29 @@ impl Trial {
             );
         }
         let elections = self.elections(None) - before;
-        println!("steady: elections in {STEADY:?}: {elections}");
-        // Of all ranges together no more than one might have.
-        let limit = ELECTIONS_A_MINUTE * STEADY.as_secs() / 60;
-        let text = format!("{elections} elections in {STEADY:?} without a fault");
+        println!("steady: elections in {STEADY_TIME:?}: {elections}");
+        // All ranges together get the election budget of a single range.
+        let limit = ELECTION_RATE_MAX * STEADY_TIME.as_secs() / 60;
+        let text = format!("{elections} elections in {STEADY_TIME:?} without a fault");
         self.expect(elections <= limit, text);
     }
 }
 
-/// The longest time without an answer that is no error, in the window.
-fn longest_pause(
-    load: &Load,
-    node: usize,
-    asked: Asked,
-    (from, to): (Duration, Duration),
-) -> Duration {
+/// The longest time without a successful request, within the window.
+fn longest_pause(load: &Load, node: usize, op: Op, (from, to): (Duration, Duration)) -> Duration {
     let answers = load.answers(node, from);
-    let good = answers
+    let ok = answers
         .iter()
-        .filter(|a| a.asked == asked && a.good && a.ended < to);
-    let mut ends: Vec<Duration> = good.map(|a| a.ended).collect();
+        .filter(|a| a.op == op && a.ok && a.ended < to);
+    let mut ends: Vec<Duration> = ok.map(|a| a.ended).collect();
     ends.insert(0, from);
     ends.push(to);
     let pauses = ends.windows(2).map(|pair| pair[1].saturating_sub(pair[0]));
     pauses.max().unwrap_or_default()
 }
 
-/// How long the slowest answer of a node took, counted within the window, and when the first error
-/// came.
-fn answers(
+/// A node's highest request latency within the window, and the time until its first error.
+fn slowest_and_first_error(
     load: &Load,
     node: usize,
     (from, to): (Duration, Duration),
@@ -363,37 +357,30 @@ fn answers(
     let took = answers
         .iter()
         .map(|a| a.ended.min(to).saturating_sub(a.began));
-    let mut errors = answers.iter().filter(|a| !a.good && a.ended <= to);
+    let mut errors = answers.iter().filter(|a| !a.ok && a.ended <= to);
     let refused = errors.next().map(|a| a.ended - from);
     (took.max().unwrap_or_default(), refused)
 }
 
 #[test]
-fn a_network_that_fails_costs_seconds_and_no_rows() {
-    if let Some(reason) = Lab::why_not() {
-        println!("left out: {reason}");
+fn faults_cause_bounded_outages_and_lose_no_write() {
+    if let Some(reason) = Lab::unavailable_reason() {
+        println!("skipped: {reason}");
         return;
     }
     let rounds = std::env::var("PONTOON_FAULT_ROUNDS").ok();
     let rounds = rounds.and_then(|rounds| rounds.parse().ok()).unwrap_or(1);
-    let mut trial = Trial::start();
-    let load = Load::new(
-        trial
-            .cluster
-            .nodes
-            .iter()
-            .map(PontoonNode::address)
-            .collect(),
-    );
-    let mut strike = || {
+    let mut bed = Testbed::start();
+    let load = Load::new(bed.cluster.nodes.iter().map(PontoonNode::address).collect());
+    let mut run_faults = || {
         load.run(|| {
             for _ in 0..rounds {
-                trial.round(&load);
+                bed.round(&load);
             }
-            trial.steady(&load);
+            bed.steady(&load);
         });
     };
-    let mut impossible = Vec::new();
+    let mut anomalies = Vec::new();
     if std::env::var_os("PONTOON_FAULT_VERIFY").is_some() {
         let options = Options {
             addresses: load.addresses(),
@@ -403,20 +390,20 @@ fn a_network_that_fails_costs_seconds_and_no_rows() {
             only: Vec::new(),
             seed: 1,
         };
-        for verdict in verify::run(&options, |_| strike()).unwrap() {
+        for verdict in verify::run(&options, |_| run_faults()).unwrap() {
             println!("{verdict}");
-            impossible.extend(verdict.anomalies);
+            anomalies.extend(verdict.anomalies);
         }
-        // They are about times, and elections of the ranges of before.
-        trial.failures.clear();
+        // The limits on times and elections do not hold with the checkers' additional load and ranges.
+        bed.failures.clear();
     } else {
-        strike();
+        run_faults();
     }
-    assert!(impossible.is_empty(), "{impossible:#?}");
-    for node in &trial.cluster.nodes {
-        load.judge_all(&mut Client::connect(&node.address()).unwrap());
+    assert!(anomalies.is_empty(), "{anomalies:#?}");
+    for node in &bed.cluster.nodes {
+        load.verify_all(&mut Client::connect(&node.address()).unwrap());
     }
     println!("{}", load.summary());
-    trial.failures.extend(load.wrong());
-    assert!(trial.failures.is_empty(), "{:#?}", trial.failures);
+    bed.failures.extend(load.violations());
+    assert!(bed.failures.is_empty(), "{:#?}", bed.failures);
 }

@@ -1,9 +1,8 @@
-//! A cluster that grows and shrinks while it is used: a large table is loaded, a fourth node is added
-//! and filled, the first is decommissioned, and a node that is lost for good is replaced by an empty
-//! one. Clients go on meanwhile without an error.
+//! Rebalancing as a cluster grows and shrinks. After a large table is loaded, a fourth node joins and the
+//! first is decommissioned while pgbench runs without an error. Then an empty node replaces a dead one.
 //!
-//! `PONTOON_GROWTH_ROWS=n` sets how many rows are loaded (5 million make ranges split by themselves;
-//! with fewer they are split by statement).
+//! `PONTOON_GROWTH_ROWS=n` sets how many rows are loaded (5 million trigger automatic splits; with fewer,
+//! the test uses `SPLIT AT`).
 
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
@@ -16,12 +15,12 @@ use pontoon_sqllogictest::wire::Client;
 
 use super::{Cluster, retry, run_within};
 
-/// Rows with which the table is split by itself.
-const MANY: u64 = 4_000_000;
-/// Longer than it takes to replace a node that is silent.
-const MOVED: Duration = Duration::from_secs(400);
-/// The nodes are alike when their numbers differ by one, or by a part of the average: a fifth.
-const ALIKE: u64 = 5;
+/// The row count from which the table splits automatically.
+const AUTO_SPLIT_ROWS: u64 = 4_000_000;
+/// Longer than it takes to replace a dead node.
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(400);
+/// Nodes are balanced if their counts differ by at most one, or by at most the average divided by this.
+const IMBALANCE_DIVISOR: u64 = 5;
 
 fn psql(node: &PontoonNode, name: &str) -> Command {
     let address = node.address();
@@ -33,10 +32,10 @@ fn psql(node: &PontoonNode, name: &str) -> Command {
     command
 }
 
-/// Bytes of one COPY; a transaction takes twice as many, with their keys.
-const COPIED: usize = 100 << 20;
+/// The input size of one COPY. Its transaction is twice as large, including the keys.
+const COPY_BYTES: usize = 100 << 20;
 
-/// Loads lines into a table by COPY, as a client sends files: each a transaction.
+/// Loads lines into a table by COPY, in chunks of one transaction each.
 pub(super) fn copy(node: &PontoonNode, table: &str, lines: impl Iterator<Item = String>) {
     let mut lines = lines.peekable();
     while lines.peek().is_some() {
@@ -48,13 +47,13 @@ pub(super) fn copy(node: &PontoonNode, table: &str, lines: impl Iterator<Item = 
             .unwrap();
         let mut out = BufWriter::with_capacity(1 << 20, copy.stdin.take().unwrap());
         let mut bytes = 0;
-        while bytes < COPIED
+        while bytes < COPY_BYTES
             && let Some(line) = lines.next()
         {
             bytes += line.len() + 1;
             writeln!(out, "{line}").unwrap();
         }
-        // The rest is written when it is dropped, and an error would be lost.
+        // Dropping the writer would flush it too, but would ignore an error.
         out.flush().unwrap();
         drop(out);
         assert!(copy.wait().unwrap().success());
@@ -101,7 +100,7 @@ impl Bench {
         Self { process, log }
     }
 
-    /// Ends it; it must have run until now.
+    /// Stops pgbench, and asserts that it was still running and logged no error.
     fn end(mut self, what: &str) {
         let ended = self.process.try_wait().unwrap();
         let said = std::fs::read_to_string(&self.log).unwrap();
@@ -125,13 +124,13 @@ impl Drop for Bench {
     }
 }
 
-/// For each node: its number, replicas and leaderships.
-fn held(cluster: &Cluster, asked: usize) -> Vec<(u64, u64, u64)> {
+/// For each node: its id, its replica count and its leader count.
+fn replica_counts(cluster: &Cluster, via: usize) -> Vec<(u64, u64, u64)> {
     let sql = "SELECT n.node_id, count(r.range_id), count(*) FILTER (WHERE r.is_leader) \
                FROM pontoon_internal.nodes n LEFT JOIN pontoon_internal.replicas r \
                ON r.node_id = n.node_id AND r.range_id > 1 AND r.is_voter \
                WHERE n.state <> 'gone' GROUP BY 1 ORDER BY 1";
-    let address = cluster.nodes[asked].address();
+    let address = cluster.nodes[via].address();
     let rows = retry(|| Client::connect(&address)?.query(sql));
     let value = |value: &Option<String>| value.as_ref().unwrap().parse().unwrap();
     let rows = rows.rows.iter();
@@ -139,28 +138,28 @@ fn held(cluster: &Cluster, asked: usize) -> Vec<(u64, u64, u64)> {
         .collect()
 }
 
-fn alike(numbers: impl Iterator<Item = u64> + Clone) -> bool {
+fn is_balanced(numbers: impl Iterator<Item = u64> + Clone) -> bool {
     let (most, least) = (
         numbers.clone().max().unwrap(),
         numbers.clone().min().unwrap(),
     );
     let average = numbers.clone().sum::<u64>() / numbers.count() as u64;
-    most - least <= (average / ALIKE).max(1)
+    most - least <= (average / IMBALANCE_DIVISOR).max(1)
 }
 
-/// Waits until the nodes in `among` hold equal parts, and those of `empty` nothing.
-fn wait_until_alike(cluster: &Cluster, asked: usize, among: &[u64], empty: &[u64], what: &str) {
+/// Waits until the nodes in `among` are balanced, and those in `empty` hold no replica.
+fn wait_for_balance(cluster: &Cluster, via: usize, among: &[u64], empty: &[u64], what: &str) {
     let since = Instant::now();
     loop {
-        let held = held(cluster, asked);
+        let held = replica_counts(cluster, via);
         let full: Vec<_> = held
             .iter()
             .filter(|(node, ..)| among.contains(node))
             .collect();
         let rest = held.iter().filter(|(node, ..)| empty.contains(node));
         let done = full.len() == among.len()
-            && alike(full.iter().map(|held| held.1))
-            && alike(full.iter().map(|held| held.2))
+            && is_balanced(full.iter().map(|held| held.1))
+            && is_balanced(full.iter().map(|held| held.2))
             && rest.clone().all(|(_, replicas, _)| *replicas == 0);
         if done {
             println!(
@@ -170,16 +169,16 @@ fn wait_until_alike(cluster: &Cluster, asked: usize, among: &[u64], empty: &[u64
             return;
         }
         assert!(
-            since.elapsed() < MOVED,
+            since.elapsed() < MOVE_WAIT_MAX,
             "{what}: {held:?}\n{}",
-            cluster.nodes[asked].log_tail()
+            cluster.nodes[via].log_tail()
         );
         thread::sleep(Duration::from_millis(200));
     }
 }
 
 #[test]
-fn a_cluster_grows_and_shrinks_while_it_is_used() {
+fn cluster_rebalances_when_nodes_are_added_removed_and_replaced() {
     let rows = std::env::var("PONTOON_GROWTH_ROWS").ok();
     let rows: u64 = rows.and_then(|rows| rows.parse().ok()).unwrap_or(20_000);
     let mut cluster = Cluster::start(3);
@@ -189,7 +188,7 @@ fn a_cluster_grows_and_shrinks_while_it_is_used() {
         .query("CREATE TABLE big (id bigint PRIMARY KEY, a int, b bigint, c text)")
         .unwrap();
     let began = Instant::now();
-    if rows < MANY {
+    if rows < AUTO_SPLIT_ROWS {
         let split = "ALTER TABLE big SPLIT AT SELECT n FROM generate_series(0, 20000, 2000) n";
         client.query(split).unwrap();
     }
@@ -202,7 +201,7 @@ fn a_cluster_grows_and_shrinks_while_it_is_used() {
         .args(["-i", "-q", "-s", "2"])
         .output();
     assert!(initialised.unwrap().status.success());
-    wait_until_alike(&cluster, 0, &[1, 2, 3], &[], "three nodes are alike");
+    wait_for_balance(&cluster, 0, &[1, 2, 3], &[], "three nodes balance");
     let ranges = client
         .scalar("SELECT count(*) FROM pontoon_internal.ranges")
         .unwrap();
@@ -210,11 +209,11 @@ fn a_cluster_grows_and_shrinks_while_it_is_used() {
 
     let bench = Bench::start(&cluster, 1, "bench-1");
     cluster.join(4);
-    wait_until_alike(&cluster, 1, &[1, 2, 3, 4], &[], "a fourth node is filled");
+    wait_for_balance(&cluster, 1, &[1, 2, 3, 4], &[], "a fourth node is filled");
     let host = cluster.nodes[1].rpc_address();
     let began = Instant::now();
     let leave = ["node", "decommission", "n1", "--insecure", "--host", &host];
-    let said = run_within(MOVED, &leave);
+    let said = run_within(MOVE_WAIT_MAX, &leave);
     println!("  n1 has left after {:.1} s", began.elapsed().as_secs_f64());
     assert!(said.contains("n1 has left the cluster for good"), "{said}");
     bench.end("while n1 left");
@@ -224,7 +223,7 @@ fn a_cluster_grows_and_shrinks_while_it_is_used() {
     let path = cluster.folder.path().join("n5");
     let node = PontoonNode::start_with(&path, &["--join", &host]).unwrap();
     cluster.nodes.push(node);
-    wait_until_alike(&cluster, 1, &[2, 4, 5], &[3], "a lost node is replaced");
+    wait_for_balance(&cluster, 1, &[2, 4, 5], &[3], "a lost node is replaced");
     let sums = cluster
         .client(4)
         .query("SELECT count(*), sum(id), sum(b) FROM big")

@@ -1,4 +1,4 @@
-//! Changes of a range's leader: the clients of every node get answers, not errors.
+//! Leadership transfers and leader failover cause no errors for the clients of any node.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,9 +10,9 @@ use pontoon_sqllogictest::wire::Client;
 use super::ranges::range;
 use super::{Cluster, WAIT_MAX};
 
-/// Changes of the leader.
+/// The number of leadership transfers.
 const HANDOVERS: usize = 30;
-/// Clients, two a node; each has a row of its own.
+/// The number of clients, two per node. Each updates a separate row.
 const CLIENTS: usize = 6;
 
 /// Increments a row and reads it back through a scan, which uses the column cache. Returns the first
@@ -31,10 +31,10 @@ fn count_up(mut client: Client, id: usize, stop: &AtomicBool) -> Option<String> 
     None
 }
 
-/// Has `node` lead a range; false when that is refused for too long.
+/// Transfers the leadership of a range to `node`; returns false if that is refused until the timeout.
 fn hand_over(cluster: &Cluster, number: &str, node: &str) -> bool {
     let since = Instant::now();
-    // The coordinator refuses until the last leader has reported to it.
+    // The coordinator refuses until the previous leader has reported to it.
     while since.elapsed() < WAIT_MAX {
         let (done, said) = range(cluster, &["lead", number, "--node", node]);
         if done || said.contains(&format!("{node} leads range {number} already")) {
@@ -46,7 +46,7 @@ fn hand_over(cluster: &Cluster, number: &str, node: &str) -> bool {
 }
 
 #[test]
-fn a_handover_of_the_lead_fails_no_statement() {
+fn leadership_transfers_fail_no_statement() {
     let cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let table = "CREATE TABLE counters (id int PRIMARY KEY, owner int, n int); \
@@ -72,9 +72,9 @@ fn a_handover_of_the_lead_fails_no_statement() {
 }
 
 #[test]
-fn a_commit_whose_entry_is_discarded_is_repeated_at_the_next_leader() {
+fn commit_with_a_discarded_log_entry_is_retried_on_the_new_leader() {
     /// Time for the commit to reach the log of its leader, well within the lease.
-    const APPENDED: Duration = Duration::from_millis(500);
+    const APPEND_WAIT: Duration = Duration::from_millis(500);
     let mut cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut client = cluster.client(0);
@@ -95,9 +95,9 @@ fn a_commit_whose_entry_is_discarded_is_repeated_at_the_next_leader() {
         .iter_mut()
         .for_each(|node| node.kill9().unwrap());
     let commit = thread::spawn(move || client.query("COMMIT").map(drop));
-    thread::sleep(APPENDED);
+    thread::sleep(APPEND_WAIT);
     signal("-STOP");
-    // Side by side: each needs the other for a majority.
+    // The two nodes start concurrently, because each needs the other for a quorum.
     thread::scope(|scope| {
         for node in &mut cluster.nodes[1..] {
             scope.spawn(|| node.start_again().unwrap());

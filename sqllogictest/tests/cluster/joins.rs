@@ -1,5 +1,5 @@
-//! Broadcast and shuffle joins return the same results as local ones. The loss of a node delays them without an
-//! error.
+//! Broadcast and shuffle joins return the same results as local ones. The loss of a node delays them
+//! without an error.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -9,20 +9,20 @@ use pontoon_sqllogictest::wire::{Client, WireError};
 
 use super::{Cluster, WAIT_MAX, retry};
 
-/// How a session has joins done.
-const WAYS: [(&str, &str); 4] = [
+/// The join strategies, each with the settings that select it.
+const STRATEGIES: [(&str, &str); 4] = [
     ("one node", "SET pontoon.distribute = off"),
     (
-        "a side is sent",
+        "broadcast",
         "SET pontoon.distribute = on; RESET pontoon.broadcast_max",
     ),
-    ("both are shuffled", "SET pontoon.broadcast_max = 0"),
+    ("shuffle", "SET pontoon.broadcast_max = 0"),
     // From the column cache.
-    ("both are shuffled again", "SET pontoon.broadcast_max = 0"),
+    ("shuffle again", "SET pontoon.broadcast_max = 0"),
 ];
 
 /// The queries. `orders` and `items` are large, `kinds` is small.
-const QUESTIONS: &[&str] = &[
+const QUERIES: &[&str] = &[
     "SELECT count(*), sum(i.n), max(o.name) FROM orders o JOIN items i ON i.order_id = o.id",
     "SELECT k.name, count(*), sum(i.price) FROM items i JOIN kinds k ON k.id = i.kind \
      GROUP BY k.name ORDER BY k.name",
@@ -41,7 +41,7 @@ const QUESTIONS: &[&str] = &[
     "SELECT count(*), sum(id) FROM orders o WHERE NOT EXISTS \
      (SELECT FROM items i WHERE i.order_id = o.id)",
     "SELECT id FROM orders WHERE id IN (SELECT order_id FROM items WHERE n = 17) ORDER BY id",
-    // Keys of two integer types, of text, of numerics that are equal with other digits, of several.
+    // Join keys: mixed integer types, text, equal numerics of different scale, and several columns.
     "SELECT count(*), sum(i.n) FROM items i JOIN orders o ON o.id = i.big_order",
     "SELECT count(*), sum(a.id), sum(b.id) FROM orders a JOIN orders b ON a.name = b.name \
      WHERE a.id < b.id",
@@ -61,7 +61,7 @@ const QUESTIONS: &[&str] = &[
     "SELECT sum(1 / (o.id - 700)) FROM orders o JOIN items i ON i.order_id = o.id",
     "SELECT o.id FROM orders o JOIN items i ON i.order_id = o.id ORDER BY i.price DESC, i.id LIMIT 7",
     "SELECT count(*) FROM (SELECT o.id FROM orders o JOIN items i ON i.order_id = o.id LIMIT 900) x",
-    // Groups that are merged by all nodes, few and many; by keys of several types, and NULL.
+    // Final aggregates on all nodes: few and many groups, keys of several types, and NULL keys.
     "SELECT order_id, count(*), sum(price), avg(n) FROM items GROUP BY order_id ORDER BY order_id",
     "SELECT kind, day, min(n), max(total), count(big_order) FROM items GROUP BY kind, day \
      HAVING sum(n) > 400 ORDER BY kind, day",
@@ -71,7 +71,7 @@ const QUESTIONS: &[&str] = &[
      GROUP BY i.order_id ORDER BY 1",
     "SELECT day, sum(1 / (n - 700)) FROM items GROUP BY day",
     "SELECT count(*), sum(a.n) FROM items a JOIN items b ON a.id = b.id JOIN items c ON b.id = c.id",
-    // Through an index, whose ranges other nodes lead than those of the rows.
+    // Index scans, where the index ranges and the table ranges have different leaders.
     "SELECT id, order_id, n FROM items WHERE n BETWEEN 100 AND 400 ORDER BY n, id",
     "SELECT count(*), sum(price), min(day) FROM items WHERE n > 250 AND kind <> 3",
     "SELECT kind, count(*) FROM items WHERE n >= 100 AND n < 800 GROUP BY kind ORDER BY kind",
@@ -82,8 +82,8 @@ const QUESTIONS: &[&str] = &[
     "SELECT count(*), sum(i.n) FROM orders o JOIN items i ON i.order_id = o.id WHERE i.n < 450",
 ];
 
-/// Three nodes, each of which leads parts of two large tables; and a small table.
-fn filled() -> Cluster {
+/// Three nodes, each of which leads ranges of two large tables; and a small table.
+fn cluster_with_tables() -> Cluster {
     let cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut client = cluster.client(0);
@@ -111,12 +111,12 @@ fn filled() -> Cluster {
 }
 
 /// The distribution that EXPLAIN shows for a query.
-pub(super) fn explained(client: &mut Client, options: &str, question: &str) -> Vec<String> {
-    let sql = format!("EXPLAIN ({options}) {question}");
-    let rows = client.query(&sql).unwrap().rows;
+pub(super) fn explain_dist(client: &mut Client, options: &str, sql: &str) -> Vec<String> {
+    let explain = format!("EXPLAIN ({options}) {sql}");
+    let rows = client.query(&explain).unwrap().rows;
     let lines = rows.into_iter().map(|row| row[0].clone().unwrap());
     let lines: Vec<String> = lines.skip_while(|line| line != "Distribution:").collect();
-    assert!(!lines.is_empty(), "{question}");
+    assert!(!lines.is_empty(), "{sql}");
     lines
 }
 
@@ -128,27 +128,27 @@ pub(super) fn sum(lines: &[String], word: &str) -> u64 {
     before.sum()
 }
 
-fn joins_are_explained(client: &mut Client) {
+fn check_explain_of_joins(client: &mut Client) {
     let sent = "SELECT k.name, sum(i.n) FROM items i JOIN kinds k ON k.id = i.kind GROUP BY 1";
-    client.query(WAYS[1].1).unwrap();
-    let planned = explained(client, "DIST", sent);
-    let lines = explained(client, "ANALYZE, DIST", sent);
+    client.query(STRATEGIES[1].1).unwrap();
+    let planned = explain_dist(client, "DIST", sent);
+    let lines = explain_dist(client, "ANALYZE, DIST", sent);
     println!("{}", lines.join("\n"));
     let title = "  Aggregate over a join of items";
     assert!(planned.contains(&title.to_owned()), "{planned:#?}");
     assert!(lines.contains(&title.to_owned()), "{lines:#?}");
     assert!(sum(&lines, " rows read") >= 12_000, "{lines:#?}");
-    // Groups came, and no rows.
-    let came: Vec<String> = lines
+    // The other nodes return partial aggregates, not joined rows.
+    let received: Vec<String> = lines
         .iter()
         .filter(|l| l.contains(" came in "))
         .cloned()
         .collect();
-    assert!(sum(&came, " rows") <= 12_000 + 3 * 12, "{lines:#?}");
+    assert!(sum(&received, " rows") <= 12_000 + 3 * 12, "{lines:#?}");
 
     let both = "SELECT count(*) FROM orders o JOIN items i ON i.order_id = o.id";
-    client.query(WAYS[2].1).unwrap();
-    let lines = explained(client, "ANALYZE, DIST", both);
+    client.query(STRATEGIES[2].1).unwrap();
+    let lines = explain_dist(client, "ANALYZE, DIST", both);
     println!("{}", lines.join("\n"));
     for title in [
         "  Scan of orders, shuffled to 3 nodes",
@@ -168,8 +168,8 @@ fn joins_are_explained(client: &mut Client) {
     assert_eq!(sum(&lines, " rows read"), 18_000, "{lines:#?}");
 
     let many = "SELECT order_id, count(*) FROM items GROUP BY order_id";
-    let planned = explained(client, "DIST", many);
-    let lines = explained(client, "ANALYZE, DIST", many);
+    let planned = explain_dist(client, "DIST", many);
+    let lines = explain_dist(client, "ANALYZE, DIST", many);
     println!("{}", lines.join("\n"));
     for title in [
         "  Aggregate over items, shuffled to 3 nodes",
@@ -196,19 +196,19 @@ fn joins_are_explained(client: &mut Client) {
 
 /// Rows that plan fragments read through an index are in the transaction's read set, so a change of any of
 /// their columns conflicts.
-fn reads_through_an_index_are_validated(cluster: &Cluster) {
-    let question = "SELECT count(*), sum(kind) FROM items WHERE n BETWEEN 210 AND 790";
+fn check_index_reads_are_validated(cluster: &Cluster) {
+    let sql = "SELECT count(*), sum(kind) FROM items WHERE n BETWEEN 210 AND 790";
     let title = "  Aggregate over items through items_n";
     // A node that does not lead all of the index, and knows how many rows the table has.
     let readers = (0..3).map(|node| cluster.client(node));
     let mut reader = readers
         .filter_map(|mut client| {
             client.query("SELECT count(*) FROM items").unwrap();
-            let planned = explained(&mut client, "DIST", question);
+            let planned = explain_dist(&mut client, "DIST", sql);
             planned.contains(&title.to_owned()).then_some(client)
         })
         .next()
-        .expect("other nodes do their part");
+        .expect("a node plans a distributed index scan");
     let mut writer = cluster.client(1);
     for (changed, isolation, conflicts) in [
         (215, "SERIALIZABLE", true),
@@ -219,7 +219,7 @@ fn reads_through_an_index_are_validated(cluster: &Cluster) {
         reader
             .query(&format!("BEGIN ISOLATION LEVEL {isolation}"))
             .unwrap();
-        reader.query(question).unwrap();
+        reader.query(sql).unwrap();
         let update = format!("UPDATE items SET kind = kind + 1 WHERE id = {changed}");
         writer.query(&update).unwrap();
         reader
@@ -245,45 +245,45 @@ fn reads_through_an_index_are_validated(cluster: &Cluster) {
 }
 
 #[test]
-fn joins_are_done_side_by_side() {
-    let cluster = filled();
-    joins_are_explained(&mut cluster.client(0));
-    reads_through_an_index_are_validated(&cluster);
+fn distributed_joins_return_the_same_results_as_local_ones() {
+    let cluster = cluster_with_tables();
+    check_explain_of_joins(&mut cluster.client(0));
+    check_index_reads_are_validated(&cluster);
     for node in 0..3 {
         let mut client = cluster.client(node);
-        for question in QUESTIONS {
+        for sql in QUERIES {
             let mut first = None;
-            for (way, set) in WAYS {
+            for (strategy, set) in STRATEGIES {
                 client.query(set).unwrap();
-                let answer = match client.query(question) {
+                let answer = match client.query(sql) {
                     Ok(answer) => Ok(answer.rows),
                     Err(WireError::Server(error)) => Err((error.code, error.message)),
-                    Err(other) => panic!("{question}: {other}"),
+                    Err(other) => panic!("{sql}: {other}"),
                 };
                 let first = first.get_or_insert_with(|| answer.clone());
-                assert_eq!(*first, answer, "n{}, {way}: {question}", node + 1);
+                assert_eq!(*first, answer, "n{}, {strategy}: {sql}", node + 1);
             }
         }
     }
 }
 
-/// While joins are run a node is killed: none fails, as nothing was given to the client before.
+/// Kills a node while joins run. No join fails, because the client has not received any row yet.
 #[test]
-fn a_node_that_goes_away_fails_no_join() {
-    let mut cluster = filled();
-    let question =
+fn killing_a_node_fails_no_running_join() {
+    let mut cluster = cluster_with_tables();
+    let sql =
         "SELECT count(*), sum(i.n), sum(o.id) FROM orders o JOIN items i ON i.order_id = o.id";
-    let expected = cluster.client(0).query(question).unwrap().rows;
+    let expected = cluster.client(0).query(sql).unwrap().rows;
     let (stop, answers) = (AtomicBool::new(false), AtomicU64::new(0));
     let address = cluster.nodes[0].address();
     let slowest = thread::scope(|all| {
         let joins = all.spawn(|| {
             let mut client = Client::connect(&address).unwrap();
-            client.query(WAYS[2].1).unwrap();
+            client.query(STRATEGIES[2].1).unwrap();
             let mut slowest = Duration::ZERO;
             while !stop.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                assert_eq!(client.query(question).unwrap().rows, expected);
+                assert_eq!(client.query(sql).unwrap().rows, expected);
                 answers.fetch_add(1, Ordering::Relaxed);
                 slowest = slowest.max(began.elapsed());
             }
@@ -292,12 +292,12 @@ fn a_node_that_goes_away_fails_no_join() {
         let wait_for = |more: u64| {
             let (before, since) = (answers.load(Ordering::Relaxed), Instant::now());
             while answers.load(Ordering::Relaxed) < before + more && !joins.is_finished() {
-                assert!(since.elapsed() < WAIT_MAX, "no more answers");
+                assert!(since.elapsed() < WAIT_MAX, "the joins make no progress");
                 thread::sleep(Duration::from_millis(1));
             }
         };
         for eighths in [1, 3, 5, 7] {
-            // In the midst of one, at different points of it.
+            // Each kill lands at a different point of a running join.
             let began = Instant::now();
             wait_for(8);
             thread::sleep(began.elapsed() / 8 * eighths / 8);

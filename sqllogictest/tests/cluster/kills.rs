@@ -1,7 +1,7 @@
-//! kill -9 of each node in turn, under two writers and a reader per node: no acknowledged write is lost, writes
-//! resume soon, and ranges led by other nodes stay readable.
+//! kill -9 of each node in turn, under two writers and a reader per node: no acknowledged write is lost,
+//! writes resume soon, and ranges led by other nodes stay readable.
 //!
-//! `PONTOON_KILLS=n` sets how many kills there are; the times without writes and reads are printed.
+//! `PONTOON_KILLS=n` sets the number of kills. The test prints how long writes and reads were unavailable.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,22 +14,22 @@ use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
 use super::{Cluster, WAIT_MAX};
 
-/// Without writes after a kill: at most, and for half of the kills.
-const WRITES_AGAIN: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(3)];
-/// So many kills have a middle.
-const MANY: usize = 20;
-/// Reads that a kill does not concern are without an answer no longer than a busy machine explains;
-/// a new leader takes longer.
-const READS_ON: Duration = Duration::from_secs(1);
-/// The nodes have reported any change by then.
-const REPORTED: Duration = Duration::from_millis(1_500);
+/// Limits on the write outage after a kill: the maximum and the median.
+const WRITE_OUTAGE_MAX: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(3)];
+/// The minimum number of kills for a meaningful median.
+const MEDIAN_SAMPLES_MIN: usize = 20;
+/// The longest allowed pause of reads from ranges whose leader survives: enough for a busy machine, but
+/// shorter than an election.
+const READ_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Time for the nodes to report a leadership change to the coordinator.
+const REPORT_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The writers' shared state.
 struct Load {
     addresses: Vec<Address>,
     stop: AtomicBool,
     acknowledged: Mutex<BTreeSet<u64>>,
-    /// Milliseconds since the beginning at the last acknowledgement.
+    /// The time of the last acknowledgement, in milliseconds since `began`.
     last_ms: AtomicU64,
     began: Instant,
     readers: Vec<Reader>,
@@ -42,14 +42,14 @@ struct Reader {
     pause: Mutex<Pause>,
 }
 
-/// How long a reader was without an answer.
+/// Tracks a reader's longest time without a successful read.
 struct Pause {
-    /// When it got the last one, or began to read other rows.
+    /// The time of the last successful read, or of the last reassignment of rows.
     since: Instant,
     longest: Duration,
-    /// The row that was read then, and the errors before it.
+    /// The row whose read ended the longest pause, and the errors during that pause.
     row: i64,
-    said: Vec<String>,
+    row_errors: Vec<String>,
     /// The errors since the last result.
     errors: Vec<String>,
 }
@@ -60,7 +60,7 @@ impl Pause {
             since: Instant::now(),
             longest: Duration::ZERO,
             row: 0,
-            said: Vec::new(),
+            row_errors: Vec::new(),
             errors: Vec::new(),
         }
     }
@@ -69,7 +69,7 @@ impl Pause {
         let took = self.since.elapsed();
         let errors = std::mem::take(&mut self.errors);
         if took > self.longest {
-            (self.longest, self.row, self.said) = (took, row, errors);
+            (self.longest, self.row, self.row_errors) = (took, row, errors);
         }
         self.since = Instant::now();
     }
@@ -134,8 +134,9 @@ fn leaderships(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64>>)
     (coordinator, led)
 }
 
-/// Assigns each reader the rows that its node leads, once leadership is stable; returns the leader of range 1.
-fn read_what_they_lead(cluster: &Cluster, load: &Load) -> Option<usize> {
+/// Assigns each reader the rows that its node leads, once leadership is stable. Returns the leader of
+/// range 1.
+fn assign_rows_to_readers(cluster: &Cluster, load: &Load) -> Option<usize> {
     let mut before = None;
     let since = Instant::now();
     let (coordinator, led) = loop {
@@ -143,9 +144,9 @@ fn read_what_they_lead(cluster: &Cluster, load: &Load) -> Option<usize> {
         if before.as_ref() == Some(&now) {
             break now;
         }
-        assert!(since.elapsed() < WAIT_MAX, "leaders move without end");
+        assert!(since.elapsed() < WAIT_MAX, "leadership does not settle");
         before = Some(now);
-        thread::sleep(REPORTED);
+        thread::sleep(REPORT_DELAY);
     };
     for (reader, led) in load.readers.iter().zip(led) {
         *reader.rows.lock().unwrap() = led;
@@ -181,8 +182,8 @@ fn write(load: &Load, writer: usize) {
                 client = Some(connected);
             }
             Err(WireError::Server(error)) => {
-                let may_be = ["57P01", "57P03", "08007", "08006", "40001", "40003"];
-                assert!(may_be.contains(&error.code.as_str()), "{error}");
+                let allowed = ["57P01", "57P03", "08007", "08006", "40001", "40003"];
+                assert!(allowed.contains(&error.code.as_str()), "{error}");
                 client = Some(connected);
             }
             // The node is gone.
@@ -245,8 +246,8 @@ fn kill_9_of_any_node_loses_nothing() {
             assert!(since.elapsed() < WAIT_MAX, "no writes before kill {kill}");
             thread::sleep(Duration::from_millis(5));
         }
-        let coordinator = read_what_they_lead(&cluster, &load);
-        // Every second time one whose death stops no timestamps; of those the one that died least.
+        let coordinator = assign_rows_to_readers(&cluster, &load);
+        // Every second kill spares the coordinator, which issues timestamps. Picks the least-killed node.
         let may_die = |node: &usize| kill % 2 == 0 || Some(*node) != coordinator;
         let victims = (0..cluster.nodes.len()).filter(may_die);
         let victim = victims.min_by_key(|node| deaths[*node]).unwrap();
@@ -254,7 +255,7 @@ fn kill_9_of_any_node_loses_nothing() {
         cluster.nodes[victim].kill9().unwrap();
         let killed = Instant::now();
         let killed_ms = load.began.elapsed().as_millis() as u64;
-        // Both writers work again, whichever of them was on the node.
+        // Waits until writes resume.
         let before = load.acknowledged.lock().unwrap().len();
         while load.last_ms.load(Ordering::Relaxed) < killed_ms
             || load.acknowledged.lock().unwrap().len() < before + 20
@@ -274,10 +275,10 @@ fn kill_9_of_any_node_loses_nothing() {
                 }
                 let pause = reader.pause.lock().unwrap();
                 let longest = pause.longest.max(pause.since.elapsed());
-                if longest > READS_ON {
+                if longest > READ_PAUSE_MAX {
                     println!(
                         "kill {kill} of node {victim}: {longest:?} without reads on node {node}, of row {}: {:?}, {:?}",
-                        pause.row, pause.said, pause.errors
+                        pause.row, pause.row_errors, pause.errors
                     );
                 }
                 reads.push(longest);
@@ -306,20 +307,20 @@ fn kill_9_of_any_node_loses_nothing() {
     );
     gaps.sort();
     reads.sort();
-    let (most, half) = (*gaps.last().unwrap(), gaps[gaps.len() / 2]);
+    let (most, median) = (*gaps.last().unwrap(), gaps[gaps.len() / 2]);
     println!(
         "{} kills, {} rows acknowledged; without writes: {} ms median, {} ms at most",
         gaps.len(),
         acknowledged.len(),
-        half.as_millis(),
+        median.as_millis(),
         most.as_millis()
     );
-    println!("without reads of what others lead, the longest: {reads:?}");
+    println!("longest read pauses on surviving leaders: {reads:?}");
     // The median of few samples is unreliable.
-    let enough = gaps.len() >= MANY;
-    assert!(most <= WRITES_AGAIN[0], "{gaps:?}");
-    assert!(!enough || half <= WRITES_AGAIN[1], "{gaps:?}");
+    let enough = gaps.len() >= MEDIAN_SAMPLES_MIN;
+    assert!(most <= WRITE_OUTAGE_MAX[0], "{gaps:?}");
+    assert!(!enough || median <= WRITE_OUTAGE_MAX[1], "{gaps:?}");
     assert!(!enough || !reads.is_empty(), "every victim led range 1");
-    let on_time = |pause: &Duration| *pause <= READS_ON;
+    let on_time = |pause: &Duration| *pause <= READ_PAUSE_MAX;
     assert!(!enough || reads.iter().all(on_time), "{reads:?}");
 }

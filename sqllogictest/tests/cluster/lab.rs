@@ -1,4 +1,4 @@
-//! A network of namespaces on this machine, and disks that can be made slow.
+//! Fault injection fixtures: network namespaces whose links can be cut, and disks that can be slowed down.
 //!
 //! Each node has a namespace with one interface. The interfaces meet at a bridge in a further namespace,
 //! outside the machine's packet filters. The machine is attached to the bridge too, for clients.
@@ -20,31 +20,31 @@ use pontoon_sqllogictest::server::NodeHost;
 const PREFIX: &str = "pontoon-";
 /// An unused hardware address.
 const NOWHERE: &str = "02:00:00:00:de:ad";
-/// Addresses that are set aside for trials of networks (RFC 2544), of which a lab takes 256.
+/// The address block reserved for network benchmarks (RFC 2544). A lab uses one /24 of it.
 const NETWORK: &str = "198.18";
 /// The size of a disk's sparse file.
 const DISK_BYTES: u64 = 4 << 30;
-/// Freezes the file system `$1` for most of the time, until it is signalled or process `$2` exits. A sync waits
-/// 0.2 s on average.
+/// Freezes the file system `$1` for most of the time, until it is signalled or process `$2` exits. A sync
+/// waits 0.2 s on average.
 const FREEZE: &str = r#"
 trap 'exit' TERM
 while kill -0 "$2" 2>/dev/null; do
     fsfreeze -f "$1"; sleep 0.3; fsfreeze -u "$1"; sleep 0.03
 done"#;
 
-/// Namespaces with a network between them. Dropped, they are gone.
+/// Network namespaces connected by a bridge. Dropping the lab deletes them.
 pub(super) struct Lab {
     /// The namespace of the bridge, and those of the nodes.
     spaces: Vec<String>,
-    /// The network, without the last number of its addresses.
+    /// The first three octets of the subnet.
     network: String,
-    /// The machine's own interface.
+    /// The host's interface to the bridge.
     link: String,
 }
 
 impl Lab {
-    /// Why no namespaces can be made here; `None` where they can.
-    pub(super) fn why_not() -> Option<String> {
+    /// The reason why namespaces cannot be created on this machine; `None` if they can.
+    pub(super) fn unavailable_reason() -> Option<String> {
         if tool("id", &["-u"]).is_ok_and(|user| user.trim() != "0") {
             return Some("only root can make network namespaces".to_owned());
         }
@@ -54,9 +54,9 @@ impl Lab {
         removed.err()
     }
 
-    /// Makes a network for so many nodes.
+    /// Creates a network with one namespace per node.
     pub(super) fn make(nodes: usize) -> Self {
-        remove_left();
+        remove_stale_namespaces();
         let run = process::id();
         let taken = ip(&["-o", "-4", "addr"]).unwrap();
         let network = (0..256).map(|n| format!("{NETWORK}.{}", (run + n) % 256));
@@ -111,8 +111,8 @@ impl Lab {
         &self.spaces[node + 1]
     }
 
-    /// Where a node is at home.
-    pub(super) fn home(&self, node: usize) -> NodeHost {
+    /// The address of a node, and the command prefix that runs it in its namespace.
+    pub(super) fn node_host(&self, node: usize) -> NodeHost {
         let wrapper = ["ip", "netns", "exec", self.space(node)];
         NodeHost {
             host: self.address(node),
@@ -120,7 +120,7 @@ impl Lab {
         }
     }
 
-    /// Nothing that `from` sends reaches `to` any more.
+    /// Drops all packets from `from` to `to`.
     pub(super) fn cut(&self, from: usize, to: usize) {
         let (space, to) = (self.space(from), self.address(to));
         let neighbour = ["neigh", "replace", &to, "lladdr", NOWHERE, "dev", "eth0"];
@@ -147,7 +147,7 @@ impl Drop for Lab {
 }
 
 /// Removes the namespaces of killed runs, with their processes.
-fn remove_left() {
+fn remove_stale_namespaces() {
     for line in ip(&["netns", "list"]).unwrap_or_default().lines() {
         let name = line.split(' ').next().unwrap_or_default();
         let run = name
@@ -170,7 +170,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Mounts one at `at`, from a file beside it. Fails where loop mounts are unavailable.
+    /// Mounts a new file system at `at`, from a file beside it. Fails where loop mounts are unavailable.
     pub(super) fn make(at: &Path) -> Result<Self, String> {
         let image = at.with_extension("disk");
         let made = || -> io::Result<()> {
@@ -185,12 +185,12 @@ impl Disk {
         Ok(Self { at: at.to_owned() })
     }
 
-    /// Makes it slow until the answer is dropped.
-    pub(super) fn slow(&self) -> Slow {
+    /// Slows the disk down until the returned guard is dropped.
+    pub(super) fn slow(&self) -> SlowGuard {
         let mut command = Command::new("sh");
         command.args(["-c", FREEZE, "sh"]).arg(&self.at);
         command.arg(process::id().to_string()).stdin(Stdio::null());
-        Slow {
+        SlowGuard {
             at: self.at.clone(),
             freezer: command.spawn().unwrap(),
         }
@@ -203,17 +203,17 @@ impl Drop for Disk {
     }
 }
 
-/// A disk that is slow.
-pub(super) struct Slow {
+/// Keeps a disk slow until it is dropped.
+pub(super) struct SlowGuard {
     at: PathBuf,
     freezer: Child,
 }
 
-impl Drop for Slow {
+impl Drop for SlowGuard {
     fn drop(&mut self) {
         let _ = tool("kill", &["-TERM", &self.freezer.id().to_string()]);
         let _ = self.freezer.wait();
-        // It may have ended in the midst of it.
+        // The script may have exited while the file system was frozen.
         let _ = tool("fsfreeze", &["-u", &self.at.to_string_lossy()]);
     }
 }
@@ -222,7 +222,7 @@ fn ip(args: &[&str]) -> Result<String, String> {
     tool("ip", args)
 }
 
-/// Runs a program of the system to its end, and returns what it prints.
+/// Runs a system command, and returns its standard output.
 pub(super) fn tool(program: &str, args: &[&str]) -> Result<String, String> {
     let mut command = Command::new(program);
     let done = command.args(args).stdin(Stdio::null()).output();
@@ -230,6 +230,6 @@ pub(super) fn tool(program: &str, args: &[&str]) -> Result<String, String> {
     if done.status.success() {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&done.stderr);
-    Err(format!("{program} {}: {}", args.join(" "), said.trim()))
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    Err(format!("{program} {}: {}", args.join(" "), stderr.trim()))
 }

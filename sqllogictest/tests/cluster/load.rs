@@ -1,7 +1,7 @@
-//! Clients of every node that write and read continuously, and their findings.
+//! Clients of every node that write and read continuously, and the violations that they detect.
 //!
 //! Every write inserts two rows that lie in two ranges. Every read asks for the two rows of one
-//! write: both must be there if it was acknowledged before the read began, and never one of them.
+//! write: both must exist if it was acknowledged before the read began, and one never exists alone.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -13,41 +13,41 @@ use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
 /// The clients' `statement_timeout`.
 pub(super) const STATEMENT_MAX: Duration = Duration::from_secs(4);
-/// A client waits no longer for an answer; only a node that does not run at all lets it.
+/// The client-side timeout. Only a frozen node reaches it; the others enforce `statement_timeout` first.
 const ANSWER_MAX: Duration = Duration::from_secs(6);
-/// Between two requests of a client.
-const REST: Duration = Duration::from_millis(10);
-/// The second row of a write is so far from the first.
-pub(super) const APART: u64 = 1_000_000_000;
+/// The pause between two requests of a client.
+const THINK_TIME: Duration = Duration::from_millis(10);
+/// The distance between the ids of the two rows of a write.
+pub(super) const PAIR_OFFSET: u64 = 1_000_000_000;
 
-/// A client's request.
+/// The kind of a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Asked {
-    /// Two rows to be written.
+pub(super) enum Op {
+    /// Inserts a pair of rows.
     Write,
-    /// Two rows.
+    /// Reads a pair of rows.
     Read,
 }
 
-/// One request, by the time since the load began.
+/// A finished request. Its times are relative to the start of the load.
 #[derive(Clone, Copy)]
 pub(super) struct Answer {
     pub(super) node: usize,
-    pub(super) asked: Asked,
+    pub(super) op: Op,
     pub(super) began: Duration,
     pub(super) ended: Duration,
-    pub(super) good: bool,
+    pub(super) ok: bool,
 }
 
 /// The outcome of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Write {
-    /// It was acknowledged.
+    /// The write was acknowledged.
     Done,
-    /// It was not done.
+    /// The write failed and did not commit.
     Refused,
     /// Unknown or pending.
-    Open,
+    Unknown,
 }
 
 /// The clients' shared state.
@@ -61,43 +61,43 @@ pub(super) struct Load {
     newest: AtomicU64,
     answers: Mutex<Vec<Answer>>,
     /// The violations found.
-    wrong: Mutex<Vec<String>>,
-    /// SQLSTATEs, and how often they came.
+    violations: Mutex<Vec<String>>,
+    /// Error counts by SQLSTATE.
     codes: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Load {
     pub(super) fn new(addresses: Vec<Address>) -> Self {
-        let patient = |address: Address| Address {
+        let with_timeout = |address: Address| Address {
             wait_max: ANSWER_MAX,
             ..address
         };
         Self {
-            addresses: addresses.into_iter().map(patient).collect(),
+            addresses: addresses.into_iter().map(with_timeout).collect(),
             began: Instant::now(),
             stop: AtomicBool::new(false),
             next: AtomicU64::new(1),
             writes: Mutex::default(),
             newest: AtomicU64::new(0),
             answers: Mutex::default(),
-            wrong: Mutex::default(),
+            violations: Mutex::default(),
             codes: Mutex::default(),
         }
     }
 
-    /// Runs a writer and a reader at every node while `body` does, and stops them then.
+    /// Runs a writer and a reader at every node until `body` returns.
     pub(super) fn run(&self, body: impl FnOnce()) {
         thread::scope(|all| {
             for node in 0..self.addresses.len() {
-                all.spawn(move || self.client(node, Asked::Write));
-                all.spawn(move || self.client(node, Asked::Read));
+                all.spawn(move || self.client(node, Op::Write));
+                all.spawn(move || self.client(node, Op::Read));
             }
             let _stop = Stop(&self.stop);
             body();
         });
     }
 
-    /// The nodes, which are not waited for long.
+    /// The nodes' addresses, with the client-side timeout set.
     pub(super) fn addresses(&self) -> Vec<Address> {
         self.addresses.clone()
     }
@@ -107,29 +107,29 @@ impl Load {
         self.began.elapsed()
     }
 
-    fn client(&self, node: usize, asked: Asked) {
+    fn client(&self, node: usize, op: Op) {
         let mut session = None;
         while !self.stop.load(Ordering::Relaxed) {
             let began = self.now();
             let done = self.connected(node, &mut session);
-            let done = done.and_then(|client| match asked {
-                Asked::Write => self.write(client),
-                Asked::Read => self.read(client, began),
+            let done = done.and_then(|client| match op {
+                Op::Write => self.write(client),
+                Op::Read => self.read(client, began),
             });
             if let Err(error) = &done {
-                self.note(error);
+                self.record_error(error);
                 if !matches!(error, WireError::Server(_)) {
                     session = None;
                 }
             }
             self.answers.lock().unwrap().push(Answer {
                 node,
-                asked,
+                op,
                 began,
                 ended: self.now(),
-                good: done.is_ok(),
+                ok: done.is_ok(),
             });
-            thread::sleep(REST);
+            thread::sleep(THINK_TIME);
         }
     }
 
@@ -149,102 +149,102 @@ impl Load {
 
     fn write(&self, client: &mut Client) -> Result<(), WireError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        self.writes.lock().unwrap().insert(id, Write::Open);
-        let other = id + APART;
+        self.writes.lock().unwrap().insert(id, Write::Unknown);
+        let other = id + PAIR_OFFSET;
         let insert = format!("INSERT INTO kept VALUES ({id}, {other}), ({other}, {id})");
         let done = client.query(&insert);
-        let stands = match &done {
+        let outcome = match &done {
             Ok(_) => Write::Done,
             Err(WireError::Server(error)) if error.code != "08007" => Write::Refused,
-            Err(_) => Write::Open,
+            Err(_) => Write::Unknown,
         };
-        self.writes.lock().unwrap().insert(id, stands);
+        self.writes.lock().unwrap().insert(id, outcome);
         if done.is_ok() {
             self.newest.store(id, Ordering::SeqCst);
         }
         done.map(|_| ())
     }
 
-    /// Reads the rows of the write that was acknowledged last, or of any.
+    /// Reads the rows of the write that was acknowledged last, or of a random earlier one.
     fn read(&self, client: &mut Client, began: Duration) -> Result<(), WireError> {
         let newest = self.newest.load(Ordering::SeqCst);
         let id = match began.as_millis() % 4 {
             0 => 1 + began.as_micros() as u64 % newest.max(1),
             _ => newest,
         };
-        let stands = self.writes.lock().unwrap().get(&id).copied();
-        let ids = format!("{id}, {}", id + APART);
+        let outcome = self.writes.lock().unwrap().get(&id).copied();
+        let ids = format!("{id}, {}", id + PAIR_OFFSET);
         let found = client.query(&format!("SELECT id FROM kept WHERE id IN ({ids})"))?;
-        self.judge(id, stands.unwrap_or(Write::Open), found.rows.len());
+        self.verify(id, outcome.unwrap_or(Write::Unknown), found.rows.len());
         Ok(())
     }
 
-    /// Whether so many rows of a write may be there that stood so before they were read.
-    fn judge(&self, id: u64, stands: Write, rows: usize) {
-        let may_be = match stands {
+    /// Records a violation if the number of rows read contradicts the write's outcome before the read.
+    fn verify(&self, id: u64, outcome: Write, rows: usize) {
+        let allowed = match outcome {
             Write::Done => rows == 2,
             Write::Refused => rows == 0,
-            Write::Open => rows == 0 || rows == 2,
+            Write::Unknown => rows == 0 || rows == 2,
         };
-        if !may_be {
+        if !allowed {
             let at = self.now();
-            let text = format!("{at:?}: write {id} is {stands:?}, and {rows} rows of it are there");
-            self.wrong.lock().unwrap().push(text);
+            let text = format!("{at:?}: write {id} is {outcome:?}, and {rows} of its rows exist");
+            self.violations.lock().unwrap().push(text);
         }
     }
 
-    fn note(&self, error: &WireError) {
+    fn record_error(&self, error: &WireError) {
         let code = match error {
             WireError::Server(error) => error.code.clone(),
             WireError::Timeout(_) => "no answer".to_owned(),
             _ => "no connection".to_owned(),
         };
-        let may_be = [
+        let allowed = [
             "57014", "57P01", "57P03", "08006", "08007", "40001", "40003",
         ];
         if let WireError::Server(error) = error
-            && !may_be.contains(&code.as_str())
+            && !allowed.contains(&code.as_str())
         {
-            self.wrong.lock().unwrap().push(error.to_string());
+            self.violations.lock().unwrap().push(error.to_string());
         }
         *self.codes.lock().unwrap().entry(code).or_default() += 1;
     }
 
     /// Verifies all writes against the table, with the clients stopped.
-    pub(super) fn judge_all(&self, client: &mut Client) {
+    pub(super) fn verify_all(&self, client: &mut Client) {
         let rows = client.query("SELECT id FROM kept").unwrap().rows;
         let mut found: BTreeMap<u64, usize> = BTreeMap::new();
         for row in rows {
             let id: u64 = row[0].as_deref().unwrap().parse().unwrap();
-            *found.entry(id % APART).or_default() += 1;
+            *found.entry(id % PAIR_OFFSET).or_default() += 1;
         }
-        for (id, stands) in &*self.writes.lock().unwrap() {
-            self.judge(*id, *stands, found.get(id).copied().unwrap_or_default());
+        for (id, outcome) in &*self.writes.lock().unwrap() {
+            self.verify(*id, *outcome, found.get(id).copied().unwrap_or_default());
         }
     }
 
     /// The violations found.
-    pub(super) fn wrong(&self) -> Vec<String> {
-        self.wrong.lock().unwrap().clone()
+    pub(super) fn violations(&self) -> Vec<String> {
+        self.violations.lock().unwrap().clone()
     }
 
     /// A summary of writes by outcome and errors by SQLSTATE.
     pub(super) fn summary(&self) -> String {
         let writes = self.writes.lock().unwrap();
-        let count = |of: Write| writes.values().filter(|stands| **stands == of).count();
+        let count = |of: Write| writes.values().filter(|outcome| **outcome == of).count();
         let reads = self.answers.lock().unwrap();
-        let reads = reads.iter().filter(|a| a.asked == Asked::Read && a.good);
+        let reads = reads.iter().filter(|a| a.op == Op::Read && a.ok);
         format!(
-            "{} writes acknowledged, {} refused, {} open; {} reads; errors {:?}",
+            "{} writes acknowledged, {} refused, {} unknown; {} reads; errors {:?}",
             count(Write::Done),
             count(Write::Refused),
-            count(Write::Open),
+            count(Write::Unknown),
             reads.count(),
             self.codes.lock().unwrap()
         )
     }
 
-    /// The answers of a node that ended after `since`, in the order in which they did.
+    /// The answers of a node that ended after `since`, in order of completion.
     pub(super) fn answers(&self, node: usize, since: Duration) -> Vec<Answer> {
         let answers = self.answers.lock().unwrap();
         let of_node = answers.iter().filter(|answer| answer.node == node);

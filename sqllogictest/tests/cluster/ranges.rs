@@ -1,4 +1,4 @@
-//! `pontoon range`: what it shows, and what it changes.
+//! The `pontoon range` commands: listing, splits, merges, leadership transfers and replica moves.
 
 use std::process::{Command, Stdio};
 use std::thread;
@@ -11,7 +11,7 @@ use super::{Cluster, WAIT_MAX};
 
 /// A range as `pontoon range ls` shows it.
 #[derive(Debug)]
-struct Shown {
+struct RangeRow {
     range: String,
     from: String,
     tables: String,
@@ -22,7 +22,7 @@ struct Shown {
 /// The nodes of the test.
 const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
-impl Shown {
+impl RangeRow {
     fn read(line: &str) -> Self {
         let cells = line.split("  ").map(str::trim);
         let cells: Vec<_> = cells.filter(|cell| !cell.is_empty()).collect();
@@ -60,22 +60,22 @@ pub(super) fn range(cluster: &Cluster, args: &[&str]) -> (bool, String) {
     (done.status.success(), format!("{said}{errors}"))
 }
 
-fn list(cluster: &Cluster) -> Vec<Shown> {
+fn list(cluster: &Cluster) -> Vec<RangeRow> {
     let (done, said) = range(cluster, &["ls", "--table", "inventory"]);
     assert!(done, "{said}");
     let lines = said.lines().skip(1).take_while(|line| !line.is_empty());
-    lines.map(Shown::read).collect()
+    lines.map(RangeRow::read).collect()
 }
 
-/// The range that begins with a row.
-fn range_at(cluster: &Cluster, row: &str) -> Shown {
+/// The range whose start key is `row`.
+fn range_at(cluster: &Cluster, row: &str) -> RangeRow {
     let ranges = list(cluster);
     let mut found = ranges.into_iter().filter(|range| range.from == row);
     found.next().unwrap_or_else(|| panic!("no range at {row}"))
 }
 
 /// Retries a command on the range that starts at a row, while other changes of the range interfere.
-fn change(cluster: &Cluster, row: &str, args: impl Fn(&Shown) -> Vec<String>) -> String {
+fn change(cluster: &Cluster, row: &str, args: impl Fn(&RangeRow) -> Vec<String>) -> String {
     let since = Instant::now();
     loop {
         let args = args(&range_at(cluster, row));
@@ -84,9 +84,9 @@ fn change(cluster: &Cluster, row: &str, args: impl Fn(&Shown) -> Vec<String>) ->
         if done {
             return said;
         }
-        let passes = ["try it again", "look at it again", "is to be changed first"];
-        let passes = passes.iter().any(|reason| said.contains(reason));
-        assert!(passes && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
+        let retry = ["try it again", "look at it again", "is to be changed first"];
+        let retry = retry.iter().any(|reason| said.contains(reason));
+        assert!(retry && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
         thread::sleep(Duration::from_millis(200));
     }
 }
@@ -96,7 +96,7 @@ fn words(words: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn operators_see_and_change_ranges() {
+fn range_commands_list_split_move_and_merge_ranges() {
     let cluster = Cluster::start(4);
     cluster.wait_for_replicas();
     let mut client = cluster.client(3);
@@ -118,7 +118,7 @@ fn operators_see_and_change_ranges() {
     let (done, said) = range(&cluster, &split);
     assert!(done && said.contains("1000; 2000"), "{said}");
     cluster.wait_for_replicas();
-    invalid_input_is_refused(&cluster);
+    check_invalid_input_is_refused(&cluster);
 
     let shown = range_at(&cluster, "inventory (1000)");
     assert_eq!(shown.tables, "inventory");
@@ -143,15 +143,15 @@ fn operators_see_and_change_ranges() {
         assert_eq!((range.leader, range.replicas.len()), (led.clone(), 3));
         thread::sleep(Duration::from_millis(100));
     }
-    ranges_are_merged(&cluster);
-    ranges_are_counted(&cluster);
+    check_merge(&cluster);
+    check_range_metrics(&cluster);
     let count = Client::connect(&cluster.nodes[0].address())
         .unwrap()
         .scalar("SELECT count(*) FROM inventory");
     assert_eq!(count.unwrap().as_deref(), Some("3000"));
 }
 
-fn invalid_input_is_refused(cluster: &Cluster) {
+fn check_invalid_input_is_refused(cluster: &Cluster) {
     let refused = |args: &[&str], why: &str| {
         let since = Instant::now();
         loop {
@@ -159,7 +159,7 @@ fn invalid_input_is_refused(cluster: &Cluster) {
             if !done && said.contains(why) {
                 return;
             }
-            // For a moment a range may have no leader, or be changed.
+            // A range may briefly have no leader, or another change in progress.
             assert!(!done && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
             thread::sleep(Duration::from_millis(100));
         }
@@ -185,8 +185,8 @@ fn invalid_input_is_refused(cluster: &Cluster) {
     refused(&["split", "--at", "1"], "--table");
 }
 
-/// All ranges of a node together, as Prometheus reads them.
-fn ranges_are_counted(cluster: &Cluster) {
+/// Checks the range and raft metrics in the Prometheus output.
+fn check_range_metrics(cluster: &Cluster) {
     let sum = |name: &str| cluster.metric(&format!("pontoon_{name}"));
     let since = Instant::now();
     while sum("leaders") * 3 != sum("replicas") || sum("replicas_behind") > 0 {
@@ -211,7 +211,7 @@ fn ranges_are_counted(cluster: &Cluster) {
 }
 
 /// Ranges merge once their split is unpinned and they are on the same nodes.
-fn ranges_are_merged(cluster: &Cluster) {
+fn check_merge(cluster: &Cluster) {
     let row = "inventory (2000)";
     let right = range_at(cluster, row);
     let (done, said) = range(cluster, &["merge", &right.range]);
@@ -220,9 +220,9 @@ fn ranges_are_merged(cluster: &Cluster) {
     let (done, said) = range(cluster, &unsplit);
     assert!(done, "{said}");
     let since = Instant::now();
-    // One after the other, for as long as their replicas are apart.
+    // Moves one replica at a time until both ranges are on the same nodes, then merges them.
     loop {
-        // Of one picture: between two of them the ranges may have become one.
+        // Both ranges come from one listing, because they may merge between two listings.
         let ranges = list(cluster);
         let at = |row: &str| ranges.iter().find(|range| range.from == row);
         let Some(right) = at(row) else {

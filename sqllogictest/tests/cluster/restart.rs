@@ -1,7 +1,7 @@
-//! All nodes are killed at once while they are written to, and started again: they answer soon, and
-//! nothing that was acknowledged is lost, however much they hold.
+//! Kills all nodes at once under writes and restarts them. Recovery time is bounded, and no acknowledged
+//! write is lost.
 //!
-//! `PONTOON_RESTART_MB=n` sets how many megabytes of rows are loaded before.
+//! `PONTOON_RESTART_MB=n` sets how many megabytes of rows are loaded before the kill.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,12 +14,12 @@ use pontoon_sqllogictest::wire::{Address, Client};
 use super::growth::copy;
 use super::{Cluster, WAIT_MAX, retry};
 
-/// Every node answers so long after its start.
-const ANSWERS: Duration = Duration::from_secs(15);
-/// Bytes of the text of a row.
+/// Every node serves a read and a write within this time after the restart.
+const RECOVERY_MAX: Duration = Duration::from_secs(15);
+/// The size of a row's text column, in bytes.
 const WIDTH: u64 = 1_000;
-/// How long is written before the nodes are killed.
-const WRITTEN: Duration = Duration::from_secs(2);
+/// How long the writer runs before the nodes are killed.
+const WRITE_DURATION: Duration = Duration::from_secs(2);
 
 /// A row of distinct hexadecimal digits, which compress poorly.
 fn line(n: u64) -> String {
@@ -68,7 +68,7 @@ fn start_all(cluster: &mut Cluster) -> Vec<(Duration, Duration)> {
 }
 
 #[test]
-fn all_nodes_killed_at_once_come_back_with_everything() {
+fn killing_all_nodes_at_once_loses_no_acknowledged_write() {
     let megabytes = std::env::var("PONTOON_RESTART_MB").ok();
     let megabytes: u64 = megabytes.and_then(|n| n.parse().ok()).unwrap_or(20);
     let rows = megabytes * 1_000_000 / WIDTH;
@@ -98,7 +98,7 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
             thread::sleep(Duration::from_millis(10));
         }
         println!("  the first row after {:.1?}", since.elapsed());
-        thread::sleep(WRITTEN);
+        thread::sleep(WRITE_DURATION);
         for node in &mut cluster.nodes {
             node.kill9().unwrap();
         }
@@ -112,7 +112,7 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
             "  n{} answers after {answered:.1?}, writes after {wrote:.1?}",
             number + 1
         );
-        assert!(wrote <= ANSWERS, "n{} took {wrote:?}", number + 1);
+        assert!(wrote <= RECOVERY_MAX, "n{} took {wrote:?}", number + 1);
     }
     let mut client = cluster.client(1);
     let found = client.query("SELECT id FROM small WHERE id >= 0").unwrap();
@@ -124,7 +124,7 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
     let lost = acknowledged.iter().filter(|id| !found.contains(id));
     assert_eq!(lost.count(), 0);
     println!(
-        "  {} small rows acknowledged, {} there",
+        "  {} small rows acknowledged, {} found",
         acknowledged.len(),
         found.len()
     );
@@ -134,5 +134,5 @@ fn all_nodes_killed_at_once_come_back_with_everything() {
     let expected = [rows, rows * (rows - 1) / 2, rows * (WIDTH / 16 * 16)];
     let expected = expected.map(|n| Some(n.to_string()));
     assert_eq!(sums, [expected.to_vec()]);
-    println!("  all read after {:.1?} more", since.elapsed());
+    println!("  the full scan took {:.1?}", since.elapsed());
 }

@@ -9,7 +9,7 @@ use pontoon_sqllogictest::wire::Client;
 use super::{Cluster, WAIT_MAX, retry, run, wait_for};
 
 #[test]
-fn a_node_without_data_answers_by_way_of_the_others() {
+fn query_nodes_serve_sql_without_holding_replicas() {
     let mut cluster = Cluster::start(2);
     cluster.join_as(3, &["--role", "data"]);
     cluster.join_as(4, &["--role", "query"]);
@@ -22,7 +22,7 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     four.query("ALTER TABLE t SPLIT AT VALUES (1000), (2000), (3000), (4000)")
         .unwrap();
     cluster.wait_for_replicas();
-    roles_are_shown(&cluster);
+    check_roles(&cluster);
 
     cluster.nodes[1].kill9().unwrap();
     let address = cluster.nodes[3].address();
@@ -52,7 +52,7 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     wait_for("this node holds no replicas any more", || {
         cluster.nodes[1].whole_log()
     });
-    // The coordinator hears of it half a second later.
+    // The node's next heartbeat reports that to the coordinator, within half a second.
     let since = Instant::now();
     while status().contains("n2 has no role data") {
         assert!(since.elapsed() < WAIT_MAX, "{}", status());
@@ -64,13 +64,13 @@ fn a_node_without_data_answers_by_way_of_the_others() {
     assert!(log.contains("n5 gets replicas") && log.contains("n3 gets replicas"));
     assert!(
         !log.contains("n4 gets replicas"),
-        "n4 was to hold something"
+        "the query node n4 was assigned replicas"
     );
 }
 
-fn roles_are_shown(cluster: &Cluster) {
+fn check_roles(cluster: &Cluster) {
     let mut four = cluster.client(3);
-    let mut ask = |question: &str| four.scalar(question).unwrap().unwrap_or_default();
+    let mut ask = |sql: &str| four.scalar(sql).unwrap().unwrap_or_default();
     let roles = "SELECT string_agg(node_id || ' ' || roles, '; ' ORDER BY node_id) \
                  FROM pontoon_internal.nodes";
     assert_eq!(ask(roles), "1 data,query; 2 data,query; 3 data; 4 query");
@@ -84,7 +84,7 @@ fn roles_are_shown(cluster: &Cluster) {
 }
 
 #[test]
-fn roles_that_do_not_fit_are_refused() {
+fn invalid_role_flags_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let refused = |flags: &[&str]| {
         let flags = [&["--insecure"], flags].concat();
@@ -99,7 +99,7 @@ fn roles_that_do_not_fit_are_refused() {
     assert!(said.contains("leave out --listen-sql"), "{said}");
     let said = refused(&["--role", "everything"]);
     assert!(said.contains("data, query"), "{said}");
-    // None of that prevents a restart.
+    // The refused starts leave the data directory usable.
     let flags = ["--role", "query,data"];
     drop(PontoonNode::start_with(&folder.path().join("n1"), &flags).unwrap());
 }

@@ -1,4 +1,4 @@
-//! A plan fragment on another node ends with its statement.
+//! Remote plan fragments stop when their statement ends, and stay alive while a client is slow to read.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,12 +7,12 @@ use pontoon_sqllogictest::wire::{Client, message};
 
 use super::{Cluster, WAIT_MAX, retry};
 
-/// Half of the lease of a part, so that its expiry passes no test.
+/// Half of a plan fragment's lease, so that lease expiry cannot make a test pass.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-/// Longer than the lease of a part.
+/// Longer than a plan fragment's lease.
 const PAUSE: Duration = Duration::from_secs(70);
 
-/// Each computes for hours before it has a row.
+/// Queries that run for hours before they return a row.
 const RUNAWAYS: &[&str] = &[
     "SELECT count(*) FROM s a, s b, s c WHERE a.id < b.id",
     "SELECT id FROM s WHERE md5(repeat('x', 50000000 + id)) = ''",
@@ -31,7 +31,7 @@ fn data_and_query_node() -> Cluster {
     cluster
 }
 
-/// Sends a statement and waits until the node with the rows computes.
+/// Sends a statement and waits until the data node is busy executing it.
 fn begin(cluster: &Cluster, sql: &str) -> Client {
     let mut client = cluster.client(1);
     let query = message(b'Q', format!("{sql}\0").as_bytes());
@@ -43,12 +43,12 @@ fn begin(cluster: &Cluster, sql: &str) -> Client {
 fn assert_ends(cluster: &Cluster, cause: &str, sql: &str) {
     let since = Instant::now();
     let has_ended = cluster.nodes[0].wait_for_computing(false, ENDS_WITHIN);
-    assert!(has_ended, "a part computes after {cause}: {sql}");
+    assert!(has_ended, "a fragment still runs after {cause}: {sql}");
     println!("idle {:.2?} after {cause}: {sql}", since.elapsed());
 }
 
 #[test]
-fn a_part_ends_with_its_statement() {
+fn fragment_stops_on_cancel_timeout_and_disconnect() {
     let cluster = data_and_query_node();
     for sql in RUNAWAYS {
         let mut client = begin(&cluster, sql);
@@ -56,7 +56,7 @@ fn a_part_ends_with_its_statement() {
         assert_eq!(client.collect(None).unwrap_err().code(), Some("57014"));
         assert_ends(&cluster, "a cancel", sql);
 
-        // The short ones end while the part is opened.
+        // The short timeouts expire while the fragment is being opened.
         for ms in (1..30).chain([500]) {
             let limited = format!("SET statement_timeout = {ms}; {sql}");
             assert_eq!(client.simple(&limited).unwrap_err().code(), Some("57014"));
@@ -69,7 +69,7 @@ fn a_part_ends_with_its_statement() {
 }
 
 #[test]
-fn a_part_ends_with_the_node_of_its_statement() {
+fn fragment_stops_when_the_query_node_is_killed() {
     let mut cluster = data_and_query_node();
     let _client = begin(&cluster, RUNAWAYS[0]);
     cluster.nodes[1].kill9().unwrap();
@@ -77,7 +77,7 @@ fn a_part_ends_with_the_node_of_its_statement() {
 }
 
 #[test]
-fn a_part_waits_for_a_client_that_pauses() {
+fn fragment_survives_a_client_pause_longer_than_its_lease() {
     let cluster = data_and_query_node();
     let mut client = cluster.client(1);
     // Far more than sockets and pages buffer.

@@ -3,7 +3,7 @@
 use super::{Cluster, wait_for};
 
 #[test]
-fn setval_drops_the_blocks_of_other_nodes() {
+fn setval_discards_values_cached_by_other_nodes() {
     let cluster = Cluster::start(2);
     wait_for("n2 ", || cluster.nodes[0].admin_page("/cluster").unwrap());
     let (mut setter, mut user) = (cluster.client(0), cluster.client(1));

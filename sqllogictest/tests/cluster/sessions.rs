@@ -1,4 +1,4 @@
-//! Sessions of one node as another one sees, cancels and terminates them; and statements in the log.
+//! `pg_stat_activity`, `pg_cancel_backend` and `pg_terminate_backend` across nodes, and statement logging.
 
 use std::thread;
 
@@ -11,7 +11,7 @@ fn value(client: &mut Client, sql: &str) -> String {
     client.scalar(sql).unwrap().unwrap_or_default()
 }
 
-/// A session with its number.
+/// Opens a session, and returns it with its backend pid.
 fn session(address: &Address) -> (Client, String) {
     let mut client = Client::connect(address).unwrap();
     let pid = value(&mut client, "SELECT pg_backend_pid()");
@@ -29,8 +29,8 @@ fn wait_until_shown(watcher: &Address, pid: &str, expected: &str) {
     });
 }
 
-/// Sessions at `worker` are watched and ended from `watcher`.
-fn watch_and_end(worker: &Address, watcher: &Address) {
+/// Monitors, cancels and terminates sessions on `worker` from `watcher`.
+fn monitor_and_terminate(worker: &Address, watcher: &Address) {
     let (mut admin, own) = session(watcher);
     let (mut holder, holding) = session(worker);
     let (mut waiter, waiting) = session(worker);
@@ -67,7 +67,7 @@ fn watch_and_end(worker: &Address, watcher: &Address) {
         );
         let blockers = value(&mut admin, &format!("SELECT pg_blocking_pids({waiting})"));
         assert_eq!(blockers, format!("{{{holding}}}"));
-        // An idle session ends without a word of its client, and its locks go with it.
+        // An idle session terminates without waiting for client input, and releases its locks.
         let terminate = format!("SELECT pg_terminate_backend({holding}, 60000)");
         assert_eq!(value(&mut admin, &terminate), "t");
         waited.join().unwrap().unwrap();
@@ -118,22 +118,22 @@ fn watch_and_end(worker: &Address, watcher: &Address) {
 }
 
 #[test]
-fn sessions_are_watched_and_ended_from_another_node() {
+fn sessions_are_monitored_and_terminated_from_another_node() {
     let cluster = Cluster::start(2);
     let [worker, watcher] = [0, 1].map(|node| cluster.nodes[node].address());
     wait_for("n2 ", || cluster.nodes[0].admin_page("/cluster").unwrap());
     assert_ne!(session(&worker).1[..1], session(&watcher).1[..1]);
-    watch_and_end(&worker, &watcher);
+    monitor_and_terminate(&worker, &watcher);
 }
 
 #[test]
-fn sessions_are_watched_and_ended_alike_on_postgres() {
+fn sessions_are_monitored_and_terminated_on_postgres() {
     let server = Server::start(Engine::Postgres).unwrap();
-    watch_and_end(&server.address(), &server.address());
+    monitor_and_terminate(&server.address(), &server.address());
 }
 
 #[test]
-fn statements_are_logged_as_the_settings_ask() {
+fn statement_logging_follows_the_log_settings() {
     let node = PontoonNode::start_fresh().unwrap();
     let (mut client, pid) = session(&node.address());
     for sql in [

@@ -1,4 +1,4 @@
-//! `pg_stat_statements`, `log_lock_waits` and sizes, in a cluster and beside PostgreSQL.
+//! `pg_stat_statements`, `log_lock_waits` and sizes, in a cluster and compared with PostgreSQL.
 
 use std::thread;
 
@@ -84,7 +84,7 @@ fn count_statements([mut one, mut other]: [Client; 2]) {
 }
 
 #[test]
-fn statements_of_all_nodes_are_counted() {
+fn pg_stat_statements_aggregates_all_nodes() {
     let mut cluster = Cluster::start(2);
     wait_for("n2 ", || cluster.nodes[0].admin_page("/cluster").unwrap());
     count_statements([cluster.client(0), cluster.client(1)]);
@@ -102,13 +102,13 @@ fn statements_of_all_nodes_are_counted() {
 }
 
 #[test]
-fn statements_are_counted_alike_on_postgres() {
+fn pg_stat_statements_checks_hold_on_postgres() {
     let server = Server::start(Engine::Postgres).unwrap();
     count_statements([(); 2].map(|()| Client::connect(&server.address()).unwrap()));
 }
 
 #[test]
-fn a_portal_that_is_read_in_parts_counts_once_with_all_rows() {
+fn portal_fetched_in_batches_counts_as_one_call_with_all_rows() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     let mut frames = frame(b'P', b"\0SELECT generate_series(1, 5)\0\0\0");
@@ -175,8 +175,8 @@ fn long_waits_for_locks_are_logged_on_the_node_of_the_waiter() {
     }
 }
 
-/// Size relations that hold in PostgreSQL too, for 3 MB of incompressible rows.
-fn measure(client: &mut Client) {
+/// Checks the size functions on 3 MB of incompressible rows. The same assertions hold on PostgreSQL.
+fn check_sizes(client: &mut Client) {
     let tables = "CREATE TABLE t (k int PRIMARY KEY, n int, v text); CREATE INDEX t_n ON t (n); \
                   CREATE TABLE empty (k int); CREATE VIEW v AS SELECT 1; \
                   INSERT INTO t SELECT i / 32, i / 32, string_agg(md5(i::text), '') \
@@ -206,17 +206,17 @@ fn measure(client: &mut Client) {
 }
 
 #[test]
-fn sizes_are_alike_on_postgres() {
+fn size_function_checks_hold_on_postgres() {
     let server = Server::start(Engine::Postgres).unwrap();
-    measure(&mut server.session().unwrap());
+    check_sizes(&mut server.session().unwrap());
 }
 
 #[test]
-fn a_node_without_replicas_tells_sizes_history_and_what_was_dropped() {
+fn query_node_reports_sizes_of_rows_history_and_dropped_tables() {
     let mut cluster = Cluster::start(1);
     cluster.join_as(2, &["--role", "query"]);
     let client = &mut cluster.client(1);
-    measure(client);
+    check_sizes(client);
     let sizes = "SELECT string_agg(concat_ws(' ', kind, table_name, index_name, \
                  row_bytes / 1000000, history_bytes / 1000000), ', ') FROM pontoon_internal.sizes";
     client

@@ -1,5 +1,5 @@
-//! The checkers of isolation on three nodes that die, freeze, change their ranges, and have clocks
-//! that leap.
+//! Runs the isolation checkers against three nodes under injected faults: kills, freezes, range splits and
+//! merges, clock jumps and drains.
 
 use std::process::Command;
 use std::thread;
@@ -11,11 +11,10 @@ use pontoon_sqllogictest::wire::Client;
 use super::clock::{self, Clock};
 use super::{Cluster, run};
 
-/// How far clocks are set ahead, one after the other, in seconds: forwards by ten, back by ten, back
-/// by ten once more, and right again.
-const AHEAD: [i64; 4] = [10, 0, -10, 0];
-/// Kinds of harm.
-const HARMS: usize = 6;
+/// The successive offsets of a node's clock, in seconds.
+const CLOCK_OFFSETS: [i64; 4] = [10, 0, -10, 0];
+/// The number of fault kinds that [`inject_fault`] cycles through.
+const FAULT_KINDS: usize = 6;
 
 /// Sends a signal to a node.
 fn signal(cluster: &Cluster, node: usize, name: &str) {
@@ -25,9 +24,9 @@ fn signal(cluster: &Cluster, node: usize, name: &str) {
 }
 
 /// Injects a fault that may cause errors but no anomaly.
-fn harm(cluster: &mut Cluster, clocks: &[Clock], number: usize) -> &'static str {
-    // Each kind at each node.
-    let (round, kind) = (number / HARMS, number % HARMS);
+fn inject_fault(cluster: &mut Cluster, clocks: &[Clock], number: usize) -> &'static str {
+    // Every kind of fault reaches every node in turn.
+    let (round, kind) = (number / FAULT_KINDS, number % FAULT_KINDS);
     let node = (round + kind) % 3;
     let pause = |ms| thread::sleep(Duration::from_millis(ms));
     match kind {
@@ -58,12 +57,12 @@ fn harm(cluster: &mut Cluster, clocks: &[Clock], number: usize) -> &'static str 
             what
         }
         4 => {
-            let ahead = AHEAD[round / 3 % AHEAD.len()];
+            let ahead = CLOCK_OFFSETS[round / 3 % CLOCK_OFFSETS.len()];
             clocks[node].set_ahead(ahead);
             pause(1_000);
             match ahead {
-                0 => "a right clock",
-                _ => "a leap of a clock",
+                0 => "clock reset",
+                _ => "clock jump",
             }
         }
         _ => {
@@ -74,9 +73,9 @@ fn harm(cluster: &mut Cluster, clocks: &[Clock], number: usize) -> &'static str 
     }
 }
 
-/// `PONTOON_VERIFY_SECS`: for how long.
+/// `PONTOON_VERIFY_SECS` sets the duration of the run.
 #[test]
-fn nothing_is_seen_that_cannot_be() {
+fn faults_cause_no_isolation_anomaly() {
     let secs = std::env::var("PONTOON_VERIFY_SECS");
     let secs = secs.ok().and_then(|secs| secs.parse().ok()).unwrap_or(30);
     let (mut cluster, clocks) = clock::start_cluster();
@@ -89,14 +88,14 @@ fn nothing_is_seen_that_cannot_be() {
         only: Vec::new(),
         seed: 1,
     };
-    let (mut harms, began) = (0, Instant::now());
+    let (mut faults, began) = (0, Instant::now());
     let verdicts = verify::run(&options, |committed| {
         while began.elapsed() < Duration::from_secs(secs) {
-            let harm = harm(&mut cluster, &clocks, harms);
-            harms += 1;
+            let fault = inject_fault(&mut cluster, &clocks, faults);
+            faults += 1;
             thread::sleep(Duration::from_secs(1));
             println!(
-                "{:>6.1?} {} committed, {harm}",
+                "{:>6.1?} {} committed, {fault}",
                 began.elapsed(),
                 committed()
             );
@@ -104,7 +103,7 @@ fn nothing_is_seen_that_cannot_be() {
     });
     let verdicts = verdicts.unwrap();
     let committed: u64 = verdicts.iter().map(|verdict| verdict.committed).sum();
-    println!("{committed} transactions, {harms} faults");
+    println!("{committed} transactions, {faults} faults");
     for verdict in &verdicts {
         println!("{verdict}\n  errors {:?}", verdict.errors);
     }

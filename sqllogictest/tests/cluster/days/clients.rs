@@ -13,16 +13,16 @@ use crate::{WAIT_MAX, retry};
 const ACCOUNTS: u64 = 100;
 /// The pause between two transfers of a client: an hour of them fits on the small disks.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Errors that say that a transaction has not committed.
-const REFUSALS: [&str; 4] = ["40001", "40P01", "53100", "57P03"];
-/// Those that leave it open.
-const DOUBTS: [&str; 2] = ["08007", "57P01"];
+/// SQLSTATEs that guarantee that the transaction did not commit.
+const ABORTED: [&str; 4] = ["40001", "40P01", "53100", "57P03"];
+/// SQLSTATEs that leave the outcome of the transaction unknown.
+const IN_DOUBT: [&str; 2] = ["08007", "57P01"];
 
 #[derive(Default)]
 struct Answers {
     acknowledged: BTreeSet<u64>,
     doubtful: BTreeSet<u64>,
-    /// How often each error came; by the empty code, that the connection broke.
+    /// Error counts by SQLSTATE. The empty code counts broken connections.
     errors: BTreeMap<String, u64>,
     last: Option<Instant>,
     longest_pause: Duration,
@@ -66,7 +66,7 @@ impl Clients {
         self.shared.ports.lock().unwrap().remove(&address.port);
     }
 
-    /// Waits until so many more transfers are acknowledged.
+    /// Waits until `count` more transfers are acknowledged.
     pub(super) fn wait_for_writes(&self, count: usize) {
         let acknowledged = || self.shared.answers.lock().unwrap().acknowledged.len();
         let (since, wanted) = (Instant::now(), acknowledged() + count);
@@ -74,7 +74,7 @@ impl Clients {
             let errors = self.shared.answers.lock().unwrap().errors.clone();
             assert!(
                 since.elapsed() < WAIT_MAX,
-                "writes do not go on: {errors:?}"
+                "writes make no progress: {errors:?}"
             );
             thread::sleep(PAUSE);
         }
@@ -84,7 +84,7 @@ impl Clients {
         std::mem::take(&mut self.shared.answers.lock().unwrap().longest_pause)
     }
 
-    /// Stops the clients, and compares their answers with what each of these nodes reads.
+    /// Stops the clients, and compares the recorded outcomes with what each of these nodes reads.
     pub(super) fn check(&mut self, addresses: &[Address]) {
         self.shared.ports.lock().unwrap().clear();
         self.threads
@@ -99,7 +99,7 @@ impl Clients {
             answers.errors
         );
         let is_expected =
-            |code: &str| code.is_empty() || REFUSALS.contains(&code) || DOUBTS.contains(&code);
+            |code: &str| code.is_empty() || ABORTED.contains(&code) || IN_DOUBT.contains(&code);
         assert!(
             answers.errors.keys().all(|code| is_expected(code)),
             "{:?}",
@@ -146,12 +146,12 @@ fn write(shared: &Shared, address: &Address) {
              UPDATE accounts SET balance = balance + 1 WHERE id = {payee}"
         ));
         client = matches!(answer, Ok(_) | Err(WireError::Server(_))).then_some(connected);
-        shared.answers.lock().unwrap().note(id, answer.err());
+        shared.answers.lock().unwrap().record(id, answer.err());
     }
 }
 
 impl Answers {
-    fn note(&mut self, id: u64, error: Option<WireError>) {
+    fn record(&mut self, id: u64, error: Option<WireError>) {
         let Some(error) = error else {
             self.acknowledged.insert(id);
             let pause = self.last.replace(Instant::now()).map(|last| last.elapsed());
@@ -164,7 +164,7 @@ impl Answers {
         if *count == 1 {
             println!("    the first error of its kind: {error}");
         }
-        if !REFUSALS.contains(&code) {
+        if !ABORTED.contains(&code) {
             self.doubtful.insert(id);
         }
     }

@@ -1,4 +1,4 @@
-//! Disks that the cluster's own rows fill, and the recovery from that.
+//! Fills the disks with table data, and tests the recovery by `DROP TABLE` and by adding a node.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use pontoon_sqllogictest::wire::{Client, ServerError, WireError};
 use super::site::{Machine, Site};
 use crate::{WAIT_MAX, retry, wait_for};
 
-/// Batches that are inserted after a way out: 20 MB.
+/// The number of 1 MB batches that must fit after the recovery.
 const BATCHES_AFTER: u32 = 20;
 
 fn create_table(machine: &Machine) {
@@ -18,7 +18,7 @@ fn create_table(machine: &Machine) {
     retry(|| machine.client().query(tables));
 }
 
-/// Inserts 1 MB that does not compress; returns a refusal for want of room.
+/// Inserts 1 MB that does not compress; returns the error if the disk is full (53100).
 fn insert(client: &mut Client, batch: u32) -> Option<ServerError> {
     let insert =
         format!("INSERT INTO big SELECT {batch} * 100 + n, v FROM noise ON CONFLICT DO NOTHING");
@@ -28,7 +28,7 @@ fn insert(client: &mut Client, batch: u32) -> Option<ServerError> {
     })
 }
 
-/// Inserts until five seconds have passed in refusals, and returns the last one.
+/// Inserts until inserts have failed with a full disk for five seconds, and returns the last error.
 pub(super) fn fill_with_rows(machine: &Machine) -> ServerError {
     create_table(machine);
     let (mut client, mut batch, mut refusals) = (machine.client(), 0, 0);
@@ -48,7 +48,7 @@ pub(super) fn fill_with_rows(machine: &Machine) -> ServerError {
     }
 }
 
-/// Waits for room until further rows are in.
+/// Inserts [`BATCHES_AFTER`] more batches, and retries each while the disk is full.
 fn insert_more(machine: &Machine, since: Instant) {
     let mut client = machine.client();
     for batch in 10_000..10_000 + BATCHES_AFTER {
@@ -57,7 +57,7 @@ fn insert_more(machine: &Machine, since: Instant) {
             thread::sleep(Duration::from_millis(100));
         }
     }
-    println!("    20 MB more are in after {:.1?}", since.elapsed());
+    println!("    20 MB more are inserted after {:.1?}", since.elapsed());
 }
 
 pub(super) fn drop_and_insert_again(machine: &Machine) {
@@ -70,7 +70,7 @@ pub(super) fn drop_and_insert_again(machine: &Machine) {
 }
 
 #[test]
-fn one_full_node_of_three_has_a_way_out_by_drop_and_by_a_fourth() {
+fn full_disk_on_one_node_is_resolved_by_drop_table_or_a_new_node() {
     let Some(mut site) = Site::start(&[2_000, 2_000, 400]) else {
         return;
     };
@@ -85,11 +85,11 @@ fn one_full_node_of_three_has_a_way_out_by_drop_and_by_a_fourth() {
         wait_for("writes are refused: the disk of n3 is full\n", || {
             // A full node frees its journal meanwhile, and has room for more.
             insert(&mut client, batches.next().unwrap());
-            machine.ask(&["node", "status"])
+            machine.cli(&["node", "status"])
         });
     }
     drop_and_insert_again(&site.machines[0]);
-    site.wait_until_well();
+    site.wait_until_healthy();
 
     fill_with_rows(&site.machines[1]);
     let since = Instant::now();
@@ -99,8 +99,8 @@ fn one_full_node_of_three_has_a_way_out_by_drop_and_by_a_fourth() {
     wait_for("[0]", || {
         retry(|| site.machines[0].client().scalar(held)).unwrap()
     });
-    // It has its room back.
-    site.wait_until_well();
+    // n3 has free space again.
+    site.wait_until_healthy();
     println!("    n3 is empty after {:.1?}", since.elapsed());
     site.finish();
 }

@@ -13,21 +13,22 @@ const DAY_SECONDS: i64 = 86_400;
 /// The size of each disk. Logs, journals and the reserve take half of it.
 pub(super) const DISK_MB: u32 = 600;
 
-pub(super) struct Day<'a> {
+/// The context of one fault scenario.
+pub(super) struct Scenario<'a> {
     pub(super) site: &'a mut Site,
     pub(super) random: &'a mut SmallRng,
-    /// Some faults last until replicas are rebuilt.
+    /// Whether faults may last long enough for replicas to be rebuilt.
     pub(super) is_long: bool,
 }
 
-type Event = fn(&mut Day<'_>);
+type Event = fn(&mut Scenario<'_>);
 
-pub(super) const DAYS: [(&str, Event); 10] = [
+pub(super) const SCENARIOS: [(&str, Event); 10] = [
     ("a node is killed", kill_one),
     ("a majority is killed", kill_majority),
     ("a node is frozen", freeze),
     ("a node is lost and replaced", replace),
-    ("a node comes or goes", resize),
+    ("a node is added or removed", resize),
     ("a node is drained and restarted", drain),
     ("another program fills a disk", fill_one_disk),
     ("a table fills the disks", fill_with_rows),
@@ -35,8 +36,8 @@ pub(super) const DAYS: [(&str, Event); 10] = [
     ("certificates are renewed", renew_certificates),
 ];
 
-impl Day<'_> {
-    /// Chooses a machine, and puts it last.
+impl Scenario<'_> {
+    /// Picks a random machine, moves it to the end of the list, and returns its index.
     fn choose(&mut self) -> usize {
         let last = self.site.count() - 1;
         self.site
@@ -46,7 +47,7 @@ impl Day<'_> {
     }
 
     /// The other nodes keep writing during a fault.
-    fn write_on(&mut self) {
+    fn keep_writing(&mut self) {
         let seconds = [0, 2, 5, 10, 20, 70][self.random.random_range(0..6)];
         let (since, time) = (Instant::now(), Duration::from_secs(seconds));
         self.site.clients.wait_for_writes(20);
@@ -55,8 +56,8 @@ impl Day<'_> {
         }
     }
 
-    /// Waits until the first `living` nodes name the others as silent.
-    fn wait_until_named(&self, living: usize) {
+    /// Waits until the first `living` nodes report the others as unresponsive.
+    fn wait_until_reported(&self, living: usize) {
         let (since, (living, dead)) = (Instant::now(), self.site.machines.split_at(living));
         let mut names: Vec<&str> = dead.iter().map(|of| of.name.as_str()).collect();
         names.sort_by_key(|name| (name.len(), *name));
@@ -67,99 +68,99 @@ impl Day<'_> {
         for machine in living {
             machine.wait_for_status(&sentence);
         }
-        println!("    named after {:.1?}", since.elapsed());
+        println!("    reported after {:.1?}", since.elapsed());
     }
 }
 
-fn kill_one(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    day.site.machines[chosen].node.kill9().unwrap();
-    day.wait_until_named(chosen);
-    day.write_on();
-    day.site.machines[chosen].node.start_again().unwrap();
+fn kill_one(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    ctx.site.machines[chosen].node.kill9().unwrap();
+    ctx.wait_until_reported(chosen);
+    ctx.keep_writing();
+    ctx.site.machines[chosen].node.start_again().unwrap();
 }
 
-fn kill_majority(day: &mut Day<'_>) {
-    day.choose();
-    let living = (day.site.count() - 1) / 2;
-    for machine in &mut day.site.machines[living..] {
+fn kill_majority(ctx: &mut Scenario<'_>) {
+    ctx.choose();
+    let living = (ctx.site.count() - 1) / 2;
+    for machine in &mut ctx.site.machines[living..] {
         machine.node.kill9().unwrap();
     }
-    day.wait_until_named(living);
-    for machine in &mut day.site.machines[living..] {
+    ctx.wait_until_reported(living);
+    for machine in &mut ctx.site.machines[living..] {
         machine.node.spawn_again().unwrap();
     }
 }
 
-fn freeze(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    day.site.machines[chosen].signal("-STOP");
-    day.wait_until_named(chosen);
-    day.write_on();
-    day.site.machines[chosen].signal("-CONT");
+fn freeze(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    ctx.site.machines[chosen].signal("-STOP");
+    ctx.wait_until_reported(chosen);
+    ctx.keep_writing();
+    ctx.site.machines[chosen].signal("-CONT");
 }
 
 fn decommission(site: &Site, name: &str) {
-    let said = site.machines[0].ask(&["node", "decommission", name]);
+    let said = site.machines[0].cli(&["node", "decommission", name]);
     assert!(said.contains("has left the cluster for good"), "{said}");
 }
 
-fn replace(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    let name = day.site.take(chosen).name;
-    day.write_on();
-    day.site.add(DISK_MB);
-    decommission(day.site, &name);
+fn replace(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    let name = ctx.site.take(chosen).name;
+    ctx.keep_writing();
+    ctx.site.add(DISK_MB);
+    decommission(ctx.site, &name);
 }
 
-fn resize(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    let grows = day.random.random_bool(0.5);
-    if day.site.count() == 3 || (day.site.count() == 4 && grows) {
-        return day.site.add(DISK_MB);
+fn resize(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    let grows = ctx.random.random_bool(0.5);
+    if ctx.site.count() == 3 || (ctx.site.count() == 4 && grows) {
+        return ctx.site.add(DISK_MB);
     }
-    decommission(day.site, &day.site.machines[chosen].name);
-    assert_eq!(day.site.take(chosen).node.wait_for_exit().unwrap(), Some(0));
+    decommission(ctx.site, &ctx.site.machines[chosen].name);
+    assert_eq!(ctx.site.take(chosen).node.wait_for_exit().unwrap(), Some(0));
 }
 
-fn drain(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    let said = day.site.machines[chosen].ask(&["node", "drain"]);
+fn drain(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    let said = ctx.site.machines[chosen].cli(&["node", "drain"]);
     assert!(said.contains("leads nothing any more"), "{said}");
-    day.site.machines[chosen].restart();
+    ctx.site.machines[chosen].restart();
 }
 
-fn fill_one_disk(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    let machine = &day.site.machines[chosen];
+fn fill_one_disk(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    let machine = &ctx.site.machines[chosen];
     let sentence = format!("the disk of {} is full, and writes go on", machine.name);
     crate::wait_for(&sentence, || {
         // The program also takes the space that the node frees meanwhile.
         machine.disk.fill().unwrap();
-        day.site.machines[0].ask(&["node", "status"])
+        ctx.site.machines[0].cli(&["node", "status"])
     });
-    day.write_on();
-    day.site.machines[chosen].disk.free().unwrap();
+    ctx.keep_writing();
+    ctx.site.machines[chosen].disk.free().unwrap();
 }
 
-fn fill_with_rows(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    let machine = &day.site.machines[chosen];
+fn fill_with_rows(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    let machine = &ctx.site.machines[chosen];
     disks::fill_with_rows(machine);
     disks::drop_and_insert_again(machine);
 }
 
-fn set_clock(day: &mut Day<'_>) {
-    let chosen = day.choose();
-    let wrong = day.site.ahead + day.random.random_range(-DAY_SECONDS / 4..DAY_SECONDS / 4);
-    day.site.machines[chosen].clock.set_ahead(wrong);
-    day.write_on();
-    day.site.machines[chosen].clock.set_ahead(day.site.ahead);
+fn set_clock(ctx: &mut Scenario<'_>) {
+    let chosen = ctx.choose();
+    let wrong = ctx.site.ahead + ctx.random.random_range(-DAY_SECONDS / 4..DAY_SECONDS / 4);
+    ctx.site.machines[chosen].clock.set_ahead(wrong);
+    ctx.keep_writing();
+    ctx.site.machines[chosen].clock.set_ahead(ctx.site.ahead);
 }
 
-/// Two thirds of a year pass. A node looks at its certificate daily, and when it starts.
-fn renew_certificates(day: &mut Day<'_>) {
-    let site = &mut *day.site;
+/// Advances all clocks by 250 days and restarts each node, which checks its certificate daily and at startup.
+fn renew_certificates(ctx: &mut Scenario<'_>) {
+    let site = &mut *ctx.site;
     site.ahead += 250 * DAY_SECONDS;
     site.machines
         .iter()
@@ -173,7 +174,7 @@ fn renew_certificates(day: &mut Day<'_>) {
 }
 
 #[test]
-fn five_nodes_become_three() {
+fn decommissioning_two_of_five_nodes_loses_no_write() {
     let Some(mut site) = Site::start(&[DISK_MB; 5]) else {
         return;
     };
@@ -184,7 +185,7 @@ fn five_nodes_become_three() {
     for last in [4, 3] {
         decommission(&site, &site.machines[last].name);
         assert_eq!(site.take(last).node.wait_for_exit().unwrap(), Some(0));
-        site.wait_until_well();
+        site.wait_until_healthy();
     }
     site.finish();
 }

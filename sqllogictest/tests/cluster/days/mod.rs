@@ -1,8 +1,9 @@
-//! Bad days one after the other, on three to five nodes with certificates, small disks and clocks of their
-//! own, under writing clients. After each day the cluster must be well again; at the end nothing is lost.
+//! Runs operational fault scenarios in random order, under write load, on three to five nodes with
+//! certificates, small disks and separate clocks. The cluster must be healthy again after each scenario, and
+//! no acknowledged write may be lost.
 //!
-//! `PONTOON_DAYS_MINUTES=60` draws days for an hour, from `PONTOON_DAYS_SEED`. With `--nocapture` the tests
-//! print each day, and the logs of all nodes in the order of time. Mounting the disks needs root.
+//! `PONTOON_DAYS_MINUTES=60` runs scenarios for an hour, seeded by `PONTOON_DAYS_SEED`. With `--nocapture`
+//! the tests print each scenario, and the merged logs of all nodes. Mounting the disks needs root.
 
 mod clients;
 mod disks;
@@ -15,20 +16,20 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
-use events::{DAYS, DISK_MB, Day};
+use events::{DISK_MB, SCENARIOS, Scenario};
 use site::Site;
 
-fn number_in(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable)
         .ok()
         .map(|text| text.parse().unwrap())
 }
 
 #[test]
-fn days_drawn_from_a_seed_lose_nothing() {
+fn random_operational_faults_lose_no_acknowledged_write() {
     let (seed, minutes) = (
-        number_in("PONTOON_DAYS_SEED").unwrap_or(1),
-        number_in("PONTOON_DAYS_MINUTES"),
+        env_number("PONTOON_DAYS_SEED").unwrap_or(1),
+        env_number("PONTOON_DAYS_MINUTES"),
     );
     let Some(mut site) = Site::start(&[DISK_MB; 3]) else {
         return;
@@ -36,20 +37,20 @@ fn days_drawn_from_a_seed_lose_nothing() {
     let (began, mut random) = (Instant::now(), SmallRng::seed_from_u64(seed));
     let end = Duration::from_secs(60 * minutes.unwrap_or(0));
     loop {
-        let mut days = DAYS;
-        days.shuffle(&mut random);
-        for (name, event) in days {
+        let mut scenarios = SCENARIOS;
+        scenarios.shuffle(&mut random);
+        for (name, event) in scenarios {
             let since = Instant::now();
             println!("{:.0?}: {name}, on {} nodes", began.elapsed(), site.count());
-            event(&mut Day {
+            event(&mut Scenario {
                 site: &mut site,
                 random: &mut random,
                 is_long: minutes.is_some(),
             });
-            site.wait_until_well();
+            site.wait_until_healthy();
             let pause = site.clients.take_longest_pause();
             println!(
-                "    well after {:.1?}; no write for {pause:.1?} at most",
+                "    healthy after {:.1?}; no write for {pause:.1?} at most",
                 since.elapsed()
             );
         }

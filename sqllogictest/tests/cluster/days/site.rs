@@ -9,7 +9,7 @@ use pontoon_sqllogictest::server::{NodeHost, PontoonNode, SmallDisk, pontoon_bin
 use pontoon_sqllogictest::wire::Client;
 
 use super::clients::Clients;
-use crate::bad_days::assert_no_insides;
+use crate::bad_days::assert_no_errors_or_internals;
 use crate::clock::{self, Clock};
 use crate::{retry, wait_for};
 
@@ -20,7 +20,7 @@ pub(super) struct Machine {
     pub(super) node: PontoonNode,
     pub(super) disk: SmallDisk,
     pub(super) clock: Clock,
-    home: NodeHost,
+    host: NodeHost,
 }
 
 pub(super) struct Site {
@@ -28,18 +28,18 @@ pub(super) struct Site {
     pub(super) machines: Vec<Machine>,
     /// Seconds by which all clocks are ahead.
     pub(super) ahead: i64,
-    /// Machines that were ever set up.
+    /// The number of machines created so far, including removed ones.
     made: usize,
     clock_library: String,
     folder: tempfile::TempDir,
 }
 
 impl Site {
-    /// A cluster on disks of so many megabytes; `None` where they cannot be mounted.
+    /// Starts one node per disk size, given in megabytes; `None` if the disks cannot be mounted.
     pub(super) fn start(disks: &[u32]) -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         if SmallDisk::mount(&folder.path().join("probe"), 1).is_none() {
-            println!("left out: mounting a small file system needs root");
+            println!("skipped: mounting a small file system needs root");
             return None;
         }
         let mut site = Self {
@@ -51,7 +51,7 @@ impl Site {
             folder,
         };
         disks.iter().for_each(|megabytes| site.add(*megabytes));
-        site.wait_until_well();
+        site.wait_until_healthy();
         site.clients.take_longest_pause();
         Some(site)
     }
@@ -60,7 +60,7 @@ impl Site {
         self.machines.len()
     }
 
-    /// Joins a new node through the first one, which must run; or founds the cluster.
+    /// Joins a new node through the first one, which must be running; or bootstraps the cluster.
     pub(super) fn add(&mut self, megabytes: u32) {
         self.made += 1;
         let name = format!("n{}", self.made);
@@ -69,17 +69,17 @@ impl Site {
         // The log is on another file system, so it is written when the disk is full.
         fs::create_dir(disk.path().join("data")).unwrap();
         symlink(disk.path().join("data"), &path).unwrap();
-        let (clock, home) = clock::make(&path.with_extension("clock"), &self.clock_library);
+        let (clock, host) = clock::make(&path.with_extension("clock"), &self.clock_library);
         clock.set_ahead(self.ahead);
         let join = self.machines.first().map(|first| {
-            let token = first.ask(&["node", "token"]).trim().to_owned();
+            let token = first.cli(&["node", "token"]).trim().to_owned();
             (first.node.rpc_address(), token)
         });
         let flags = join
             .iter()
             .flat_map(|(at, token)| ["--join", at, "--join-token", token]);
         let flags: Vec<&str> = flags.collect();
-        let mut node = PontoonNode::start_at(home.clone(), &path, &flags).unwrap();
+        let mut node = PontoonNode::start_at(host.clone(), &path, &flags).unwrap();
         node.set_flags(&[]);
         if join.is_none() {
             Clients::create_tables(&mut Client::connect(&node.address()).unwrap());
@@ -90,11 +90,11 @@ impl Site {
             node,
             disk,
             clock,
-            home,
+            host,
         });
     }
 
-    /// Takes a machine out of the site; its client ends.
+    /// Removes a machine from the site, and stops its client.
     pub(super) fn take(&mut self, place: usize) -> Machine {
         let machine = self.machines.remove(place);
         self.clients.stop(&machine.node.address());
@@ -102,28 +102,28 @@ impl Site {
     }
 
     /// Waits until each node reports all nodes alive and writable, and each range has its voters on them.
-    pub(super) fn wait_until_well(&mut self) {
-        let well = format!("all {} nodes answer\n", self.count());
+    pub(super) fn wait_until_healthy(&mut self) {
+        let healthy = format!("all {} nodes answer\n", self.count());
         for machine in &mut self.machines {
-            assert!(machine.node.is_alive(), "{} has ended", machine.name);
-            machine.wait_for_status(&well);
+            assert!(machine.node.is_alive(), "{} has exited", machine.name);
+            machine.wait_for_status(&healthy);
             wait_for("ok\n", || {
                 machine.node.admin_page("/health?scope=write").unwrap()
             });
         }
-        let unwell = "SELECT '[' || concat_ws(', ', \
+        let unhealthy = "SELECT '[' || concat_ws(', ', \
             (SELECT string_agg(m::text, ' ') FROM pontoon_internal.moves m WHERE what IN ('stuck', 'missing')), \
             (SELECT string_agg(r::text, ' ') FROM (SELECT range_id, array_agg(entries_behind) FROM pontoon_internal.replicas \
                 JOIN pontoon_internal.nodes USING (node_id) GROUP BY 1 \
                 HAVING count(*) FILTER (WHERE is_voter AND is_live AND entries_behind < 100) < 3) r)) || ']'";
         let first = self.machines[0].node.address();
         wait_for("[]", || {
-            retry(|| Client::connect(&first)?.scalar(unwell)).unwrap()
+            retry(|| Client::connect(&first)?.scalar(unhealthy)).unwrap()
         });
         self.clients.wait_for_writes(10);
     }
 
-    /// The lines of all nodes that there ever were, each behind the name of its node.
+    /// The merged logs of all current and removed nodes, each line prefixed with the name of its node.
     fn logs(&self) -> String {
         let mut lines = BTreeSet::new();
         for number in 1..=self.made {
@@ -141,7 +141,7 @@ impl Site {
     pub(super) fn finish(mut self) {
         let addresses: Vec<_> = self.machines.iter().map(|of| of.node.address()).collect();
         self.clients.check(&addresses);
-        assert_no_insides(&self.logs());
+        assert_no_errors_or_internals(&self.logs());
     }
 }
 
@@ -160,12 +160,12 @@ impl Drop for Site {
 }
 
 impl Machine {
-    /// The output of a command that runs with this machine's clock.
-    pub(super) fn ask(&self, words: &[&str]) -> String {
+    /// Runs a `pontoon` command against this node, with this machine's clock, and returns its output.
+    pub(super) fn cli(&self, words: &[&str]) -> String {
         let mut command = Command::new("timeout");
         command
             .arg("180")
-            .args(&self.home.wrapper)
+            .args(&self.host.wrapper)
             .arg(pontoon_binary())
             .args(words);
         command.arg("--data-dir").arg(self.node.data_dir());
@@ -177,7 +177,7 @@ impl Machine {
     }
 
     pub(super) fn wait_for_status(&self, what: &str) -> String {
-        wait_for(what, || self.ask(&["node", "status"]))
+        wait_for(what, || self.cli(&["node", "status"]))
     }
 
     pub(super) fn client(&self) -> Client {
@@ -194,7 +194,7 @@ impl Machine {
         );
     }
 
-    /// Stops the node in good order, and starts it again.
+    /// Stops the node gracefully, and starts it again.
     pub(super) fn restart(&mut self) {
         self.node.terminate().unwrap();
         assert_eq!(self.node.wait_for_exit().unwrap(), Some(0), "{}", self.name);
