@@ -389,7 +389,7 @@ async fn kv_calls_and_raft_messages_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watch_goes_from_page_to_page_and_ends_with_the_node() {
+async fn a_watch_streams_pages_until_the_node_shuts_down() {
     let peer = TestNode::peer();
     let watch = |topics: &[&str], since| {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
@@ -809,7 +809,7 @@ async fn unused_connections_are_closed() {
 }
 
 #[test]
-fn calls_end_as_unsent_or_lost() {
+fn a_closed_connection_fails_queued_calls_as_unsent_and_sent_ones_as_lost() {
     let exchange = Exchange::new(Arc::new(Counters::default()));
     let message = Bytes::from_static(b"message");
     let mut frames = Box::pin(exchange.frames());
@@ -837,7 +837,7 @@ fn calls_end_as_unsent_or_lost() {
 }
 
 #[test]
-fn an_outbox_keeps_its_limits() {
+fn an_outbox_enforces_its_queue_and_batch_limits() {
     let outbox = Outbox::new(true);
     let mut batches = Batches(Arc::clone(&outbox));
     for i in 0..QUEUE_MESSAGES_MAX {
@@ -869,7 +869,7 @@ fn an_outbox_keeps_its_limits() {
 }
 
 #[test]
-fn messages_are_read_as_they_were_written() {
+fn messages_round_trip_and_malformed_ones_are_refused() {
     let rpc_request = RpcRequest::Raft(append(&["a command".into()]));
     let call = RpcRequest::Call(Call::Now { count: 1 });
     let mut frame = [rpc_request.encode(1).unwrap(), call.encode(2).unwrap()]
