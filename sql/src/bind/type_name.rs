@@ -49,8 +49,6 @@ pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlE
 /// Types of PostgreSQL that are refused by name.
 const UNSUPPORTED: &[&str] = &[
     "money",
-    "macaddr",
-    "macaddr8",
     "bit",
     "varbit",
     "xml",

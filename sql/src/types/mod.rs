@@ -52,6 +52,7 @@ mod inet;
 pub mod io;
 pub mod json;
 mod load;
+mod macaddr;
 pub mod numeric;
 pub mod oid;
 mod other;

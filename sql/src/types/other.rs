@@ -18,7 +18,12 @@ use super::registry::{CastMethod, registry};
 use super::user::UserTypes;
 use crate::error::SqlError;
 
-const TYPES: &[&TypeOps] = &[&super::inet::INET, &super::inet::CIDR];
+const TYPES: &[&TypeOps] = &[
+    &super::inet::INET,
+    &super::inet::CIDR,
+    &super::macaddr::MACADDR,
+    &super::macaddr::MACADDR8,
+];
 
 /// The conversions and functions of a type.
 pub(crate) struct TypeOps {
