@@ -32,13 +32,13 @@ const SCRIPTS: &[Script] = &[
         name: "G0, write cycles",
         steps: &[
             (1, "update test set value = 11 where id = 1"),
-            (2, "update test set value = 12 where id = 1"),
+            (2, "update test set value = id * 10 + 2"),
             (1, "update test set value = 21 where id = 2"),
             (1, "commit"),
-            (2, "update test set value = 22 where id = 2"),
             (2, "commit"),
         ],
-        seen: &[(6, "1,11 2,22")],
+        // Each session has overwritten one row of the other.
+        seen: &[(5, "1,12 2,21")],
     },
     Script {
         name: "G1a, aborted reads",

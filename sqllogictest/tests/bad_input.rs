@@ -542,8 +542,14 @@ fn a_wrong_cancel_key_is_ignored_and_statement_timeout_cancels() {
         &[1, 2, 3, 4],
     ]
     .concat();
-    assert!(exchange(&server, &wrong).is_empty());
-    assert_eq!(client.scalar("SELECT 1").unwrap().as_deref(), Some("1"));
+    // A cancel request has an effect only while a statement runs.
+    std::thread::scope(|scope| {
+        let sleeper = scope.spawn(|| client.query("SELECT pg_sleep(0.5)"));
+        while !sleeper.is_finished() {
+            assert!(exchange(&server, &wrong).is_empty());
+        }
+        sleeper.join().unwrap().unwrap();
+    });
     client.query("SET statement_timeout = 200").unwrap();
     let slow = "SELECT count(*) FROM generate_series(1, 1000000) a, generate_series(1, 1000000) b";
     assert_eq!(client.query(slow).unwrap_err().code(), Some("57014"));

@@ -162,7 +162,11 @@ fn check_explain_of_joins(client: &mut Client) {
         "    n2: rows shuffled",
         "    n3: rows shuffled",
     ] {
-        let mut own = lines.iter().filter(|line| line.starts_with(node));
+        let mut own = lines
+            .iter()
+            .filter(|line| line.starts_with(node))
+            .peekable();
+        assert!(own.peek().is_some(), "{lines:#?}");
         assert!(own.all(|line| line.contains("1 row and ")), "{lines:#?}");
     }
     assert_eq!(sum(&lines, " rows read"), 18_000, "{lines:#?}");
