@@ -352,7 +352,7 @@ impl From<pontoon_kv::Error> for SqlError {
                 let from = from.format("%Y-%m-%d %H:%M:%S+00");
                 Self::new(
                     state,
-                    format!("what was there before {from} is not kept any more"),
+                    format!("history before {from} is no longer retained"),
                 )
             }
             Kv::Deadlock { detail } => error
@@ -365,17 +365,17 @@ impl From<pontoon_kv::Error> for SqlError {
                 floor_bytes,
             } => error
                 .with_detail(format!(
-                    "{free_bytes} bytes are free on the disk, of which {floor_bytes} are kept \
-                     free; the commit may take {needed_bytes}."
+                    "{free_bytes} bytes are free on the disk, of which {floor_bytes} are reserved; the \
+                     commit may need {needed_bytes}."
                 ))
                 .with_hint(
-                    "Drop or truncate a table, or enlarge the disk. Deleted rows keep their room until \
-                     the retention of their table has passed, a day by default.",
+                    "Drop or truncate a table, or enlarge the disk. Deleted rows use disk space until \
+                     their table's retention period (one day by default) has passed.",
                 ),
             Kv::ReplicaFull { node } => error
                 .with_detail(format!("Node {node} holds a replica of these rows."))
                 .with_hint(format!(
-                    "Drop or truncate a table, enlarge the disk of {node}, or add a node with more room."
+                    "Drop or truncate a table, enlarge the disk of {node}, or add a node with free space."
                 )),
             Kv::ValueTooLong { .. } => error.with_hint("Split the value over several rows."),
             Kv::TooLarge { .. } => error.with_hint("Split the work into several transactions."),

@@ -106,7 +106,7 @@ pub fn cast(
         CastKind::Typmod => typmod::apply(value, ty, explicit),
         CastKind::Array(inner) => {
             let Datum::Array(array) = &value else {
-                return Err(SqlError::internal("an array cast of something else"));
+                return Err(SqlError::internal("array cast of a non-array value"));
             };
             let element = registry()
                 .type_info(ty.oid)

@@ -117,7 +117,7 @@ fn out_of_memory(bytes: usize, used: usize, limit: usize) -> SqlError {
         .with_detail(format!(
             "Failed on request of size {bytes}: the node uses {used} of {limit} bytes."
         ))
-        .with_hint("Make smaller values, or start the node with more --memory-bytes.")
+        .with_hint("Use smaller values, or start the node with more --memory-bytes.")
 }
 
 /// Accounts for a value, key or column built by this thread's statement. Checks the memory limit

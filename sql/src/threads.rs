@@ -140,7 +140,7 @@ fn lowered_priority() -> impl Fn() + Send + Sync + 'static {
     let lower = getpriority_process(None).map(|usual| usual.saturating_add(NICE));
     move || {
         if let Err(error) = lower.and_then(|lower| setpriority_process(None, lower)) {
-            tracing::debug!(%error, "long statements run with the priority of all others");
+            tracing::debug!(%error, "could not lower the priority of long-running statements");
         }
     }
 }

@@ -68,7 +68,7 @@ impl<'q> QueryTail<'q> {
         }
         if !self.locks.is_empty() && !outer.locks.is_empty() {
             return Err(SqlError::unsupported(
-                "row locks within and behind parentheses",
+                "a locking clause both inside and outside parentheses",
             ));
         }
         let either = |inner: &'q [LockClause], outer: &'q [LockClause]| {

@@ -99,7 +99,7 @@ impl Binder<'_> {
                 .with_detail(format!(
                     "It expands views more than {EXPANDED_VIEWS_MAX} times."
                 ))
-                .with_hint("Name a view that is used several times once, in a WITH clause."),
+                .with_hint("If a view is used several times, reference it once in a WITH clause."),
         )
     }
 }

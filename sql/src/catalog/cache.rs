@@ -201,7 +201,7 @@ fn add_internal(snapshot: &mut CatalogSnapshot) {
         oid: PONTOON_INTERNAL,
         name: NAME.to_owned(),
         owner: POSTGRES_ROLE,
-        comment: Some("the cluster as its coordinator sees it".to_owned()),
+        comment: Some("cluster state as reported by the coordinator".to_owned()),
     };
     snapshot.schemas.insert(PONTOON_INTERNAL, Arc::new(schema));
 }

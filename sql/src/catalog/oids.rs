@@ -53,7 +53,7 @@ async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
             .ok_or_else(|| {
                 SqlError::new(
                     SqlState::PROGRAM_LIMIT_EXCEEDED,
-                    "there are no object numbers left",
+                    "no more OIDs are available",
                 )
             })?;
         txn.put(key.clone(), end.to_be_bytes().to_vec().into())?;

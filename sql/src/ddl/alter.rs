@@ -191,9 +191,7 @@ impl Ddl {
                 self.drop_expression(&table, name, *if_exists)
             }
             AlterAction::ValidateConstraint(name) => self.validate_constraint(&table, name).await,
-            _ => Err(SqlError::internal(
-                "an action of ALTER TABLE without a place to run",
-            )),
+            _ => Err(SqlError::internal("unexpected ALTER TABLE action")),
         }
     }
 

@@ -399,7 +399,7 @@ impl CatalogChange {
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for schema {}", schema.name),
             )
-            .with_detail("The schema is computed, not stored."));
+            .with_detail("The schema is virtual and cannot be modified."));
         }
         self.put(schema).map(drop)
     }

@@ -139,7 +139,7 @@ impl Kind {
                 match value.trim().parse::<i64>() {
                     Ok(number) if number % 2 == 1 => Ok(()),
                     _ => Err(wrong("").with_detail(
-                        "An even number of replicas survives the loss of no more of them than the \
+                        "An even number of replicas tolerates no more failures than the \
                          odd number below it.",
                     )),
                 }
@@ -147,7 +147,7 @@ impl Kind {
             Self::Interval => match retention_ms(value) {
                 None => Err(wrong("interval ")),
                 Some(ms) if ms < RETENTION_MIN_MS => Err(wrong("")
-                    .with_detail("The history of a table is kept for 10 minutes at least.")),
+                    .with_detail("The retention period of a table must be at least 10 minutes.")),
                 Some(_) => Ok(()),
             },
             Self::Locality => match value.parse::<Constraint>() {
@@ -314,7 +314,7 @@ impl Ddl {
         self.notices.push(
             warning
                 .with_detail(format!("{reason}."))
-                .with_hint("It is followed as soon as there are nodes for it."),
+                .with_hint("The rule takes effect as soon as enough matching nodes are available."),
         );
     }
 }

@@ -18,12 +18,12 @@ use crate::types::Oid;
 
 impl Ddl {
     /// Fails if a view uses the relation: views are stored as text, which would keep the old name. `what`
-    /// describes the change in the message, such as "a new name".
+    /// describes the change in the message, such as "renaming".
     fn check_no_views(&self, oid: Oid, name: &str, what: &str) -> Result<(), SqlError> {
         match self.dependent_views(oid).first() {
             None => Ok(()),
             Some(view) => Err(SqlError::unsupported(format!(
-                "{what} of \"{name}\", which view \"{}\" uses,",
+                "{what} \"{name}\", which view \"{}\" uses,",
                 view.name
             ))),
         }
@@ -37,7 +37,7 @@ impl Ddl {
         self.change.check_free(relation.schema(), &to.value)?;
         match relation {
             Relation::Table(table) | Relation::View(table) => {
-                self.check_no_views(table.oid, &table.name, "a new name")?;
+                self.check_no_views(table.oid, &table.name, "renaming")?;
                 let mut new = TableDesc::clone(table);
                 new.name.clone_from(&to.value);
                 self.change.put_table(new)?;
@@ -55,7 +55,7 @@ impl Ddl {
     /// Writes a sequence with a new name or schema and updates the defaults that use it.
     pub(super) fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
         if let Some(old) = self.catalog().sequences.get(&sequence.oid) {
-            self.check_no_views(old.oid, &old.name, "a new name or schema")?;
+            self.check_no_views(old.oid, &old.name, "renaming or moving")?;
         }
         self.change_defaults_of(sequence.oid, |column, catalog| {
             column.default = column.default.as_ref().map(|text| match column.sequence {
@@ -90,7 +90,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(table, from)?;
         self.check_free_column(table, to)?;
-        self.check_no_views(table.oid, &table.name, "a new name of a column")?;
+        self.check_no_views(table.oid, &table.name, "renaming a column of")?;
         let mut new = TableDesc::clone(table);
         for check in &mut new.checks {
             check.expr = rename_in_text(&check.expr, &from.value, &to.value)?;
@@ -128,7 +128,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(view, from)?;
         self.check_free_column(view, to)?;
-        self.check_no_views(view.oid, &view.name, "a new name of a column")?;
+        self.check_no_views(view.oid, &view.name, "renaming a column of")?;
         let mut new = TableDesc::clone(view);
         if let Some(column) = new.columns.get_mut(position) {
             column.name.clone_from(&to.value);
@@ -212,7 +212,7 @@ impl Ddl {
         }
         match relation {
             Relation::Table(table) | Relation::View(table) => {
-                self.check_no_views(table.oid, &table.name, "another schema")?;
+                self.check_no_views(table.oid, &table.name, "changing the schema of")?;
                 for index in &table.indexes {
                     self.change.check_free(schema, &index.name)?;
                 }

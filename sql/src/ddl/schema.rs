@@ -112,7 +112,7 @@ impl Ddl {
         for table in tables {
             if let Some(view) = self.dependent_views(table.oid).first() {
                 return Err(SqlError::unsupported(format!(
-                    "a new name of a schema of which view \"{}\" uses a table",
+                    "renaming a schema that contains a table used by view \"{}\"",
                     view.name
                 )));
             }

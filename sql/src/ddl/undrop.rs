@@ -21,7 +21,7 @@ impl Ddl {
         if let Some(relation) = self.find(name)? {
             let message = format!("relation \"{}\" already exists", relation.name());
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
-                .with_hint("Rename it, then the dropped table can come back."));
+                .with_hint("Rename the existing relation before restoring the dropped table."));
         }
         let (reader, past) = match self.runner.source_runner().await? {
             Some(past) => past,
@@ -82,8 +82,8 @@ impl Ddl {
         let before = last.map(|at| Timestamp(at.0.saturating_sub(1)));
         before.ok_or_else(|| {
             self.missing("table", name).with_hint(
-                "No dropped table of that name is remembered. If it was renamed before, use the name \
-                 and a time of then: UNDROP TABLE name AS OF SYSTEM TIME '-1 hour'.",
+                "No dropped table of that name was found. If it was renamed, give its earlier name and a \
+                 time when it had that name: UNDROP TABLE name AS OF SYSTEM TIME '-1 hour'.",
             )
         })
     }
@@ -93,7 +93,7 @@ impl Ddl {
         if !self.catalog().schemas.contains_key(&table.schema) {
             let message = format!("schema \"{}\" does not exist", table.schema_name);
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message)
-                .with_hint("CREATE TABLE AS SELECT ... AS OF SYSTEM TIME has its rows."));
+                .with_hint("Copy its rows with CREATE TABLE AS SELECT ... AS OF SYSTEM TIME."));
         }
         for index in &table.indexes {
             self.change.check_free(table.schema, &index.name)?;

@@ -188,7 +188,7 @@ impl AdvisoryLocks {
         let known = {
             let state = self.state.lock();
             if state.held.len() >= LOCKS_MAX && !state.held.contains_key(&lock) {
-                return Err(too_many("a session cannot have more advisory locks"));
+                return Err(too_many("too many advisory locks held by one session"));
             }
             state.held.get(&lock).map(|held| Arc::clone(&held.lock))
         };
@@ -307,7 +307,7 @@ pub(crate) async fn call(
         }
         if state.calls.len() >= LOCKS_MAX {
             return Err(too_many(
-                "a transaction cannot ask for advisory locks more often",
+                "too many advisory lock requests in one transaction",
             ));
         }
     }

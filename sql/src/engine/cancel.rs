@@ -49,7 +49,7 @@ impl Interrupts {
 /// The ambiguous-outcome error for a commit that timed out.
 fn ambiguous_commit_error() -> SqlError {
     SqlError::from(pontoon_kv::Error::Ambiguous)
-        .with_detail("The statement timeout passed before a majority had answered.")
+        .with_detail("The statement timeout expired before a majority of replicas responded.")
 }
 
 /// Blocks on a future from synchronous code (functions called by the executors). This thread's other tasks

@@ -61,7 +61,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
             Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => {}
             // Cluster unavailability is logged elsewhere, with its cause.
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {}
-            Err(error) => tracing::warn!("the removal of dropped tables has to wait: {error}"),
+            Err(error) => tracing::warn!("could not remove dropped tables, will retry: {error}"),
             Ok(()) => {}
         }
         drop(engine);
@@ -230,8 +230,8 @@ impl Engine {
         }
         if discards_any {
             tracing::warn!(
-                "the disk is short of room: dropped tables and indexes are removed for good, and UNDROP does \
-                 not bring them back"
+                "disk space is low: dropped tables and indexes are removed permanently, and \
+                 UNDROP cannot restore them"
             );
         }
         for (mark, at) in self.histories().await? {

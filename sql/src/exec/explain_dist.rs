@@ -1,7 +1,7 @@
 //! EXPLAIN (DIST): shows which node runs each plan fragment.
 //!
 //! ANALYZE adds measurements and the ranges to which the gateway sent KV requests directly. Fragments are
-//! listed by operator; the output calls them "parts".
+//! listed by operator.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
     } else if !cx.distribute {
         Some("pontoon.distribute is off")
     } else if cx.txn.has_writes() {
-        Some("the transaction has written what other nodes do not know")
+        Some("the transaction has writes that other nodes cannot see")
     } else {
         None
     }
@@ -110,7 +110,7 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
         lines.extend(
             shown.map(|fragment| format!("    {}", fragment_line(fragment, report.analyzed))),
         );
-        lines.extend(omitted_line(operator.fragments.len(), "parts"));
+        lines.extend(omitted_line(operator.fragments.len(), "fragments"));
         if !operator.local_ranges.is_empty() || (report.analyzed && operator.read_here > 0) {
             let mut line = format!(
                 "    {} (this node): {}",
@@ -125,7 +125,7 @@ pub(super) fn lines(report: &DistReport) -> Vec<String> {
     }
     if report.operators.is_empty() {
         let why = report.local_reason.map(|why| format!(", as {why}"));
-        lines.push(format!("  No parts{}", why.unwrap_or_default()));
+        lines.push(format!("  No plan fragments{}", why.unwrap_or_default()));
     }
     if report.analyzed {
         lines.extend(request_lines(report));
@@ -152,7 +152,7 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
         return line;
     }
     if let Some(reason) = fallback {
-        let _ = write!(line, "; done by this node instead: {reason}");
+        let _ = write!(line, "; run on this node instead: {reason}");
         return line;
     }
     if let (Some((sent, bytes)), Some(read), Some(last)) = (shuffled, read, last) {
@@ -166,7 +166,7 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
         return line;
     }
     let Some(first) = first else {
-        line.push_str("; not asked, or given up before it answered");
+        line.push_str("; not started, or canceled before it responded");
         return line;
     };
     if let Some(read) = read.filter(|_| !fragment.ranges.is_empty()) {
@@ -174,7 +174,7 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
     }
     let _ = write!(
         line,
-        "; {} and {} came in {}, the first after {}",
+        "; {} and {} received in {}, the first after {}",
         rows(*received),
         count(*bytes, "byte"),
         count(*pages, "page"),
@@ -184,7 +184,7 @@ fn fragment_line(fragment: &DistFragment, analyzed: bool) -> String {
         Some(last) => {
             let _ = write!(line, ", the last after {}", ms(*last));
         }
-        None => line.push_str(", and the rest was given up"),
+        None => line.push_str(", and the rest was canceled"),
     }
     line
 }
@@ -206,12 +206,12 @@ fn request_lines(report: &DistReport) -> Vec<String> {
     if request_stats.is_empty() {
         return Vec::new();
     }
-    let mut lines = vec!["  Asked by this node without parts".to_owned()];
+    let mut lines = vec!["  Direct requests from this node".to_owned()];
     for request_stats in request_stats.iter().take(LINES_MAX) {
         let leader = match request_stats.leader {
             Some(leader) if report.me.is_none_or(|me| me == leader) => "this node".to_owned(),
             Some(leader) => leader.to_string(),
-            None => "a node that is not known".to_owned(),
+            None => "an unknown node".to_owned(),
         };
         let requests = count(request_stats.requests, "request");
         let mut line = format!("    range {} on {leader}: {requests}", request_stats.range);
@@ -219,7 +219,7 @@ fn request_lines(report: &DistReport) -> Vec<String> {
             let bytes = count(request_stats.bytes_received, "byte");
             let _ = write!(
                 line,
-                "; {} and {bytes} came",
+                "; {} and {bytes} received",
                 rows(request_stats.rows_received)
             );
         }
@@ -237,7 +237,7 @@ fn omitted_line(all: usize, noun: &str) -> Option<String> {
 /// How many ranges, and which.
 fn ranges(ranges: &[u64]) -> String {
     if ranges.is_empty() {
-        return "no range of its own".to_owned();
+        return "no local ranges".to_owned();
     }
     let mut text = count(ranges.len() as u64, "range");
     let shown = ranges.iter().take(RANGES_MAX).map(u64::to_string);
@@ -293,7 +293,7 @@ mod tests {
             ..measured.clone()
         };
         let refused = Measured {
-            fallback: Some("it runs too many parts of queries".to_owned()),
+            fallback: Some("too many plan fragments are running".to_owned()),
             ..Measured::default()
         };
         let many: Vec<u64> = (20..31).collect();
@@ -334,16 +334,16 @@ mod tests {
         let expected = [
             "Distribution:",
             "  Scan of t",
-            "    n2: 2 ranges (4, 5); 5000 rows read; 4000 rows and 96512 bytes came in 2 pages, \
+            "    n2: 2 ranges (4, 5); 5000 rows read; 4000 rows and 96512 bytes received in 2 pages, \
              the first after 3.104 ms, the last after 7.921 ms",
             "    n3: 11 ranges (20, 21, 22, 23, 24, 25, 26, 27 and 3 more); 1 row and 80 bytes \
-             came in 1 page, the first after 3.104 ms, and the rest was given up",
-            "    n2: 1 range (6); done by this node instead: it runs too many parts of queries",
-            "    n3: 1 range (9); not asked, or given up before it answered",
+             received in 1 page, the first after 3.104 ms, and the rest was canceled",
+            "    n2: 1 range (6); run on this node instead: too many plan fragments are running",
+            "    n3: 1 range (9); not started, or canceled before it responded",
             "    n1 (this node): 1 range (7); 12 rows read",
-            "  Asked by this node without parts",
+            "  Direct requests from this node",
             "    range 2 on this node: 1 request",
-            "    range 3 on n2: 4 requests; 3 rows and 120 bytes came",
+            "    range 3 on n2: 4 requests; 3 rows and 120 bytes received",
         ];
         assert_eq!(lines(&report(true)), expected);
     }
@@ -371,8 +371,8 @@ mod tests {
         report.local_reason = Some("there is no other node");
         let expected = [
             "Distribution:",
-            "  No parts, as there is no other node",
-            "  Asked by this node without parts",
+            "  No plan fragments, as there is no other node",
+            "  Direct requests from this node",
             "    range 2 on this node: 1 request",
         ];
         assert_eq!(lines(&report), expected);

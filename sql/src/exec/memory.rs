@@ -91,8 +91,8 @@ impl QueryMemory {
 
     fn refusal(&self, operator: &MemoryConsumer, bytes: usize, limit: usize) -> DataFusionError {
         let detail = format!(
-            "Failed on request of size {bytes}: the operator may hold {limit} bytes of the {} for \
-             queries of this node.",
+            "Failed on request of size {bytes}: the operator may hold {limit} bytes of this \
+             node's {} bytes of query memory.",
             self.bytes_max
         );
         if operator.can_spill() {

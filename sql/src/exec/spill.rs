@@ -109,7 +109,7 @@ fn full() -> SqlError {
         SqlState::DISK_FULL,
         "could not write to a temporary file: No space left on device",
     )
-    .with_hint("Make room on the disk of the data directory.")
+    .with_hint("Free up space on the disk that holds the data directory.")
 }
 
 /// Converts an IO error to an SQL error.

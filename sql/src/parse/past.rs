@@ -56,7 +56,7 @@ pub(super) fn extract_as_of(
             .map_or(0, |l| char_position(l.token.span.start));
         return Err(
             SqlError::unsupported("AS OF SYSTEM TIME for a part of a statement")
-                .with_hint("Put it behind the FROM clause of the whole statement.")
+                .with_hint("Put it after the FROM clause of the top-level statement.")
                 .at(position),
         );
     }
@@ -93,8 +93,8 @@ pub(super) fn check(statement: &Statement) -> Result<(), SqlError> {
         Statement::Explain(explain) if matches!(explain.statement, Statement::Query(_)) => Ok(()),
         _ => Err(
             SqlError::unsupported("AS OF SYSTEM TIME in this statement").with_hint(
-                "Read in a block that begins with BEGIN AS OF SYSTEM TIME, or keep what was there with \
-                 CREATE TABLE AS SELECT ... AS OF SYSTEM TIME.",
+                "Read in a transaction started with BEGIN AS OF SYSTEM TIME, or copy the historical rows \
+                 with CREATE TABLE AS SELECT ... AS OF SYSTEM TIME.",
             ),
         ),
     }

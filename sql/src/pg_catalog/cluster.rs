@@ -197,7 +197,7 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
             let why = "its leader has not reported the end of a change";
             add(
                 number,
-                "its members or its bounds change".into(),
+                "membership or bounds are changing".into(),
                 why.into(),
             );
         }
@@ -269,9 +269,9 @@ fn describe_move(
             )
         }
         ChangeKind::Remove(replica) => format!("replica {}{} leaves", replica.0, at(replica)),
-        ChangeKind::Lead(replica) => format!("replica {}{} is to lead", replica.0, at(replica)),
-        ChangeKind::Merge(other) => format!("range {other} becomes a part of it"),
-        ChangeKind::Split(key) => format!("a range is to begin with {}", text(key)),
+        ChangeKind::Lead(replica) => format!("replica {}{} becomes leader", replica.0, at(replica)),
+        ChangeKind::Merge(other) => format!("range {other} merges into this range"),
+        ChangeKind::Split(key) => format!("the range splits at {}", text(key)),
     }
 }
 

@@ -19,7 +19,7 @@ impl Session {
     ) -> Result<Outcome, SqlError> {
         if copy.file.is_some() {
             return Err(
-                SqlError::unsupported("COPY with a file of the server").with_hint(
+                SqlError::unsupported("COPY with a server-side file").with_hint(
                     "Use COPY FROM STDIN or COPY TO STDOUT; psql's \\copy does it for you.",
                 ),
             );

@@ -120,7 +120,7 @@ pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlEr
             "wal" => options.wal = on()?,
             "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
                 Some("text") => {}
-                _ => return Err(SqlError::unsupported("EXPLAIN in a format but text")),
+                _ => return Err(SqlError::unsupported("an EXPLAIN format other than TEXT")),
             },
             other => {
                 let message = format!("unrecognized EXPLAIN option \"{other}\"");

@@ -88,7 +88,7 @@ impl Engine {
 }
 
 fn not_a_split_statement() -> SqlError {
-    let message = "this is not one statement with SPLIT AT or UNSPLIT";
+    let message = "expected a single SPLIT AT or UNSPLIT statement";
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 

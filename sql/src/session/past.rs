@@ -24,8 +24,8 @@ const AHEAD_MAX_MS: u64 = 1_000;
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(
-        "Say when, as in '2026-01-31 12:00:00+00', or how long ago, as in '-10s' or \
-         now() - interval '1 hour'.",
+        "Specify a timestamp, as in '2026-01-31 12:00:00+00', or a relative time, as in '-10s' \
+         or now() - interval '1 hour'.",
     )
 }
 
@@ -48,7 +48,7 @@ fn as_of_timestamp(
             match (input(Oid::TIMESTAMPTZ), input(Oid::INTERVAL)) {
                 (Some(Datum::Timestamptz(at)), _) => at,
                 (_, Some(Datum::Interval(span))) => now_plus(span)?,
-                _ => return Err(invalid(format!("{AS_OF_CLAUSE}: \"{text}\" is no time"))),
+                _ => return Err(invalid(format!("{AS_OF_CLAUSE}: invalid time \"{text}\""))),
             }
         }
         Datum::Null => return Err(invalid(format!("{AS_OF_CLAUSE} must not be null"))),
@@ -60,7 +60,7 @@ fn as_of_timestamp(
     };
     let at = u64::try_from(micros.div_euclid(1_000)).unwrap_or(0);
     if at > now.millis() + AHEAD_MAX_MS {
-        return Err(invalid(format!("{AS_OF_CLAUSE} lies in the future")));
+        return Err(invalid(format!("{AS_OF_CLAUSE} is in the future")));
     }
     Ok(Timestamp::from_millis(at).min(now))
 }

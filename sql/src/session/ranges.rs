@@ -59,10 +59,10 @@ impl Session {
             let notice = SqlError::notice(
                 Severity::Notice,
                 SqlState::SUCCESSFUL_COMPLETION,
-                format!("{unmerged} ranges stay for now"),
+                format!("{unmerged} ranges were not merged yet"),
             );
             let hint =
-                "They become parts of their neighbors when they are small and nothing is moved.";
+                "They merge with their neighbors once they are small and no replica is moving.";
             let notice = notice.with_detail(reason.clone()).with_hint(hint);
             self.shared.notice(notice);
         }
@@ -116,7 +116,7 @@ fn not_ordered_by_a_key(table: &TableDesc) -> SqlError {
     wrong(format!(
         "rows of table \"{name}\" are not ordered by its primary key"
     ))
-    .with_detail("A primary key that is deferrable or added later is an index beside the rows.")
+    .with_detail("A primary key that is deferrable or added later is stored as a secondary index.")
     .with_hint(format!(
         "Split the index \"{}\" with ALTER INDEX ... SPLIT AT.",
         key.name
@@ -142,7 +142,7 @@ impl Target {
         let wrong = |message| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         match (found, split.kind) {
             (Some(found), _) if found.schema() == TEMPORARY => {
-                wrong(format!("\"{name}\" is temporary and lies in no range"))
+                wrong(format!("\"{name}\" is temporary and has no ranges"))
             }
             (None, _) if split.if_exists => Ok(None),
             (None, _) => {
@@ -229,7 +229,7 @@ async fn points(
         if found.len() > POINTS_MAX {
             return Err(SqlError::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
-                format!("a statement splits at no more than {POINTS_MAX} keys"),
+                format!("a statement can have at most {POINTS_MAX} split points"),
             ));
         }
     }

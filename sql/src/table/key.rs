@@ -106,7 +106,7 @@ pub fn row_start(table: &TableDesc, values: &[Datum]) -> Result<Key, SqlError> {
         };
         if value.is_null() {
             let message = format!(
-                "column \"{}\" of the primary key is never null",
+                "column \"{}\" of the primary key cannot be null",
                 column.name
             );
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));

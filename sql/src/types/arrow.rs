@@ -154,7 +154,7 @@ fn primitive<'a, T: ArrowPrimitiveType>(
 }
 
 fn mismatch(value: &Datum) -> SqlError {
-    SqlError::internal(format!("value {value:?} does not belong into this column"))
+    SqlError::internal(format!("value {value:?} does not match the column type"))
 }
 
 /// A column of values of one type.

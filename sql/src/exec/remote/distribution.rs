@@ -274,6 +274,6 @@ fn distributed(
             scanned,
             exchange_inputs,
         )?),
-        _ => return Err(SqlError::internal("a draft has another ground")),
+        _ => return Err(SqlError::internal("fragment input and spans do not match")),
     })
 }

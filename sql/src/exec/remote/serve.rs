@@ -213,7 +213,7 @@ impl Cursors {
     ) -> Result<Arc<Cursor>, Reply> {
         let mut registry = self.registry.lock();
         if registry.running.len() >= CURSORS_MAX {
-            return Err(Reply::Refused("it runs too many parts of queries".into()));
+            return Err(Reply::Refused("too many plan fragments are running".into()));
         }
         if registry.closed_early.contains(&id) {
             return Err(abandoned());
@@ -276,7 +276,7 @@ impl Cursors {
 
 /// The reply for a fragment that was closed or has expired.
 fn abandoned() -> Reply {
-    Reply::Refused("the part of the query has been given up".into())
+    Reply::Refused("the plan fragment was closed or has expired".into())
 }
 
 impl Registry {

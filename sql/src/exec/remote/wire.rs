@@ -145,7 +145,7 @@ pub(super) fn decode_batches(
         types.eq(schema.fields().iter().map(|field| field.data_type()))
     };
     if !fits {
-        return Err(SqlError::internal("a part of a query has other columns"));
+        return Err(SqlError::internal("plan fragment column types differ"));
     }
     let batches = reader.map(|batch| {
         let batch = batch.map_err(from_arrow)?;

@@ -86,6 +86,6 @@ pub(super) fn no_coordinator() -> SqlError {
         SqlState::CANNOT_CONNECT_NOW,
         "the coordinator of the cluster does not answer",
     )
-    .with_detail("Only the leader of range 1 knows how the cluster is.")
-    .with_hint("There is one as long as most members of range 1 are up and reach each other.")
+    .with_detail("Cluster status is available only from the leader of range 1.")
+    .with_hint("Check that a majority of the replicas of range 1 are up and can reach each other.")
 }

@@ -134,7 +134,7 @@ impl Executor {
         let timestamp_of = |micros: i64| {
             let at = u64::try_from(micros.div_euclid(1_000)).unwrap_or(0);
             if at > now.millis() + 1_000 {
-                let message = "pontoon_diff: a moment lies in the future";
+                let message = "pontoon_diff: timestamp is in the future";
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
             Ok(Timestamp::from_millis(at).min(now))
@@ -146,14 +146,14 @@ impl Executor {
                 Datum::Timestamptz(from),
                 Datum::Timestamptz(to),
             ] => (*table, timestamp_of(*from)?, timestamp_of(*to)?),
-            _ => return Err(SqlError::internal("arguments of another function")),
+            _ => return Err(SqlError::internal("unexpected function arguments")),
         };
         let mut old =
             HistoricalScan::open(store, (self.cx.catalog.database, table), from, eval).await?;
         let mut new =
             HistoricalScan::open(store, (self.cx.catalog.database, table), to, eval).await?;
         if old.is_none() && new.is_none() {
-            let message = "pontoon_diff: there was no such table at either moment";
+            let message = "pontoon_diff: the table did not exist at either timestamp";
             return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
         }
         let mut rows = Vec::new();

@@ -316,7 +316,7 @@ impl Executor {
                 memory_limit::collect_rows(rows.iter().map(|row| columns_at(row, positions)))
             }
             Op::ExchangeInput(_) => Err(SqlError::internal(
-                "what a part is given is not read by rows",
+                "the row executor cannot read an exchange input",
             )),
         }
     }

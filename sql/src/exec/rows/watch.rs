@@ -53,24 +53,24 @@ async fn watch(store: &Db, args: &[Datum]) -> Result<Vec<Values>, SqlError> {
     let (what, since, wait_ms) = match args {
         [Datum::Text(what), Datum::Int8(since)] => (what, since, &0),
         [Datum::Text(what), Datum::Int8(since), Datum::Int4(wait_ms)] => (what, since, wait_ms),
-        _ => return Err(SqlError::internal("arguments of another function")),
+        _ => return Err(SqlError::internal("unexpected function arguments")),
     };
     let topics = match Topic::from_name(what) {
         Some(topic) => vec![topic],
         None if &**what == ALL => Topic::ALL.to_vec(),
         None => {
             let names = Topic::ALL.map(Topic::name).join(", ");
-            let hint = format!("There are {names}, and {ALL}.");
+            let hint = format!("Valid topics are {names}, and {ALL}.");
             return Err(invalid(format!("\"{what}\" cannot be watched")).with_hint(hint));
         }
     };
-    let since = u64::try_from(*since).map_err(|_| invalid("a revision is not negative".into()))?;
+    let since = u64::try_from(*since).map_err(|_| invalid("revision cannot be negative".into()))?;
     let wait_ms = u64::try_from(*wait_ms)
         .ok()
         .filter(|_| *wait_ms <= WAIT_MS_MAX);
     let wait_ms = wait_ms.ok_or_else(|| {
         invalid(format!(
-            "a watch waits from 0 to {WAIT_MS_MAX} milliseconds"
+            "wait time must be between 0 and {WAIT_MS_MAX} milliseconds"
         ))
     })?;
     let wait = Duration::from_millis(wait_ms);

@@ -57,7 +57,7 @@ async fn retry_locally(
     wanted: &[Column],
     error: &SqlError,
 ) -> Result<Box<dyn RowSource>, SqlError> {
-    tracing::debug!(%error, "a query is run again without other nodes");
+    tracing::debug!(%error, "retrying the query without distribution");
     let mut cx = executor.cx.clone();
     cx.distribute = false;
     let started = Batches::start(&Executor::new(cx), plan, wanted).await?;

@@ -124,9 +124,9 @@ async fn as_of_system_time_refuses_writes_and_invalid_uses() {
     assert!(inside.starts_with("25001"), "{inside}");
     client.sql("ROLLBACK").await;
     for (when, why) in [
-        ("'1 hour'", "22023 AS OF SYSTEM TIME lies in the future"),
+        ("'1 hour'", "22023 AS OF SYSTEM TIME is in the future"),
         ("'-1 hour'", "22023 the database did not exist at that time"),
-        ("'soon'", "22023 AS OF SYSTEM TIME: \"soon\" is no time"),
+        ("'soon'", "22023 AS OF SYSTEM TIME: invalid time \"soon\""),
         ("NULL::text", "22023 AS OF SYSTEM TIME must not be null"),
         (
             "5",
