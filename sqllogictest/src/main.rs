@@ -192,7 +192,7 @@ fn connect_address(options: &Options) -> Result<Option<Address>, BoxError> {
     let Some(place) = &options.connect else {
         return Ok(None);
     };
-    let (host, port) = place.rsplit_once(':').ok_or("--connect wants HOST:PORT")?;
+    let (host, port) = place.rsplit_once(':').ok_or("--connect needs HOST:PORT")?;
     Ok(Some(Address {
         host: host.to_owned(),
         wait_max: Duration::from_secs(options.timeout_s),
@@ -278,7 +278,7 @@ fn family(
     report: &mut String,
 ) -> Result<bool, BoxError> {
     if !FAMILIES.contains(&name) {
-        return Err(format!("no family {name:?}; there are {FAMILIES:?}").into());
+        return Err(format!("unknown family {name:?}; expected one of {FAMILIES:?}").into());
     }
     let Some(folder) = corpus_folder(options, name) else {
         return Ok(true);
@@ -317,7 +317,7 @@ fn corpus_folder(options: &Options, name: &str) -> Option<PathBuf> {
     if folder.is_dir() {
         return Some(folder);
     }
-    println!("{name}: left out, there is no {}", folder.display());
+    println!("{name}: skipped, {} does not exist", folder.display());
     None
 }
 

@@ -133,7 +133,7 @@ impl Target {
     fn replace(&mut self) -> Result<(), TargetFailure> {
         if self.server.is_none() {
             return Err(TargetFailure::Dirty(
-                "the server is not ours to replace".to_owned(),
+                "cannot replace an external server".to_owned(),
             ));
         }
         if !self.alive() {

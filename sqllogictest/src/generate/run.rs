@@ -123,7 +123,7 @@ impl Run {
             }
             let tables: Vec<String> = tables.iter().flat_map(Table::definition).collect();
             let tables = tables.join(";\n");
-            println!("-- Seed {seed}: the tables are refused: {error}\n{tables};\n");
+            println!("-- Seed {seed}: could not create the tables: {error}\n{tables};\n");
             self.findings.compared += 1;
             self.findings.different += 1;
             return Ok(1);

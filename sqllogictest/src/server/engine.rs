@@ -78,7 +78,7 @@ pub enum ServerFailure {
         output: String,
     },
     /// The process ended before it answered.
-    #[error("the server ended at once ({status}): {output}")]
+    #[error("the server exited during startup ({status}): {output}")]
     Ended {
         /// The exit status.
         status: String,

@@ -28,7 +28,7 @@ impl Checker for Accounts {
     }
 
     fn about(&self) -> &'static str {
-        "money that moves between accounts is neither made nor lost, nor ever seen on its way"
+        "transfers between accounts preserve the total balance, and no read sees a partial transfer"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -83,7 +83,7 @@ impl Checker for Accounts {
         let seen = locked(&self.wrong_sums).clone().into_iter().chain([last]);
         let wrong_sums = seen.filter(|sum| *sum != TOTAL);
         Ok(wrong_sums
-            .map(|sum| format!("{sum} in all accounts, not {TOTAL}"))
+            .map(|sum| format!("total balance is {sum}, expected {TOTAL}"))
             .collect())
     }
 }

@@ -28,7 +28,7 @@ impl Checker for Bags {
     }
 
     fn about(&self) -> &'static str {
-        "what was acknowledged is there, and what failed is not (lost and dirty writes)"
+        "acknowledged writes are present, and failed writes are absent (lost and dirty writes)"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -73,15 +73,15 @@ impl Checker for Bags {
         let present: BTreeSet<i64> = found.iter().copied().collect();
         let mut anomalies = Vec::new();
         if present.len() < found.len() {
-            anomalies.push("something is there twice".to_owned());
+            anomalies.push("a value appears twice".to_owned());
         }
         for (thing, txn_outcome) in &*locked(&self.outcomes) {
             match (txn_outcome, present.contains(thing)) {
                 (TxnOutcome::Committed, false) if level >= Level::RepeatableRead => {
-                    anomalies.push(format!("{thing} was acknowledged and is not there"));
+                    anomalies.push(format!("acknowledged value {thing} is missing"));
                 }
                 (TxnOutcome::Aborted, true) => {
-                    anomalies.push(format!("{thing} has failed and is there"))
+                    anomalies.push(format!("aborted value {thing} is present"))
                 }
                 _ => {}
             }

@@ -56,7 +56,7 @@ impl Checker for Chains {
     }
 
     fn about(&self) -> &'static str {
-        "whoever sees a write sees those that were acknowledged before it (causal reverse)"
+        "a read that sees a write also sees all writes acknowledged before it (causal reverse)"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -103,7 +103,7 @@ impl Checker for Chains {
         // No visible row may follow an invisible one.
         let is_prefix = visible.is_sorted_by(|earlier, later| earlier >= later);
         if ended.txn_outcome == TxnOutcome::Committed && !is_prefix {
-            let text = format!("of rows {rows:?} of chain {chain}, these were there: {visible:?}");
+            let text = format!("rows {rows:?} of chain {chain} had visibility {visible:?}");
             locked(&self.anomalies).push(text);
         }
     }

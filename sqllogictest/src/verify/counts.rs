@@ -21,7 +21,7 @@ impl Checker for Counts {
     }
 
     fn about(&self) -> &'static str {
-        "numbers that are taken from the highest one are taken once, and in the order of time"
+        "numbers allocated as max + 1 are unique and increase in real-time order"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -63,9 +63,9 @@ fn find_anomalies(numbers: &mut [(TimedOutcome, i64)], level: Level) -> Vec<Stri
     for pair in numbers.windows(2) {
         if let [(first, a), (second, b)] = pair {
             if a == b && level >= Level::Serializable {
-                anomalies.push(format!("{a} was taken twice"));
+                anomalies.push(format!("{a} was allocated twice"));
             } else if second.end_ns < first.start_ns && level == Level::Strict {
-                anomalies.push(format!("{b} was taken before {a} was asked for"));
+                anomalies.push(format!("{b} was allocated before {a} was requested"));
             }
         }
     }

@@ -168,7 +168,7 @@ impl Graph {
             (0, 0) => "G1c (circular information flow)",
             (0, 1) => "G-single (read skew or lost update)",
             (0, _) => "G2 (write skew)",
-            _ => "not in the order of time",
+            _ => "real-time order violation",
         };
         Some(Cycle { name, steps })
     }
@@ -232,7 +232,7 @@ mod tests {
         let both = [(1, 2, Rw), (2, 1, Rw), (2, 3, Wr), (3, 1, Ww)];
         assert_eq!(named(&both), [skew]);
         assert_eq!(named(&[(1, 2, Rw), (2, 1, Rw)]), ["G2 (write skew)"]);
-        let late = "not in the order of time";
+        let late = "real-time order violation";
         assert_eq!(named(&[(1, 2, Rw), (2, 1, Time)]), [late]);
     }
 

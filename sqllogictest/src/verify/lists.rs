@@ -69,7 +69,7 @@ impl Checker for Lists {
     }
 
     fn about(&self) -> &'static str {
-        "transactions that append to lists and read them have an order that explains all they saw"
+        "transactions that append to and read lists have a serial order that explains every read"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -242,7 +242,7 @@ impl<'a> ValueIndex<'a> {
                 let writer_txn = writer.and_then(|writer| self.history.get(writer));
                 match writer_txn.map(|record| record.ended.txn_outcome) {
                     None => {
-                        let anomaly = format!("list {k} has {value}, which nobody wrote");
+                        let anomaly = format!("list {k} has {value}, which was never written");
                         self.anomalies.insert(anomaly);
                     }
                     Some(TxnOutcome::Aborted) => {
@@ -272,14 +272,14 @@ impl<'a> ValueIndex<'a> {
             let distinct: BTreeSet<&u64> = order.iter().collect();
             if distinct.len() < order.len() {
                 self.anomalies
-                    .insert(format!("a value is twice in {order:?}"));
+                    .insert(format!("a value appears twice in {order:?}"));
             }
         }
         for (txn, k, value) in self.appends() {
             let is_present = self.orders.get(&k).is_some_and(|o| o.contains(&value));
             let txn_outcome = self.history.get(txn).map(|record| record.ended.txn_outcome);
             if txn_outcome == Some(TxnOutcome::Committed) && !is_present {
-                let lost = format!("{value} was appended to list {k}, and is not there");
+                let lost = format!("{value} was appended to list {k} but is missing");
                 self.anomalies.insert(lost);
             }
         }
@@ -335,10 +335,10 @@ impl<'a> ValueIndex<'a> {
                 continue;
             };
             let dependency = match dependency {
-                Dependency::Ww => "was written over by",
+                Dependency::Ww => "was overwritten by",
                 Dependency::Wr => "was read by",
                 Dependency::Rw => "did not see",
-                Dependency::Time => "was over before",
+                Dependency::Time => "finished before",
             };
             // Long lists are hard to read in a report.
             let short = |op: &Op| match op {
@@ -452,8 +452,8 @@ mod tests {
         let all = Level::ReadCommitted;
         assert_found_from(all, "G1a", "0-9 failed 1+1 \n 1-2 ok 1=1");
         assert_found_from(all, "G1b", "0-9 ok 1+1 1+2 \n 1-2 ok 1=1 \n 20-21 ok 1=1,2");
-        assert_found_from(all, "nobody wrote", "0-1 ok 1=5");
-        assert_found_from(all, "is not there", "0-1 ok 1+5 \n 2-3 ok 1=");
+        assert_found_from(all, "never written", "0-1 ok 1=5");
+        assert_found_from(all, "is missing", "0-1 ok 1+5 \n 2-3 ok 1=");
         assert_found_from(
             all,
             "lost update",
@@ -479,6 +479,6 @@ mod tests {
         let skew = "0-9 ok 1= 2+2 \n 0-9 ok 2= 1+1 \n 10-11 ok 1=1 2=2";
         assert_found_from(Level::Serializable, "G2", skew);
         let stale = "0-1 ok 1+1 \n 2-3 ok 1= \n 4-5 ok 1=1";
-        assert_found_from(Level::Strict, "order of time", stale);
+        assert_found_from(Level::Strict, "real-time order", stale);
     }
 }

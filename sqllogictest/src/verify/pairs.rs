@@ -22,7 +22,7 @@ impl Checker for Pairs {
     }
 
     fn about(&self) -> &'static str {
-        "two who may leave only if the other one stays do not both leave (write skew)"
+        "two transactions that each take one row of a pair off duty leave one on duty (write skew)"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -73,7 +73,7 @@ impl Checker for Pairs {
         }
         let empty = empty.iter();
         Ok(empty
-            .map(|pair| format!("nobody of pair {pair} was on duty"))
+            .map(|pair| format!("neither row of pair {pair} was on duty"))
             .collect())
     }
 }

@@ -29,7 +29,7 @@ impl Checker for Registers {
     }
 
     fn about(&self) -> &'static str {
-        "a row is as it was written last, for everybody who asks later (linearizable)"
+        "every read of a row returns the latest acknowledged write (linearizable)"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -125,7 +125,7 @@ fn find_anomalies(accesses: &mut [RegisterAccess], level: Level) -> Vec<String> 
             .unwrap_or_default();
         if access.version < known + i64::from(access.writes) {
             anomalies.push(format!(
-                "register {} was {} as {} after somebody had seen {known} (not linearizable)",
+                "register {} was {} as {} after a client had seen {known} (not linearizable)",
                 access.register,
                 if access.writes { "written" } else { "read" },
                 access.version

@@ -27,7 +27,7 @@ impl Checker for Schemas {
     }
 
     fn about(&self) -> &'static str {
-        "rows stay whole, and in step with their indexes, while the schema changes"
+        "rows stay intact and consistent with their indexes during schema changes"
     }
 
     fn create_statements(&self) -> Vec<String> {
@@ -67,7 +67,7 @@ impl Checker for Schemas {
                     Ok(())
                 });
                 if ended.txn_outcome == TxnOutcome::Committed && counts[0] != counts[1] {
-                    let text = format!("{} rows by the index, {} without", counts[0], counts[1]);
+                    let text = format!("index has {} rows, table has {}", counts[0], counts[1]);
                     locked(&self.anomalies).push(text);
                 }
             }
@@ -82,7 +82,7 @@ impl Checker for Schemas {
         let (by_index, without_index) = (by_index?, without_index?);
         if by_index != without_index {
             anomalies.push(format!(
-                "{by_index} rows by the index in the end, {without_index} without"
+                "after the run, index has {by_index} rows, table has {without_index}"
             ));
         }
         Ok(anomalies)
