@@ -128,9 +128,8 @@ pub enum OpenError {
     /// The state machine's data is ahead of the log: synced log records are gone, so votes and
     /// acknowledgements may be forgotten. The replica must not run; replace it under a new replica id.
     #[error(
-        "group {group}: data has applied {applied} but the log ends at {last}; \
-         the raft log has lost records, so this store must not serve: \
-         restore the log file or replace the store"
+        "group {group}: data has applied {applied} but the log ends at {last}; the raft log has \
+         lost records, so this store is unusable: restore the log file or replace the store"
     )]
     LogBehindData {
         /// The group.
@@ -143,9 +142,9 @@ pub enum OpenError {
     /// The log has been purged beyond what the data holds: the data was lost or replaced by an
     /// older copy. The replica must not run; replace it under a new replica id.
     #[error(
-        "group {group}: data has applied {} but the log is purged up to {purged}; \
-         the data is older than the raft log allows, so this store must not serve: \
-         restore the data or replace the store",
+        "group {group}: data has applied {} but the log is purged up to {purged}; the data is \
+         older than the raft log allows, so this store is unusable: restore the data or replace \
+         the store",
         applied.unwrap_or_default()
     )]
     DataBehindLog {

@@ -129,7 +129,7 @@ impl Core {
                 MembershipError::already_initialized()
             }
             RaftError::APIError(InitializeError::NotInMembers(_)) => MembershipError::Refused {
-                reason: "this replica is not among them".to_owned(),
+                reason: "this replica is not an initial member".to_owned(),
             },
             RaftError::Fatal(_) => MembershipError::Stopped,
         })

@@ -407,7 +407,7 @@ impl Group {
                 let newest = single.applier().membership().position;
                 if only_if.is_some() && only_if != newest {
                     return Err(MembershipError::Refused {
-                        reason: "the membership is another one by now".to_owned(),
+                        reason: "the membership has since changed".to_owned(),
                     });
                 }
                 drop(single);

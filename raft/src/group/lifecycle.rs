@@ -230,7 +230,7 @@ impl GroupInner {
             let core = self.start_core(log, applier).await;
             let core = core.map_err(|error| {
                 // The host reopens the replica from disk.
-                tracing::error!("range {} cannot get further replicas: {error}", self.id.0);
+                tracing::error!("range {} cannot switch to openraft: {error}", self.id.0);
                 MembershipError::Stopped
             })?;
             *self.running.write() = Some(Running::Core(Arc::clone(&core)));

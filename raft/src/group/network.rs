@@ -311,7 +311,7 @@ impl SnapshotChunks {
         }
         let (sender, chunks) = mpsc::channel(SNAPSHOT_READ_AHEAD);
         tokio::task::spawn_blocking(move || {
-            let given_up = |_| StorageError::new("snapshot was given up");
+            let given_up = |_| StorageError::new("snapshot was aborted");
             let outcome =
                 source.write(&mut |chunk| sender.blocking_send(Ok(chunk)).map_err(given_up));
             if let Err(error) = outcome {
@@ -445,7 +445,7 @@ impl RaftNetworkV2<Types> for Connection {
         {
             Reply::TransferLeader { accepted: true } => Ok(Ok(())),
             Reply::TransferLeader { accepted: false } => Err(RPCError::Network(
-                NetworkError::from_string("the successor does not campaign"),
+                NetworkError::from_string("the successor did not start an election"),
             )),
             _ => Err(unexpected_reply()),
         }

@@ -223,7 +223,7 @@ impl GroupInner {
                 Some(spooled) => spooled,
                 None if is_first => spool.begin(group)?,
                 // An earlier chunk could not be spooled.
-                None => return Err(StorageError::new("a piece is missing")),
+                None => return Err(StorageError::new("a chunk is missing")),
             };
             spooled.append(data)?;
             *slot_guard = Some(spooled);
@@ -232,9 +232,7 @@ impl GroupInner {
         let appended = crate::shell::blocking(append_chunk).await;
         let appended = appended.map_err(|error| StorageError::new(error.to_string()));
         if let Err(error) = appended.flatten() {
-            tracing::warn!(
-                "could not store the copy of a range, which its leader sends again: {error}"
-            );
+            tracing::warn!("could not store a range snapshot, the leader will resend it: {error}");
             core.staging.lock().give_up(&slot);
             return Reply::Snapshot(SnapshotReply::Restart);
         }

@@ -67,7 +67,7 @@ impl Suspensions {
             // In this order: a thread that reads the new difference reads the new time as well.
             self.detected_ns.fetch_max(now_ns, Ordering::AcqRel);
             self.offset_ns.store(offset_ns, Ordering::Release);
-            tracing::warn!("the machine was suspended: leaders here confirm their leadership");
+            tracing::warn!("the machine was suspended: local leaders must reconfirm leadership");
         }
     }
 }

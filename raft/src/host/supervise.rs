@@ -50,7 +50,7 @@ pub(super) async fn supervise(host: Weak<HostInner>, every: Duration) {
             // The likeliest source of a panic is reopening the state machine.
             let supervised = AssertUnwindSafe(host.supervise_group(&group)).catch_unwind();
             if supervised.await.is_err() {
-                tracing::error!("internal error in the upkeep of range {}", group.id.0);
+                tracing::error!("internal error while supervising range {}", group.id.0);
                 group.reopen_failures.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -177,7 +177,7 @@ impl HostInner {
             // No restart is needed, or it is not due yet.
             Ok(false) => {}
             Ok(true) => {
-                tracing::info!("the replica of range {} runs again", group.id.0);
+                tracing::info!("the replica of range {} has restarted", group.id.0);
                 self.events.group_up(group.id);
             }
             Err(error) => {

@@ -286,7 +286,7 @@ impl Recovery<'_> {
             for (number, slot) in &self.slots {
                 if slot.head.is_err() && self.has_valid_frame(*number, slot, checksum_seed)? {
                     let name = segment_file_name(*number);
-                    return Err(self.damaged(&name, 0, "the head of the segment is damaged"));
+                    return Err(self.damaged(&name, 0, "the segment header is damaged"));
                 }
             }
             let name = segment_file_name(manifest.slot);
@@ -302,11 +302,7 @@ impl Recovery<'_> {
                 });
             }
             if slot.length < manifest.slot_length {
-                return Err(self.damaged(
-                    &name,
-                    SEGMENT_HEAD_BYTES,
-                    "the file is shorter than it was made",
-                ));
+                return Err(self.damaged(&name, SEGMENT_HEAD_BYTES, "the file has been truncated"));
             }
             // The power failed between the manifest and the first write to the segment.
         }
@@ -360,7 +356,7 @@ impl Recovery<'_> {
         };
         if slot.length < head.length {
             let end = usize::try_from(slot.length).unwrap_or(usize::MAX);
-            return Err(self.damaged(&name, end, "the file is shorter than it was made"));
+            return Err(self.damaged(&name, end, "the file has been truncated"));
         }
         let mut lsn = *replay.lsn.get_or_insert(head.lsn);
         if head.lsn != lsn {

@@ -196,7 +196,7 @@ impl Shared {
             {
                 Ok(entry)
             }
-            Ok(_) => Err(read_error("another record is there")),
+            Ok(_) => Err(read_error("found a different record")),
             Err(error) => Err(read_error(&error.to_string())),
         }
     }

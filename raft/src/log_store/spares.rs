@@ -128,7 +128,7 @@ impl Spares {
             match made {
                 Ok(file) => state.free.push(Spare { slot, file, length }),
                 // It is tried again, and reported, when a file is needed.
-                Err(error) => tracing::debug!(%error, "could not make a raft log segment ahead"),
+                Err(error) => tracing::debug!(%error, "could not preallocate a raft log segment"),
             }
             state.is_preallocating = false;
             spares.made.notify_all();

@@ -503,7 +503,7 @@ impl Store {
                     .stats
                     .waits_for_space
                     .store(true, Ordering::Relaxed);
-                tracing::warn!("the Raft log waits for room on the disk: free some, or enlarge it");
+                tracing::warn!("the Raft log is out of disk space: free some, or enlarge the disk");
             }
         };
         if waits {
@@ -512,7 +512,7 @@ impl Store {
                 .waits_for_space
                 .store(false, Ordering::Relaxed);
             if outcome.is_ok() {
-                tracing::info!("the Raft log has room again");
+                tracing::info!("the Raft log has disk space again");
             }
         }
         outcome

@@ -319,11 +319,8 @@ fn write<T>(
     }
     // A panic leaves the state unknown, so it fails the log like a write error. Otherwise every later call
     // would hang.
-    let outcome = catch_unwind(AssertUnwindSafe(|| run(store, batch))).unwrap_or_else(|_| {
-        Err(StorageError::new(
-            "the raft log has panicked while it wrote",
-        ))
-    });
+    let outcome = catch_unwind(AssertUnwindSafe(|| run(store, batch)))
+        .unwrap_or_else(|_| Err(StorageError::new("the raft log writer has panicked")));
     match outcome {
         Ok(done) => Some(done),
         Err(error) => {

@@ -199,7 +199,7 @@ pub enum Refusal {
     #[error("group {0} is not open here")]
     NoSuchGroup(GroupId),
     /// Another replica of the group lives here.
-    #[error("message is for replica {wanted}, here is {here}")]
+    #[error("message is for replica {wanted}, this is {here}")]
     OtherReplica {
         /// The addressed replica.
         wanted: ReplicaId,
@@ -217,6 +217,6 @@ pub enum Refusal {
     #[error("malformed message")]
     Malformed,
     /// A replica that has just joined needs a snapshot before it takes entries.
-    #[error("replica waits for a snapshot")]
+    #[error("replica is waiting for a snapshot")]
     AwaitsSnapshot,
 }

@@ -128,7 +128,7 @@ pub(in crate::group) fn is_sole_member(
     while from < end {
         let entries = log.entries(from, end, BATCH_BYTES_MAX)?;
         let Some(last) = entries.last() else {
-            return Err(StorageError::new("the raft log has a hole"));
+            return Err(StorageError::new("the raft log has a gap"));
         };
         from = last.position.index + 1;
         for entry in &entries {
@@ -491,7 +491,7 @@ impl Shared {
         let applying = AssertUnwindSafe(self.apply_all(replay_upto)).catch_unwind();
         let outcome = applying.await.unwrap_or_else(|_| {
             self.applier.note_panic();
-            Err(io::Error::other("the task that applies has panicked"))
+            Err(io::Error::other("the apply task has panicked"))
         });
         let unapplied = {
             let mut queue = self.queue.lock();
@@ -510,7 +510,7 @@ impl Shared {
         while from <= replay_upto && !self.is_stopping() {
             let mut entries = self.log.entries(from, replay_upto + 1, BATCH_BYTES_MAX)?;
             let Some(last) = entries.last() else {
-                return Err(io::Error::other("the raft log has a hole"));
+                return Err(io::Error::other("the raft log has a gap"));
             };
             from = last.position.index + 1;
             // These entries are durable, because the vote queued after them is.
