@@ -150,7 +150,7 @@ pub enum Denial {
     #[error("the join token is not valid: it was used, or it has expired")]
     Token,
     /// The node was decommissioned.
-    #[error("{0} has left the cluster for good")]
+    #[error("{0} was removed from the cluster")]
     Gone(NodeId),
     /// The node has an id from another cluster.
     #[error("the data directory belongs to a node of another cluster")]
@@ -271,10 +271,10 @@ impl ChangeKind {
             Self::Add(node) => format!("gets a replica on {node}"),
             Self::Voters(voters) => {
                 let nodes: Vec<String> = voters.iter().map(node).collect();
-                format!("gets its votes on {}", nodes.join(", "))
+                format!("changes its voters to {}", nodes.join(", "))
             }
-            Self::Remove(replica) => format!("gives up its replica on {}", node(replica)),
-            Self::Lead(replica) => format!("gets its leader on {}", node(replica)),
+            Self::Remove(replica) => format!("removes its replica on {}", node(replica)),
+            Self::Lead(replica) => format!("transfers leadership to {}", node(replica)),
             Self::Merge(range) => format!("absorbs range {range}"),
             Self::Split(_) => "is split".to_owned(),
         }

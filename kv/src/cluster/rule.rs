@@ -28,7 +28,7 @@ pub enum ParseConstraintError {
     #[error("{0:?} is not of the form key=value, as in region=eu,zone=a")]
     Form(String),
     /// A key appears twice.
-    #[error("{0:?} is named twice")]
+    #[error("{0:?} is specified twice")]
     Twice(String),
 }
 

@@ -46,7 +46,7 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
                 .publish_addresses(&report, &mut published_versions)
                 .await
             {
-                tracing::debug!(%error, "where ranges are could not be made known");
+                tracing::debug!(%error, "could not publish range addresses");
             }
             coordinator.send_heartbeat(report).await;
         }

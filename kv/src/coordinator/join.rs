@@ -107,7 +107,7 @@ impl Coordinator {
             }
             return self.join_response(row).map(Answer::Joined);
         }
-        let message = "too many nodes join at this moment".into();
+        let message = "too many nodes are joining at once".into();
         Err(Error::Unavailable { message }.into())
     }
 

@@ -43,7 +43,7 @@ impl OperatorRequests {
         self.moves.iter().map(|(range, (from, to, _))| Move {
             range: *range,
             what: ChangeKind::Add(*to),
-            why: format!("an operator wants it in place of the one on {from}"),
+            why: format!("an operator requested a move from {from}"),
         })
     }
 
@@ -72,10 +72,10 @@ impl OperatorRequests {
             let wanted = OperatorAction::Move { from, to };
             let why = match now.saturating_sub(*since) < MOVE_TIMEOUT {
                 true => placement::objection(planner_input, placement_config, range, &wanted),
-                false => Some("it takes too long".to_owned()),
+                false => Some("it timed out".to_owned()),
             };
             if let Some(why) = &why {
-                tracing::warn!("the move of range {number} from {from} to {to} is given up: {why}");
+                tracing::warn!("the move of range {number} from {from} to {to} was aborted: {why}");
             }
             why.is_none()
         });
@@ -120,14 +120,14 @@ impl Coordinator {
         self.apply_operator_requests(&mut planner_input, now);
         let mut ranges = planner_input.ranges.iter();
         let range = ranges.find(|range| range.descriptor.range == number);
-        let range = range.ok_or_else(|| refuse(format!("no node leads a range {number}")))?;
+        let range = range.ok_or_else(|| refuse(format!("no node leads range {number}")))?;
         let is_changing = planner_input.changing.contains(&number) || !range.settled;
         if is_changing || planner_input.requested_moves.contains_key(&number) {
-            let message = format!("range {number} is being changed at this moment; try it again");
+            let message = format!("range {number} is being changed; try again");
             return Err(refuse(message));
         }
         if range.membership.position != operator_request.membership {
-            let message = format!("the members of range {number} have changed; look at it again");
+            let message = format!("the members of range {number} have changed; check it again");
             return Err(refuse(message));
         }
         let placement_config = &self.router.config.placement;
@@ -139,7 +139,7 @@ impl Coordinator {
         ) {
             return Err(refuse(why));
         }
-        tracing::debug!(range = number, what = ?operator_request.what, "an operator wants a range changed");
+        tracing::debug!(range = number, what = ?operator_request.what, "operator requested a range change");
         let earlier_pin = self
             .node_reports
             .operator_requests(|requests| requests.pinned_ranges.get(&number).copied());
@@ -188,7 +188,7 @@ impl Coordinator {
         let begun = Move {
             range: number,
             what: what.clone(),
-            why: "an operator wants it".to_owned(),
+            why: "an operator requested it".to_owned(),
         };
         let change = RangeChange {
             range: number,

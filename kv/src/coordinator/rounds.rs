@@ -40,7 +40,7 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
                 return;
             };
             if let Err(error) = coordinator.run_round(&mut last_plan).await {
-                tracing::debug!(%error, "the coordinator cannot work");
+                tracing::debug!(%error, "coordinator round failed");
             }
         }
         let Some(strong) = coordinator.upgrade() else {
@@ -153,7 +153,7 @@ impl Coordinator {
         }
         for (node, opening) in self.node_reports.missing(planner_input, now) {
             let (range, replica) = (opening.descriptor.range, opening.replica);
-            tracing::debug!(%node, range, %replica, "opening a member that is not there");
+            tracing::debug!(%node, range, %replica, "opening a missing replica");
             self.spawn_open(node, opening);
         }
     }
@@ -165,7 +165,7 @@ impl Coordinator {
             // The message omits the range so that the log rate-limits it to once a minute.
             if let Some(target) = step.repairs_on() {
                 tracing::info!(
-                    "{target} gets replicas that ranges lack; pontoon_internal.moves lists them"
+                    "{target} is receiving missing replicas; see pontoon_internal.moves"
                 );
             }
             let Step { node, change, why } = step;
@@ -272,8 +272,8 @@ impl Coordinator {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= LOG_FAILURES_AFTER => {
                     tracing::warn!(
-                        "a change of range {range} on {node} has failed for over a minute, and is tried \
-                         again: {}. See: pontoon range status {range}",
+                        "a change of range {range} on {node} has failed for over a minute, and will be \
+                         retried: {}. See: pontoon range status {range}",
                         error.reason()
                     );
                 }
@@ -298,7 +298,7 @@ impl Coordinator {
                 Ok(_) => {}
                 Err(refusal) => {
                     let error = into_error(refusal);
-                    tracing::debug!(%node, %error, "not done, it will be tried again");
+                    tracing::debug!(%node, %error, "range change failed, will retry");
                 }
             }
         });

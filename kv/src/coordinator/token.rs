@@ -97,7 +97,7 @@ impl Coordinator {
                 Ok(decode_row::<UnusedToken>(stored)?.until_ms <= now_ms)
             });
             if unused.await? >= TOKENS_MAX {
-                let message = format!("{TOKENS_MAX} join tokens wait to be used already");
+                let message = format!("{TOKENS_MAX} unused join tokens already exist");
                 return Err(Error::Unavailable { message });
             }
             let used = sweep(&txn, keys::used_token_span(), |stored| {
@@ -176,7 +176,7 @@ async fn sweep(
 
 fn busy() -> Error {
     Error::Unavailable {
-        message: "too much is written to the cluster's own rows at this moment".into(),
+        message: "cluster metadata is contended, try again".into(),
     }
 }
 

@@ -264,8 +264,8 @@ fn open_log(
     let path = directory.join("raftlog");
     if !path.is_dir() && has_applied(engine)? {
         let message = format!(
-            "the raft log {} is missing; this store must not serve: \
-             restore the directory or replace the store",
+            "the raft log {} is missing; this store is unusable: restore the directory or replace \
+             the store",
             path.display()
         );
         return Err(Error::Storage { message });
@@ -318,7 +318,7 @@ async fn join(
         let reason = match runtime.timeout(JOIN_TIMEOUT, called).await {
             Some(Ok(joined)) => return identity.accept(joined, &options.view_cache),
             Some(Err(NotJoined::RefusedHere(message))) if !addresses.is_empty() => {
-                tracing::warn!("an address is left out: {message}");
+                tracing::warn!("skipping a join address: {message}");
                 continue;
             }
             Some(Err(NotJoined::Permanent(message) | NotJoined::RefusedHere(message))) => {
@@ -328,8 +328,8 @@ async fn join(
             None => format!("{address} does not answer"),
         };
         tracing::warn!(
-            "this node cannot join yet, and keeps trying: {reason}. Check that --join names the \
-             --listen-rpc of a node that runs."
+            "this node cannot join yet, will retry: {reason}. Check that --join names the \
+             --listen-rpc of a running node."
         );
         addresses.push_back(address);
         runtime.sleep(JOIN_RETRY_DELAY).await;
@@ -491,13 +491,13 @@ async fn establish_identity(
         },
         None if has_data_role(cluster_options) => {
             tracing::info!(
-                "this node founds a new cluster: its data directory is empty, and --join is not given"
+                "creating a new cluster: its data directory is empty, and --join is not given"
             );
             Identity::bootstrap()
         }
         None => {
-            let message = "--join HOST:PORT is not given, and a node without the \
-                           role data cannot found a cluster of its own";
+            let message = "--join HOST:PORT is not given, and a node without the data role cannot \
+                           create a new cluster";
             return Err(Error::NotAdmitted {
                 message: message.to_owned(),
             });

@@ -50,7 +50,7 @@ impl Db {
                     error @ Error::Unavailable { .. }
                         if node.router.runtime.monotonic() < retry_until =>
                     {
-                        tracing::debug!(%error, "a watch looks for the coordinator");
+                        tracing::debug!(%error, "watch cannot reach the coordinator, will retry");
                         node.router.runtime.sleep(RETRY_DELAY).await;
                     }
                     error => return Err(error),

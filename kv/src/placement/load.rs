@@ -34,7 +34,7 @@ const TRIED_MAX: usize = 64;
 
 const REASON_LEAD: &str = "load is uneven";
 const REASON_ADD: &str = "load is uneven, and a less loaded node will lead it";
-const REASON_REMOVE: &str = "it makes room on a less loaded node, which will lead another range";
+const REASON_REMOVE: &str = "it frees capacity on a less loaded node for another range's leader";
 
 /// A node's leader count, and the total requests per second to those ranges.
 #[derive(Clone, Copy)]

@@ -14,7 +14,7 @@ use crate::placement::merge;
 use crate::placement::plan::{PlacementConfig, Plan, PlannerInput, has_caught_up};
 use crate::range::SYSTEM_RANGE;
 
-const REASON: &str = "an operator wants it";
+const REASON: &str = "an operator requested it";
 
 /// The reason to reject an operator's request; `None` if it is valid.
 pub fn objection(
@@ -84,7 +84,7 @@ fn move_objection(
     }
     if range.membership.voters().len() < 2 {
         return Some(format!(
-            "range {number} has no other replica, which could lead it meanwhile"
+            "range {number} has no other replica to lead it during the move"
         ));
     }
     if let Some(why) = ineligibility(plan, to) {
@@ -113,7 +113,7 @@ fn lead_objection(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<
     }
     if !has_caught_up(range, replica) {
         return Some(format!(
-            "the replica of range {number} on {node} is behind; try it again in a moment"
+            "the replica of range {number} on {node} is behind; try again in a moment"
         ));
     }
     let mut after = range.clone();
@@ -137,7 +137,7 @@ fn merge_objection(
         ));
     };
     if number == SYSTEM_RANGE {
-        return Some("range 1 stays as it is".to_owned());
+        return Some("range 1 cannot be merged".to_owned());
     }
     if planner_input.changing.contains(&right) || !other.settled {
         return Some(format!("range {right} is being changed"));
@@ -161,8 +161,8 @@ fn merge_objection(
     }
     (merge::nodes(range) != merge::nodes(other)).then(|| {
         format!(
-            "the replicas of ranges {number} and {right} are on different nodes, and are to be \
-             moved together first"
+            "the replicas of ranges {number} and {right} are on different nodes, and must be \
+             colocated first"
         )
     })
 }
@@ -171,7 +171,7 @@ fn merge_objection(
 fn repair_objection(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) -> Option<String> {
     if let Some((_, why)) = plan.repair_members(before) {
         let number = before.descriptor.range;
-        return Some(format!("range {number} is to be changed first: {why}"));
+        return Some(format!("range {number} needs another change first: {why}"));
     }
     let (_, why) = plan.repair_members(after)?;
     Some(format!("it would be undone: {why}"))
@@ -185,9 +185,9 @@ fn ineligibility(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
     let status = node_state.status;
     match node_state.accepts_replicas {
         true => None,
-        false if status.row.state != NodeState::Active => Some("it leaves the cluster"),
-        false if !status.row.roles.data => Some("it does not have the role data"),
-        false if !status.alive => Some("it is silent"),
+        false if status.row.state != NodeState::Active => Some("it is leaving the cluster"),
+        false if !status.row.roles.data => Some("it does not have the data role"),
+        false if !status.alive => Some("it is unresponsive"),
         false if status.stopping => Some("it is about to stop"),
         false => Some("its disk is almost full"),
     }
@@ -201,7 +201,7 @@ fn not_a_voter(range: &RangeReport, node: NodeId) -> String {
     let nodes = members.filter(|(replica, _)| voters.contains(replica));
     let nodes: Vec<_> = nodes.map(|(_, place)| place.node.to_string()).collect();
     format!(
-        "{node} has no replica of range {number} that votes; they are on {}",
+        "{node} has no voting replica of range {number}; the voters are on {}",
         nodes.join(", ")
     )
 }

@@ -89,12 +89,12 @@ fn a_request_that_would_be_undone_is_refused() {
         to: NodeId(to),
     };
     let why = objection_to(&model, &range, moved(4, 1));
-    assert!(why.starts_with("n4 has no replica of range"), "{why}");
+    assert!(why.starts_with("n4 has no voting replica"), "{why}");
     let other = (2..=3).find(|node| holds(&range, *node)).unwrap();
     let why = objection_to(&model, &range, moved(1, other));
     assert!(why.contains("already"), "{why}");
     let why = objection_to(&model, &range, moved(1, 5));
-    assert!(why.contains("role data"), "{why}");
+    assert!(why.contains("data role"), "{why}");
     let why = objection_to(&model, &range, moved(1, 9));
     assert!(why.contains("no such node"), "{why}");
     let why = objection_to(
@@ -104,15 +104,15 @@ fn a_request_that_would_be_undone_is_refused() {
     );
     assert!(why.contains("leads range"), "{why}");
     let why = objection_to(&model, &range, OperatorAction::Lead(NodeId(4)));
-    assert!(why.contains("they are on n1, "), "{why}");
+    assert!(why.contains("voters are on n1, "), "{why}");
     model.node(4).0.row.state = NodeState::Leaving;
     let why = objection_to(&model, &range, moved(1, 4));
-    assert!(why.contains("it leaves the cluster"), "{why}");
+    assert!(why.contains("it is leaving the cluster"), "{why}");
     model.node(4).0.row.state = NodeState::Active;
     // The range needs repair first.
     model.node(other).0.row.state = NodeState::Leaving;
     let why = objection_to(&model, &range, moved(1, 4));
-    assert!(why.contains("is to be changed first: "), "{why}");
+    assert!(why.contains("needs another change first: "), "{why}");
     model.node(other).0.row.state = NodeState::Active;
     let single = Model::new(2, 3);
     let range = &single.planner_input.ranges[1];
@@ -133,7 +133,7 @@ fn a_merge_needs_unpinned_neighbours_on_the_same_nodes() {
     };
     assert_eq!(why(&model, 1, 3), "");
     assert!(why(&model, 1, 4).contains("does not begin where range 2 ends"));
-    assert!(why(&model, 0, 2).contains("range 1 stays"));
+    assert!(why(&model, 0, 2).contains("range 1 cannot be merged"));
     let start = model.planner_input.ranges[2].descriptor.span.start.clone();
     model.planner_input.pinned_splits.insert(start);
     assert!(why(&model, 1, 3).contains("UNSPLIT"));
@@ -168,7 +168,7 @@ fn the_learner_of_an_abandoned_move_is_removed() {
     model.node(4).0.alive = false;
     let range = model.planner_input.ranges[at].clone();
     let why = objection_to(&model, &range, OperatorAction::Move { from, to });
-    assert!(why.contains("it is silent"), "{why}");
+    assert!(why.contains("it is unresponsive"), "{why}");
     model.planner_input.requested_moves.clear();
     model.settle();
     assert_eq!(model.planner_input.ranges[at].membership.members.len(), 3);

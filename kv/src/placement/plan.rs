@@ -94,7 +94,7 @@ pub struct Step {
 }
 
 const REASON_TOO_FEW: &str = "it has too few replicas";
-const REASON_REPLACED: &str = "a replica is to be replaced";
+const REASON_REPLACED: &str = "a replica must be replaced";
 
 impl Step {
     /// The target node if this step adds a missing or replacement replica; `None` for all other steps.
@@ -178,11 +178,7 @@ fn unfinished_change(range: &RangeReport) -> Option<Step> {
         return None;
     };
     let what = ChangeKind::Voters(new_voters.clone());
-    Some(step(
-        range,
-        what,
-        "an exchange of its replicas is half done",
-    ))
+    Some(step(range, what, "a membership change is incomplete"))
 }
 
 /// Explains why a range lacks replicas that no node can take; `None` if it does not.
@@ -397,7 +393,7 @@ impl<'a> Plan<'a> {
         colocation: Option<&Colocation>,
     ) -> Option<(ChangeKind, &'static str)> {
         let split = self.rule_split_key(range).map(ChangeKind::Split);
-        let split = split.map(|what| (what, "a placement rule holds for a part of it"));
+        let split = split.map(|what| (what, "a placement rule covers only part of it"));
         split.or_else(|| match requested_move {
             Some(requested_move) => operator::next(self, range, *requested_move),
             None => match colocation.filter(|colocation| colocation.is_in_progress(range)) {
@@ -469,7 +465,7 @@ impl<'a> Plan<'a> {
             !node_state.may_lead || !self.admits(range, node_state.status)
         }) && let Some(to) = self.successor(range, &members.to_keep)
         {
-            return Some((ChangeKind::Lead(to), "its leader's node is not to lead it"));
+            return Some((ChangeKind::Lead(to), "its leader's node may not lead"));
         }
         if let Some(to) = self.better_leader(range, &members) {
             return Some((
@@ -495,7 +491,7 @@ impl<'a> Plan<'a> {
             && let Some(node) = self.candidate(range)
         {
             let why = if needed == 0 {
-                "it has no replica where it should be led"
+                "it has no replica in its leader locality"
             } else if members.to_replace.is_empty() {
                 REASON_TOO_FEW
             } else {

@@ -38,7 +38,7 @@ impl Plan<'_> {
                         others.intersection(&members.to_keep).copied().collect();
                     match self.successor(range, &others) {
                         Some(to) => {
-                            return Some((ChangeKind::Lead(to), "its leader is to be replaced"));
+                            return Some((ChangeKind::Lead(to), "its leader must be replaced"));
                         }
                         // Only learners remain: promote them first, so that one of them can lead.
                         None if others.is_empty() => break,
@@ -51,7 +51,7 @@ impl Plan<'_> {
         }
         if !voters.contains(&leader) {
             match self.successor(range, &members.to_keep) {
-                Some(to) => return Some((ChangeKind::Lead(to), "its leader is to be replaced")),
+                Some(to) => return Some((ChangeKind::Lead(to), "its leader must be replaced")),
                 // A successor must be promoted first.
                 None if members.to_keep.is_empty() => voters.insert(leader),
                 None => return None,

@@ -161,9 +161,9 @@ pub(crate) fn finish(engine: &dyn Engine, spool: &dyn SnapshotSpool) -> Result<(
         if let Some((range, meta::INSTALLING)) = meta::decode_range_key(&key) {
             finish_one(engine, spool, range, mark).map_err(|error| Error::Storage {
                 message: format!(
-                    "range {range} was being replaced by a snapshot, which could not be finished: \
-                     {error}; the store must not serve: check the disk, then restore the directory \
-                     or replace the store"
+                    "range {range} was being replaced by a snapshot, which could not be installed: \
+                     {error}; the store is unusable: check the disk, then restore the directory or \
+                     replace the store"
                 ),
             })?;
         }
@@ -187,7 +187,7 @@ fn finish_one(
     let merged_ranges = merged_into(&*engine.snapshot(), &head.descriptor)?;
     replace(engine, &head, &merged_ranges, &applied, &mut *chunks)?;
     chunks.discard();
-    tracing::info!("the copy of range {range} that a crash has interrupted is completed");
+    tracing::info!("finished installing a snapshot of range {range} after a crash");
     Ok(())
 }
 

@@ -74,7 +74,7 @@ impl RangeMachine {
     pub fn new(state: Arc<RangeState>) -> Result<Self, StorageError> {
         if install::is_interrupted(&*state.engine, state.range).map_err(storage_error)? {
             return Err(StorageError::new(format!(
-                "range {} is half replaced by a snapshot: restart the node",
+                "range {} has a partially installed snapshot: restart the node",
                 state.range
             )));
         }

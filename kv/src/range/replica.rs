@@ -178,7 +178,7 @@ impl Replica {
                     if let Some(reason) = self.group.failure() {
                         let message = format!(
                             "range {} has failed: {reason}. Its data on this node is damaged, or \
-                             the program has an error: restore the directory, or replace the node",
+                             this is a bug in Pontoon: restore the directory, or replace the node",
                             self.state.range
                         );
                         return Err(Error::Storage { message }.into());

@@ -181,7 +181,7 @@ impl Replica {
         };
         if self.recorded_merge_outcome(&abort)?.is_some() {
             return Err(unavailable(format!(
-                "range {} was not absorbed in time",
+                "range {} was not merged in time",
                 right.range
             )));
         }

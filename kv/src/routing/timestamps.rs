@@ -28,7 +28,7 @@ const ATTEMPTS_MAX: usize = 8;
 
 fn leader_changes_error() -> Error {
     Error::Unavailable {
-        message: "the timestamp oracle changes leaders".into(),
+        message: "the timestamp oracle is changing leaders".into(),
     }
 }
 
@@ -201,7 +201,7 @@ impl OracleService {
         loop {
             self.refill_wake.notified().await;
             if let Err(error) = self.refill().await {
-                tracing::debug!(%error, "could not refill the window of timestamps");
+                tracing::debug!(%error, "could not extend the timestamp window");
             }
             self.refill_requested.store(false, Ordering::Relaxed);
         }
@@ -450,7 +450,7 @@ impl OracleClient {
             Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
                 let leader_node = peer.map(|peer| peer.place.node);
                 self.coordinator_hint.redirected(&recipient, leader_node);
-                return Err(format!("{recipient} does not coordinate"));
+                return Err(format!("{recipient} is not the coordinator"));
             }
             Some(Ok(_)) => format!("{recipient} sent an unexpected response"),
             Some(Err(error)) => format!("{recipient}: {error}"),

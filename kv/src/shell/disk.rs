@@ -249,7 +249,7 @@ impl JournalSpace {
             Err(error) if is_full(&error) => return false,
             Err(error) if is_unsupported(&error) => {
                 tracing::warn!(
-                    "the file system cannot reserve room, so a full disk may end this node: {error}"
+                    "the file system cannot reserve space, so a full disk may stop this node: {error}"
                 );
                 preallocated.is_unsupported_here = true;
                 preallocated.left = u64::MAX;
@@ -257,7 +257,7 @@ impl JournalSpace {
             Err(error) => {
                 // The error may be transient, such as a lack of file descriptors: this write
                 // proceeds unprotected, and a later one retries the allocation.
-                tracing::warn!("could not reserve room for {}: {error}", path.display());
+                tracing::warn!("could not reserve space for {}: {error}", path.display());
                 preallocated.left = preallocated.left.max(wanted);
             }
         }

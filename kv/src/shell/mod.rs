@@ -208,7 +208,7 @@ pub(crate) fn wait_for(at_most: Duration, condition: impl Fn() -> bool) -> bool 
 /// Aborts the process: the disk has failed and its contents are unknown, or they contradict what
 /// this node has acknowledged.
 pub(crate) fn abort(message: &str) -> ! {
-    tracing::error!("this node ends, as its store has failed: {message}");
+    tracing::error!("exiting because the store has failed: {message}");
     std::process::abort()
 }
 
@@ -310,8 +310,8 @@ fn refuse_foreign(path: &Path) -> Result<(), Error> {
             .file_name();
         if name != "LOCK" && name != "VERSION.new" && name != "lost+found" {
             let message = format!(
-                "directory {} is not empty and is no data directory (it holds {}); \
-                 choose an empty one",
+                "directory {} is not empty and is not a data directory (it holds {}); choose an \
+                 empty one",
                 path.display(),
                 name.display()
             );

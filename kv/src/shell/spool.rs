@@ -50,7 +50,7 @@ enum State {
 fn failed(action: &str, path: &Path, error: &io::Error) -> StorageError {
     // Omit the path: it differs per attempt, and the log suppresses only identical lines.
     if is_full(error) {
-        return StorageError::new("the disk has no room for it");
+        return StorageError::new("not enough disk space");
     }
     StorageError::new(format!(
         "could not {action} the snapshot {}: {error}",
@@ -315,6 +315,6 @@ mod tests {
         let spool = FileSpool::open(directory.path(), u64::MAX).unwrap();
         let mut spooled = spool.begin(GROUP).unwrap();
         let error = spooled.append(Bytes::from("one")).unwrap_err();
-        assert_eq!(error.message, "the disk has no room for it");
+        assert_eq!(error.message, "not enough disk space");
     }
 }

@@ -310,12 +310,7 @@ impl DiskBudget {
             self.wanted.store(0, Ordering::Relaxed);
         }
         if self.closed.swap(closed, Ordering::Relaxed) != closed {
-            tracing::debug!(
-                closed,
-                sample.free,
-                floor,
-                "the admission of commits changes"
-            );
+            tracing::debug!(closed, sample.free, floor, "commit admission changed");
         }
         self.ballast_move(&sample, reopens_at)
     }

@@ -216,8 +216,8 @@ impl FjallEngine {
             Err(fjall::Error::JournalRecovery(hole))
                 if cut_unsynced(path).map_err(|error| fail(error.into()))? =>
             {
-                tracing::debug!(%hole, "the journal is cut");
-                tracing::info!("the last writes before a crash are recovered from the Raft log");
+                tracing::debug!(%hole, "truncated the journal");
+                tracing::info!("recovering the last writes before a crash from the Raft log");
                 open()
             }
             opened => opened,
@@ -277,16 +277,16 @@ fn storage_error(path: &Path, action: &str, error: &fjall::Error) -> Error {
     if matches!(error, fjall::Error::Poisoned) {
         return Error::Storage {
             message: format!(
-                "could not {action} {}: an earlier write to its disk has failed. \
-                 Make room on the disk or repair it, then start the node again",
+                "could not {action} {}: an earlier write to its disk has failed. Free disk space \
+                 or repair the disk, then start the node again",
                 path.display()
             ),
         };
     }
     Error::Storage {
         message: format!(
-            "could not {action} {}: {error}; the store must not serve: \
-             check the disk, then restore the directory or replace the store",
+            "could not {action} {}: {error}; the store is unusable: check the disk, then restore \
+             the directory or replace the store",
             path.display()
         ),
     }

@@ -43,7 +43,7 @@ impl Store {
         };
         // Invariant: the membership of a range that is frozen for a merge does not change.
         if replica.state().is_frozen() {
-            return Err(refuse("the range is about to become a part of another"));
+            return Err(refuse("the range is about to be merged"));
         }
         let only_if = change.membership;
         let group = replica.group();
@@ -119,7 +119,7 @@ impl Store {
             .place(node)
             .ok_or_else(|| refuse(format!("the address of {node} is unknown")))?;
         if !self.router.view_cache.holds_data(node) {
-            return Err(refuse(format!("{node} does not have the role data")));
+            return Err(refuse(format!("{node} does not have the data role")));
         }
         // Bootstrap replicas do not take their ids from the counter: each has the id of its node. So the
         // counter starts above every id that such a node can have.

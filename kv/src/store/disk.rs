@@ -83,7 +83,7 @@ fn move_ballast(disk_budget: &DiskBudget, volume: &dyn Volume, what: BallastActi
     };
     match volume.set_ballast(bytes) {
         Ok(()) if bytes == 0 => {
-            tracing::warn!("the disk is full: the node uses the last of its reserve")
+            tracing::warn!("the disk is full: the node is using the last of its reserve")
         }
         Ok(()) => tracing::debug!(bytes, "made the ballast file"),
         // Without the ballast, the floor is higher by its size; the next sample retries.

@@ -36,7 +36,7 @@ impl Store {
                 let transferred = self.transfer_leadership(replica, *transfer_target).await;
                 if let Err(error) = transferred {
                     let range = replica.state().range;
-                    tracing::debug!(range, %error, "the range could not be handed over");
+                    tracing::debug!(range, %error, "could not transfer range leadership");
                 }
             });
             let transfers = futures::future::join_all(transfers);
@@ -65,7 +65,7 @@ impl Store {
             .router
             .try_call_node(place.node, Call::TransferLocks { range, locks });
         if inherited.await.is_none() {
-            tracing::debug!(node = %place.node, "does not take row locks over");
+            tracing::debug!(node = %place.node, "could not transfer row locks");
         }
         group.transfer_leader(to).await?;
         for txn in sent_owners.difference(&lock_table.all().owners()) {

@@ -97,7 +97,7 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
                 None => *oldest_remote_read.insert(strong.oldest_read_elsewhere().await),
             };
             if let Err(error) = strong.collect(&replica, oldest_remote_read).await {
-                tracing::debug!(%error, "garbage collection has to wait");
+                tracing::debug!(%error, "garbage collection postponed");
             }
             // Advancing the safe point counts as a change too.
             gc_state.changes = replica.state().changes.load(Ordering::Acquire);

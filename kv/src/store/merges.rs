@@ -82,12 +82,12 @@ impl Store {
             )));
         };
         if left.state().range == SYSTEM_RANGE || span.end >= keys::user_span().end {
-            return Err(refuse("the range has to stay as it is"));
+            return Err(refuse("the range cannot be merged"));
         }
         // Reported sizes may be stale, and are zero after a restart.
         let bytes = self.bytes_of(left).await? + self.bytes_of(&right_replica).await?;
         if bytes > self.router.config.split_bytes / 2 {
-            return Err(refuse(format!("{bytes} bytes are too many for one range")));
+            return Err(refuse(format!("{bytes} bytes exceed the range size limit")));
         }
         let frozen = Frozen {
             into: left.state().range,
@@ -137,7 +137,7 @@ impl Store {
                 false => nodes_of_both,
             };
         for response in join_all(nodes_of_both.into_iter().map(await_frozen_on)).await {
-            response.unwrap_or_else(|| Err(refuse("a node takes too long to freeze the range")))?;
+            response.unwrap_or_else(|| Err(refuse("a node timed out freezing the range")))?;
         }
         left.merge_right(right, position).await
     }
@@ -146,7 +146,7 @@ impl Store {
     /// initialized, and makes that durable.
     pub(crate) async fn await_frozen(&self, wanted: &Descriptor) -> Result<(), Refusal> {
         let Some(replica) = self.router.ranges.of(wanted.range) else {
-            return Err(refuse(format!("range {} is not here", wanted.range)));
+            return Err(refuse(format!("range {} is not local", wanted.range)));
         };
         let has_left = || {
             let left = wanted
@@ -295,7 +295,7 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
             }
             if let Err(error) = result {
                 let range = descriptor.range;
-                tracing::debug!(range, %error, "what became of a range is not known yet");
+                tracing::debug!(range, %error, "could not determine the range's status yet");
             }
         }
     }

@@ -69,7 +69,7 @@ pub(super) async fn trim_files(store: Weak<Store>) {
         store.log.shrink();
         let engine = Arc::clone(&store.engine);
         if let Some(Err(error)) = store.runtime.blocking(move || engine.release_stale()).await {
-            tracing::warn!("the room of unused files is not freed yet: {error}");
+            tracing::warn!("could not yet reclaim space of unused files: {error}");
         }
     }
 }
@@ -82,10 +82,10 @@ pub(super) async fn erase_discarded(store: Weak<Store>) {
         let spans = std::mem::take(&mut *reclaim.to_erase.lock());
         match store.with_space(store.erase(spans)).await {
             Err(Error::DiskFull) => tracing::warn!(
-                "dropped tables keep their room: freeing it takes some, and the reserve of the disk is \
-                 gone. Remove other files, or enlarge the disk."
+                "cannot reclaim the space of dropped tables: that needs free space, and the disk \
+                 reserve is exhausted. Remove other files, or enlarge the disk."
             ),
-            Err(error) => tracing::warn!("the room of dropped tables is not freed yet: {error}"),
+            Err(error) => tracing::warn!("could not yet reclaim dropped tables: {error}"),
             Ok(()) => {}
         }
     }
@@ -107,7 +107,7 @@ pub(super) async fn reclaim_on_low_space(store: Weak<Store>) {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}
                 Err(error) => {
-                    tracing::warn!("the room of expired history is not freed yet: {error}")
+                    tracing::warn!("could not yet reclaim expired history: {error}")
                 }
             }
         }
@@ -168,7 +168,7 @@ impl Store {
         let elsewhere = self.oldest_read_elsewhere().await;
         for replica in self.router.replicas() {
             if let Err(error) = self.collect(&replica, elsewhere).await {
-                tracing::debug!(%error, "garbage collection has to wait");
+                tracing::debug!(%error, "garbage collection postponed");
             }
         }
         self.shrink().await

@@ -140,7 +140,7 @@ pub(super) fn orphaned_logs(engine: &dyn Engine, log: &dyn LogEngine) -> Result<
 /// Decodes the value at [`meta::initial_members`] and returns its voters.
 fn decode_initial_voters(stored: &Bytes) -> Result<Vec<Peer>, Error> {
     let membership = Membership::decode(stored).map_err(|_| Error::Storage {
-        message: "the members that a range was founded with are damaged in the store".into(),
+        message: "the initial members of a range are damaged in the store".into(),
     })?;
     let voters = membership.voters().into_iter();
     Ok(voters
@@ -322,7 +322,7 @@ impl Store {
         self.sync_engine().await?;
         let initial_state = InitialState::Awaits(descriptor.clone());
         if let Some(opened) = open(&self.opener, initial_state).await? {
-            tracing::debug!(range, %replica, "holds a new replica");
+            tracing::debug!(range, %replica, "created a replica");
             self.register_system_range(&opened);
             self.router.ranges.insert(opened);
         }
@@ -353,7 +353,7 @@ impl Store {
         let stored = others.find(|other| other.span.intersection(span).is_some());
         match open.or(stored.map(|other| other.range)) {
             Some(other) => Err(Error::Unavailable {
-                message: format!("keys of range {range} are held for range {other} yet"),
+                message: format!("keys of range {range} still belong to range {other}"),
             }),
             None => Ok(()),
         }
@@ -460,7 +460,7 @@ impl Store {
         self.router.ranges.remove(range);
         destroy_log(&self.host, range).await?;
         self.delete_replica_data(range).await?;
-        tracing::debug!(range, %replica, "holds a replica no more");
+        tracing::debug!(range, %replica, "removed a replica");
         Ok(())
     }
 

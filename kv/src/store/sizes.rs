@@ -147,7 +147,7 @@ impl Store {
             return Ok(());
         };
         let range = state.range;
-        tracing::info!("range {range} is split: it gets {requests} requests a second");
+        tracing::info!("splitting range {range} by load: {requests} requests per second");
         self.split_at(&middle).await
     }
 

@@ -43,7 +43,7 @@ pub(super) async fn handle_events(store: Weak<Store>, mut events: UnboundedRecei
                 ReplicaEvent::Merged(range) => store.close_merged(*range).await,
             };
             let Err(error) = handled else { break };
-            tracing::error!("the split or merge of a range is tried again: {error}");
+            tracing::error!("range split or merge failed, will retry: {error}");
             let runtime = store.runtime.clone();
             drop(store);
             runtime.sleep(RETRY_DELAY).await;

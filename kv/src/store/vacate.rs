@@ -21,8 +21,8 @@ pub(crate) async fn log_remaining_replicas(store: Weak<Store>) {
             match replicas {
                 0 => tracing::info!("this node holds no replicas any more"),
                 _ => tracing::warn!(
-                    "this node does not have the role data: its replicas move to other nodes, and \
-                     /health says how many are left"
+                    "this node does not have the data role: its replicas move to other nodes, and \
+                     /health shows how many remain"
                 ),
             }
         }

@@ -185,7 +185,7 @@ impl Gateway {
     /// Lists all session locks, then the cluster's contended row locks, skipping unresponsive nodes.
     pub async fn locks(self: &Arc<Self>) -> Vec<LockInfo> {
         let mut session_locks = self.session_locks().boxed().await.unwrap_or_else(|error| {
-            tracing::warn!("pg_locks leaves out advisory locks: {error}");
+            tracing::warn!("pg_locks omits advisory locks: {error}");
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
@@ -204,9 +204,7 @@ impl Gateway {
         for node in others.filter(|node| *node != self.router.id()) {
             match self.router.try_call_node(node, Call::Locks).await {
                 Some(Answer::Locks(remote_locks)) => locks.extend(remote_locks),
-                _ => tracing::warn!(
-                    "pg_locks leaves out the row locks on {node}: it does not answer"
-                ),
+                _ => tracing::warn!("pg_locks omits the row locks on {node}: it does not answer"),
             }
         }
         locks
@@ -227,7 +225,7 @@ pub(crate) async fn remove_stale_session_locks(gateway: Weak<Gateway>) {
         };
         match strong.remove_orphaned_lock_entries().await {
             Ok(()) => return,
-            Err(error) => tracing::debug!(%error, "entries of old locks stay"),
+            Err(error) => tracing::debug!(%error, "could not remove orphaned lock entries"),
         }
     }
 }

@@ -87,7 +87,7 @@ impl Gateway {
             }
             if self.runtime.monotonic().saturating_sub(began) >= time_limit {
                 return Err(Error::Unavailable {
-                    message: "this node is cut off from the others".into(),
+                    message: "this node cannot reach the other nodes".into(),
                 });
             }
             self.runtime.sleep(POLL_INTERVAL).await;

@@ -267,7 +267,7 @@ impl Gateway {
                 Ok(()) => return,
                 Err(error) if error.is_retryable() && attempt < ATTEMPTS_MAX => {}
                 Err(error) => {
-                    tracing::debug!(%error, "entries of locks that were given back stay");
+                    tracing::debug!(%error, "could not remove entries of released locks");
                     return;
                 }
             }

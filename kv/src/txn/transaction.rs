@@ -52,7 +52,7 @@ impl Txn {
             let now = gateway.router.timestamps.now().await?;
             // A read of the future would not be repeatable.
             if at > now {
-                let message = format!("timestamp {at} lies in the future");
+                let message = format!("timestamp {at} is in the future");
                 return Err(Error::Unavailable { message });
             }
             if options.as_of.is_some() {
