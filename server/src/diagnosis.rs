@@ -85,7 +85,7 @@ impl Diagnosis {
             };
             parts.push(match self.refuses_writes {
                 true => format!("writes are refused: {disks}"),
-                false => format!("{disks}, and writes go on with the other nodes"),
+                false => format!("{disks}, and writes continue on the other nodes"),
             });
         }
         if let Some(since) = self.silent.values().max() {
@@ -103,7 +103,7 @@ impl Diagnosis {
         }
         let nodes = self.view.nodes.iter();
         match nodes.filter(|status| status.alive).count() {
-            0 | 1 => format!("{} is the only node, and it serves", self.node),
+            0 | 1 => format!("{} is the only node, and it is serving", self.node),
             2 => "both nodes answer".to_owned(),
             count => format!("all {count} nodes answer"),
         }
@@ -117,7 +117,7 @@ impl Diagnosis {
         };
         let unavailable = ranges(self.unavailable.len());
         match (self.unavailable.len(), self.degraded) {
-            (0, 0) => "no range has a vote there".to_owned(),
+            (0, 0) => "no range has a voter there".to_owned(),
             (0, count) => format!("{} a majority but too few replicas", ranges(count)),
             _ if self.stops_everything() => {
                 format!("{unavailable} no majority, so no table can be read or written")
@@ -152,11 +152,11 @@ impl Diagnosis {
                 "Start {nodes} again, or remove a node that is lost: pontoon node decommission {first}"
             ),
             (0, _) => format!(
-                "Start {nodes} again, or add a node: after a minute of silence, replicas are made \
-                 anew on nodes that can hold them."
+                "Start {nodes} again, or add a node: after a minute of downtime, replicas are \
+                 rebuilt on nodes that can hold them."
             ),
             _ => format!(
-                "Start {nodes} again on the same data, or mend the network. A new node cannot \
+                "Start {nodes} again on the same data, or repair the network. A new node cannot \
                  restore a majority."
             ),
         })
@@ -167,7 +167,7 @@ impl Diagnosis {
         let advice = match (self.refuses_writes, is_alone) {
             (true, true) => "Drop or truncate a table, or enlarge the disk.",
             (true, false) => {
-                "Drop or truncate a table, enlarge the disk, or add a node with more room."
+                "Drop or truncate a table, enlarge the disk, or add a node with more disk space."
             }
             (false, _) => {
                 "Free or enlarge that disk. Its replicas move to nodes that can hold them."
@@ -270,7 +270,7 @@ pub(crate) mod tests {
         assert_eq!(sentence(&[], &[&[1, 2, 3]]), "all 5 nodes answer");
         assert_eq!(
             sentence(&[5], &[&[1, 2, 3]]),
-            "n5 has; no range has a vote there"
+            "n5 has; no range has a voter there"
         );
         assert_eq!(
             sentence(&[3], &[&[3, 4, 5]]),
@@ -303,7 +303,7 @@ pub(crate) mod tests {
         );
         assert_eq!(
             sentence(&[3], false),
-            "the disk of n3 is full, and writes go on with the other nodes"
+            "the disk of n3 is full, and writes continue on the other nodes"
         );
     }
 

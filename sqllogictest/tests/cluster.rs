@@ -291,7 +291,7 @@ fn killed_quiescent_leader_is_replaced_and_health_reports_quorum_loss() {
     }
     assert_eq!(
         health(&cluster, "?scope=all"),
-        "scope is node, read or write\n"
+        "scope must be node, read or write\n"
     );
     cluster.nodes[leader].start_again().unwrap();
     let since = Instant::now();
@@ -343,7 +343,7 @@ fn every_node_serves_queries_across_join_decommission_and_restart() {
     // One of the first three is decommissioned; its replicas move to the fourth.
     let host = cluster.nodes[0].rpc_address();
     let said = run(&["node", "decommission", "n2", "--insecure", "--host", &host]);
-    assert!(said.contains("n2 has left the cluster for good"), "{said}");
+    assert!(said.contains("n2 was removed from the cluster"), "{said}");
     assert_eq!(cluster.nodes[1].wait_for_exit().unwrap(), Some(0));
     assert!(cluster.ranges().iter().all(|range| !range.contains("n2")));
     let mut four = cluster.client(3);

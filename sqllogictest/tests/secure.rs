@@ -160,11 +160,11 @@ fn refused_joins_and_commands_report_the_cause() {
         "{out}"
     );
     let out = refused(&path("b"), &["--join", &host, "--join-token", "pt1-12-34"]);
-    assert!(out.contains("this is no whole join token"), "{out}");
+    assert!(out.contains("incomplete join token"), "{out}");
     let foreign = token(&theirs);
     let out = refused(&path("c"), &["--join", &host, "--join-token", &foreign]);
     assert!(
-        out.contains("belongs to another cluster than the join token"),
+        out.contains("belongs to a different cluster than the join token"),
         "{out}"
     );
     let good = token(&ours);
@@ -194,7 +194,7 @@ fn refused_joins_and_commands_report_the_cause() {
     let (ok, out) = run(&["node", "ls", "--host", &host]);
     assert!(!ok && out.contains("--data-dir DIR"), "{out}");
     let (ok, out) = run(&["node", "ls", "--insecure", "--host", &host]);
-    assert!(!ok && out.contains("TLS only"), "{out}");
+    assert!(!ok && out.contains("requires TLS"), "{out}");
     let other = theirs.data_dir().to_str().unwrap();
     let (ok, out) = run(&["node", "ls", "--data-dir", other, "--host", &host]);
     assert!(!ok && out.contains("another cluster"), "{out}");

@@ -65,7 +65,7 @@ pub(crate) fn vacating_nodes(view: &View) -> String {
     let nodes = view.nodes.iter().filter(|status| is_vacating(status));
     let lines = nodes.map(|status| {
         let (node, left) = (status.row.place.node, status.replicas);
-        format!("\n{node} has no role data: {left} replicas are to be moved to other nodes\n")
+        format!("\n{node} has no data role: {left} replicas remain to be moved to other nodes\n")
     });
     lines.collect()
 }
@@ -108,7 +108,7 @@ fn row(status: &NodeStatus, is_coordinator: bool) -> Vec<String> {
         (NodeState::Gone, ..) => "gone",
         (NodeState::Active, false, _) => "silent",
         (NodeState::Active, true, true) => "stopping",
-        (NodeState::Active, true, false) if is_vacating(status) => "gives up its replicas",
+        (NodeState::Active, true, false) if is_vacating(status) => "moving replicas away",
         (NodeState::Active, true, false) if is_coordinator => "alive, coordinates",
         (NodeState::Active, true, false) => "alive",
     };
@@ -158,20 +158,19 @@ fn range_metrics(node: &Node) -> [(&'static str, &'static str, &'static str, u64
         (
             "replicas_behind",
             "gauge",
-            "Replicas, here and elsewhere, that are far behind the leader of their range, which is \
-             on this node.",
+            "Replicas on any node that lag far behind a leader on this node.",
             count(gauges.behind),
         ),
         (
             "range_requests_per_second",
             "gauge",
-            "Requests a second to the ranges that this node leads.",
+            "Requests per second to the ranges that this node leads.",
             gauges.requests,
         ),
         (
             "range_bytes",
             "gauge",
-            "Bytes of the ranges that this node leads, roughly.",
+            "Approximate bytes of the ranges that this node leads.",
             gauges.bytes,
         ),
         (
@@ -229,12 +228,12 @@ fn health_metrics(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'stat
         ),
         (
             "ranges_unavailable",
-            "Ranges of the cluster in which silent nodes leave no majority.",
+            "Ranges of the cluster without a majority of responsive voters.",
             diagnosis.unavailable.len(),
         ),
         (
             "ranges_underreplicated",
-            "Ranges of the cluster that have a majority, and a vote on a silent node.",
+            "Ranges of the cluster that have a majority, but a voter on an unresponsive node.",
             diagnosis.degraded,
         ),
     ]

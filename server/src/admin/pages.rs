@@ -112,7 +112,7 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_read()).await,
         "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, problem),
         "write" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_write()).await,
-        _ => return Page::text("400 Bad Request", "scope is node, read or write\n"),
+        _ => return Page::text("400 Bad Request", "scope must be node, read or write\n"),
     };
     let reason = match probe {
         Ok(Ok(())) => return Page::text(OK, format!("ok\n{problem}{}", role(node))),
@@ -127,9 +127,9 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
 fn role(node: &Node) -> String {
     let replicas = node.router.replicas().len();
     match node.router.roles() {
-        Roles { query: false, .. } => "role data: it answers no SQL clients\n".to_owned(),
+        Roles { query: false, .. } => "role data: it does not serve SQL clients\n".to_owned(),
         Roles { data: false, .. } if replicas > 0 => {
-            format!("role query: {replicas} replicas are to be moved to other nodes\n")
+            format!("role query: {replicas} replicas remain to be moved to other nodes\n")
         }
         Roles { data: false, .. } => "role query: it holds no replicas\n".to_owned(),
         _ => String::new(),

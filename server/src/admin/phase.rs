@@ -20,14 +20,14 @@ impl Phase {
     /// What the node waits for, in whole sentences.
     pub(crate) fn detail(&self) -> String {
         match self {
-            Self::Opening(join) if join.is_empty() => "The node opens its store.".to_owned(),
+            Self::Opening(join) if join.is_empty() => "The node is opening its store.".to_owned(),
             Self::Opening(join) => {
                 let join = join.join(", ");
-                format!("The node opens its store, or waits for {join} to let it join.")
+                format!("The node is opening its store, or waiting for {join} to let it join.")
             }
             Self::Waiting(monitor) => {
                 let diagnosis = monitor.diagnosis();
-                let waits = "The node waits for a majority of the cluster";
+                let waits = "The node is waiting for a majority of the cluster";
                 match diagnosis.advice() {
                     Some(advice) => format!("{waits}: {}. {advice}", diagnosis.sentence()),
                     None => format!("{waits}."),

@@ -65,7 +65,7 @@ pub(crate) fn list(overview: &Overview, ranges: &[(&RangeReport, &NamedSpan)]) -
 pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan) -> String {
     let number = range.descriptor.range;
     let tables = match named.tables.as_slice() {
-        [] => "none that is known".to_owned(),
+        [] => "none known".to_owned(),
         tables => tables.join(", "),
     };
     let mut rows = vec![
@@ -88,7 +88,7 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
         .filter(|replica_move| replica_move.range == number);
     let mut changes: Vec<_> = moves.map(|replica_move| replica_move.why.clone()).collect();
     if !range.settled && changes.is_empty() {
-        changes.push("its members or its bounds change".to_owned());
+        changes.push("its members or bounds are changing".to_owned());
     }
     let stuck = overview.stuck.iter().filter(|(range, _)| *range == number);
     let changes = changes
@@ -106,7 +106,7 @@ pub(crate) fn progress(range: &RangeReport, to: NodeId) -> String {
     let number = range.descriptor.range;
     match members.find(|(_, place)| place.node == to) {
         Some((replica, _)) => format!("{to} {}\n", member_status(range, *replica)),
-        None => format!("{to} gets a replica of range {number}\n"),
+        None => format!("{to} is receiving a replica of range {number}\n"),
     }
 }
 
@@ -119,9 +119,9 @@ fn member_status(range: &RangeReport, replica: ReplicaId) -> String {
     let role = if votes { "votes" } else { "catches up" };
     let lag = range.behind.iter().find(|(member, _)| *member == replica);
     match lag.and_then(|(_, behind)| *behind) {
-        Some(0) => format!("{role}, and has everything"),
+        Some(0) => format!("{role}, up to date"),
         Some(entries) => format!("{role}, {entries} entries behind"),
-        None => format!("{role}, and has not reported its progress"),
+        None => format!("{role}, progress not reported"),
     }
 }
 

@@ -61,7 +61,7 @@ impl Authority {
     /// # Errors
     /// A message, only if the system's random source fails.
     pub(crate) fn generate(cluster: u64) -> Result<Self, String> {
-        let failed = |e| format!("cannot make a certificate authority: {e}");
+        let failed = |e| format!("cannot create a certificate authority: {e}");
         let key = KeyPair::generate().map_err(failed)?;
         let mut params = ca_params(cluster);
         (params.not_before, params.not_after) = validity_period(from_now(AUTHORITY_LIFETIME));

@@ -70,7 +70,7 @@ impl CertDir {
         let loaded_cert = LoadedCertificate::new(certificate, authority, key);
         loaded_cert
             .map(Some)
-            .map_err(|e| format!("what lies in {} is of no use: {e}", self.0.display()))
+            .map_err(|e| format!("invalid certificate files in {}: {e}", self.0.display()))
     }
 
     fn certificate(&self, name: &str) -> Result<CertificateDer<'static>, String> {
@@ -87,7 +87,7 @@ impl CertDir {
             let key = KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256);
             return key.map_err(|e| unreadable(&path, &e));
         }
-        let key = KeyPair::generate().map_err(|e| format!("cannot make a key: {e}"))?;
+        let key = KeyPair::generate().map_err(|e| format!("cannot generate a key: {e}"))?;
         self.write(KEY, "PRIVATE KEY", key.serialized_der(), SECRET_MODE)?;
         Ok(key)
     }

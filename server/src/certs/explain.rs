@@ -13,17 +13,17 @@ pub(crate) fn explain(error: &io::Error) -> String {
         Some(Error::InvalidCertificate(wrong)) => of_certificate(wrong),
         // A node that runs with `--insecure` answers a TLS handshake with this alert.
         Some(Error::AlertReceived(AlertDescription::InsufficientSecurity)) => Some(
-            "it was started with --insecure and speaks no TLS, this node without: \
-             start both in the same way",
+            "it was started with --insecure and does not use TLS, but this node does: start both \
+             in the same mode",
         ),
         Some(Error::AlertReceived(AlertDescription::CertificateExpired)) => Some(
-            "the certificate of this node has expired for it: compare the clocks of the machines",
+            "it rejects this node's certificate as expired: compare the clocks of the machines",
         ),
         Some(Error::AlertReceived(AlertDescription::UnknownCA)) => {
-            Some("it belongs to another cluster than this node")
+            Some("it belongs to another cluster")
         }
-        Some(Error::InvalidMessage(_)) => Some("it is no node that speaks TLS"),
-        Some(Error::NoApplicationProtocol) => Some("it is no Pontoon node"),
+        Some(Error::InvalidMessage(_)) => Some("it is not a node that uses TLS"),
+        Some(Error::NoApplicationProtocol) => Some("it is not a Pontoon node"),
         Some(_) => None,
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
             Some("it closed the connection instead of answering with TLS")
@@ -42,7 +42,7 @@ fn of_certificate(wrong: &CertificateError) -> Option<&'static str> {
             Some("another node answers at its address")
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => Some(
-            "its certificate has expired: look into its log, and compare the clocks of the machines",
+            "its certificate has expired: check its log, and compare the clocks of the machines",
         ),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             Some("its certificate is not valid yet: compare the clocks of the machines")

@@ -86,7 +86,7 @@ impl LoadedCertificate {
         key: PrivateKeyDer<'static>,
     ) -> Result<Self, String> {
         let name = NodeName::of(&certificate).ok_or("the certificate names no node")?;
-        let failed = |e: Error| format!("certificates and key do not belong together: {e}");
+        let failed = |e: Error| format!("certificates and key do not match: {e}");
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone()).map_err(failed)?;
         let roots = Arc::new(roots);

@@ -37,8 +37,8 @@ pub(crate) async fn ensure_certificate(
             if (loaded_cert.name.node, loaded_cert.name.cluster) != (node, cluster) =>
         {
             return Err(format!(
-                "the certificate in {} is that of {}, and the store beside it that of {node}: \
-                 they belong to different nodes; bring back the one that belongs there",
+                "the certificate in {} belongs to {}, but the store beside it belongs to {node}: \
+                 restore the matching certificate or store",
                 directory.path().display(),
                 loaded_cert.name.node
             ));
@@ -50,9 +50,9 @@ pub(crate) async fn ensure_certificate(
     // Works only if the node can read the CA locally: peers reject it without a valid certificate.
     renew(db, cluster, directory, keyring).await.map_err(|error| {
         format!(
-            "{node} has {what} in {}, and cannot make one without the other nodes ({error})\n\
-             Run `pontoon node token` on the machine of a node that runs, and start this one with \
-             --join HOST:PORT of that node and --join-token TOKEN: it keeps its number and its data.",
+            "{node} has {what} in {}, and cannot issue one without the other nodes ({error})\n\
+             Run `pontoon node token` on the machine of a running node, and start this one with --join \
+             HOST:PORT of that node and --join-token TOKEN: it keeps its number and its data.",
             directory.path().display()
         )
     })
@@ -114,7 +114,7 @@ pub(crate) async fn renew_periodically(
                      the node with --join and --join-token."
                 );
             } else {
-                tracing::warn!("the renewal of this node's certificate is tried again: {error}");
+                tracing::warn!("could not renew this node's certificate, will retry: {error}");
             }
         }
         tokio::select! {
@@ -217,6 +217,6 @@ mod tests {
         let error = ensure_certificate(&db, 7, &directory, &keyring)
             .await
             .unwrap_err();
-        assert!(error.contains("is that of n5"), "{error}");
+        assert!(error.contains("belongs to n5"), "{error}");
     }
 }

@@ -79,10 +79,10 @@ fn mismatched_credentials_are_rejected() {
     };
     assert!(load_with(&one, &key).is_ok());
     let error = load_with(&one, &other).unwrap_err();
-    assert!(error.contains("do not belong together"), "{error}");
+    assert!(error.contains("do not match"), "{error}");
     // A CA with the same name and a different key.
     let error = load_with(&two, &key).unwrap_err();
-    assert!(error.contains("do not belong together"), "{error}");
+    assert!(error.contains("do not match"), "{error}");
     // A CA certificate is not a node certificate.
     let authority = one.certificate().clone();
     let error = LoadedCertificate::new(authority.clone(), authority, key.into()).unwrap_err();

@@ -37,7 +37,7 @@ impl JoinToken {
         let mut secret = [0; SECRET_BYTES];
         SystemRandom::new()
             .fill(&mut secret)
-            .map_err(|_| "the system has no random numbers for a join token".to_owned())?;
+            .map_err(|_| "could not generate random bytes for a join token".to_owned())?;
         Ok(Self {
             fingerprint: sha256(authority),
             secret,
@@ -101,8 +101,8 @@ impl FromStr for JoinToken {
         });
         // Do not echo the input: it may be an almost complete secret.
         token.ok_or_else(|| {
-            "this is no whole join token: copy all of what `pontoon node token` has printed, \
-             which begins with pt1-"
+            "incomplete join token: copy the whole token that `pontoon node token` printed, which \
+             begins with pt1-"
                 .to_owned()
         })
     }

@@ -102,7 +102,7 @@ pub(crate) struct WatchCommand {
     /// Start with the changes after this revision instead of the current state.
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(crate) since: u64,
-    /// Print one JSON object a line.
+    /// Print one JSON object per line.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -139,7 +139,7 @@ pub(crate) enum NodeAction {
 fn ttl(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         ttl if ttl.as_secs() <= TTL_SECS_MAX => Ok(ttl),
-        _ => Err("no token may be used for more than 30 days".to_owned()),
+        _ => Err("a token's lifetime cannot exceed 30 days".to_owned()),
     }
 }
 
@@ -159,7 +159,7 @@ pub(crate) enum Role {
 /// Flags of a node. What is not given is taken from the configuration file, then from defaults.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct NodeArguments {
-    /// Directory of the node's data; made when it does not exist.
+    /// Directory of the node's data; created if it does not exist.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Address for SQL clients [default: 127.0.0.1:5432].
@@ -168,7 +168,7 @@ pub(crate) struct NodeArguments {
     /// Address for other nodes [default: 127.0.0.1:26257].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen_rpc: Option<String>,
-    /// Address by which other nodes reach this one, where that is not the one it listens on.
+    /// Address by which other nodes reach this one, if it differs from the listen address.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise_rpc: Option<String>,
     /// Join the cluster of the node at this address (its --listen-rpc); more
@@ -189,7 +189,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
     pub(crate) locality: Vec<String>,
     /// What the node does: it holds replicas (data), it answers SQL clients (query), or both. A node
-    /// that loses the role data has its replicas moved to others [default: data,query].
+    /// that loses the data role has its replicas moved to others [default: data,query].
     #[arg(
         long,
         value_enum,
@@ -211,14 +211,14 @@ pub(crate) struct NodeArguments {
     /// Key of the TLS certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// SQL sessions at one time, as far as the limit of open files allows [default: 20000].
+    /// Maximum concurrent SQL sessions, capped by the open file limit [default: 20000].
     #[arg(long, value_name = "N")]
     pub(crate) max_connections: Option<usize>,
-    /// Bytes of the disk that writes leave free [default: 256 MiB or 1 % of the file system, the
+    /// Disk space that writes must leave free [default: 256 MiB or 1 % of the file system, the
     /// larger; at most a quarter of it].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) disk_reserve_bytes: Option<u64>,
-    /// Memory for the columns of tables that were scanned; 0 keeps none [default: 512 MiB].
+    /// Memory for caching the columns of scanned tables; 0 disables it [default: 512 MiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) column_cache_bytes: Option<usize>,
     /// Memory for the sorts, joins and groups of all queries; sorts and groups that need more use
@@ -229,10 +229,10 @@ pub(crate) struct NodeArguments {
     /// column cache, the query memory and 2 GiB, at most three quarters of the machine].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<usize>)]
     pub(crate) memory_bytes: Option<usize>,
-    /// Bytes of the data directory's disk that queries may use at one time [default: 100 GiB].
+    /// Temporary disk space in the data directory for all running queries [default: 100 GiB].
     #[arg(long, value_name = "SIZE", value_parser = bytes::<u64>)]
     pub(crate) query_disk_bytes: Option<u64>,
-    /// The coordinator removes a node that has been silent for so long and that no range needs:
+    /// The coordinator removes a node that is unresponsive for this long and that no range needs:
     /// a number with s, m, h or d [default: 7d].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) forget_dead_after: Option<Duration>,

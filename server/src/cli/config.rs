@@ -49,8 +49,8 @@ impl NodeConfig {
         let listen_sql = listen_address(&args.listen_sql, file.listen_sql, "127.0.0.1:5432");
         if listen_sql.1 && !roles.query {
             return Err(
-                "a node with the role data alone answers no SQL clients: leave out --listen-sql, \
-                 or start it with --role data,query"
+                "a node with only the data role does not serve SQL clients: leave out \
+                 --listen-sql, or start it with --role data,query"
                     .to_owned(),
             );
         }

@@ -125,10 +125,10 @@ impl Contact {
                     .map_or(reason, |wrong| format!("{address}: {wrong}"));
                 format!(
                     "cannot reach the node at {reason}\n\
-                     Give the --listen-rpc of a node that runs: --host HOST:PORT"
+                     Give the --listen-rpc of a running node: --host HOST:PORT"
                 )
             }
-            Ok(Err(error)) => format!("the node at {address} fails: {error}"),
+            Ok(Err(error)) => format!("the node at {address} failed: {error}"),
             Err(_) => format!("the node at {address} does not answer in time"),
         }))
     }
@@ -184,7 +184,7 @@ impl Contact {
             Err(_) => "it does not answer".to_owned(),
         };
         Err(Failure::Usage(format!(
-            "cannot ask {coordinator} at {address}, which coordinates: {reason}"
+            "cannot reach the coordinator {coordinator} at {address}: {reason}"
         )))
     }
 
@@ -239,7 +239,7 @@ pub(super) fn parse_node_id(text: &str) -> Result<NodeId, Failure> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     digits.parse().map(NodeId).map_err(|_| {
         Failure::Usage(format!(
-            "{text:?} is no node; give a number as `pontoon node ls` shows it"
+            "{text:?} is not a node; give a number as `pontoon node ls` shows it"
         ))
     })
 }

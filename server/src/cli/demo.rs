@@ -123,7 +123,7 @@ pub(crate) fn greet(node: &Node, others: &[Node], data_dir: &Path, config: &Node
     text.push_str(&format!(
         "Pontoon is running, with the tables inventory and books. In another terminal, type:\n\n    \
          psql -h {host} -p {} -U postgres\n\nand then, for example: SELECT * FROM inventory;\n\n\
-         The data lies in {} and is kept when you stop.\n\
+         The data is in {} and is kept when you stop.\n\
          Status page: http://{}/\nStop with Ctrl-C.\n",
         address.port(),
         data_dir.display(),

@@ -32,9 +32,9 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
         NodeAction::Status => contact.status().await?,
         NodeAction::Token { ttl } => contact.token(*ttl).await?,
         NodeAction::Drain => match contact.ask(Call::Drain).await? {
-            Answer::Drained(0) => print_flushed("the node leads nothing any more\n"),
+            Answer::Drained(0) => print_flushed("the node no longer leads any range\n"),
             Answer::Drained(left) => print_flushed(&format!(
-                "the node leads {left} ranges yet: no other member of them is there to lead\n"
+                "the node still leads {left} ranges: no other replica is available to lead\n"
             )),
             _ => return Err(contact.unexpected_response()),
         },
@@ -63,7 +63,7 @@ impl Contact {
                     "\nranges without a majority: {}\n",
                     ranges.join(", ")
                 ));
-                let message = format!("this is what {} knows without a majority", diagnosis.node);
+                let message = format!("no majority: this is the local view of {}", diagnosis.node);
                 return Err(Failure::Usage(message));
             }
             overview => overview?,
@@ -102,7 +102,7 @@ impl Contact {
             self.ask_at(&status.row.rpc, Call::SetNodeState { node, state })
                 .await?;
         }
-        print_flushed(&format!("{node} takes replicas again\n"));
+        print_flushed(&format!("{node} accepts replicas again\n"));
         Ok(())
     }
 
@@ -161,7 +161,7 @@ impl Contact {
             if !overview.stuck.is_empty() {
                 progress_line.push_str(&cluster::stuck(&overview.stuck));
                 progress_line.push_str(&format!(
-                    "Add a node that can hold them, or take this back: pontoon node recommission {node}\n"
+                    "Add a node that can hold them, or cancel with: pontoon node recommission {node}\n"
                 ));
             }
             if progress_line != last_printed {
@@ -173,7 +173,7 @@ impl Contact {
         let state = NodeState::Gone;
         self.ask(Call::SetNodeState { node, state }).await?;
         print_flushed(&format!(
-            "{node} has left the cluster for good; its process ends, and its directory can be removed\n"
+            "{node} was removed from the cluster; its process exits, and its directory can be removed\n"
         ));
         Ok(())
     }

@@ -38,10 +38,7 @@ async fn execute(command: &RangeCommand) -> Result<(), Failure> {
             contact
                 .split_or_unsplit(statement(of, "SPLIT AT", at))
                 .await?;
-            print_flushed(&format!(
-                "ranges begin there from now on: {}\n",
-                at.join("; ")
-            ));
+            print_flushed(&format!("ranges now begin at: {}\n", at.join("; ")));
             Ok(())
         }
         RangeAction::Unsplit { of, all: true, .. } => {
@@ -92,7 +89,7 @@ fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
     let found = ranges.find(|report| report.descriptor.range == range);
     found.ok_or_else(|| {
         Failure::Usage(format!(
-            "no node leads a range {range}: there is none, or too few of its replicas are there; \
+            "no node leads range {range}: it does not exist, or too few of its replicas are up; \
              `pontoon range ls` shows the ranges"
         ))
     })
@@ -136,11 +133,11 @@ impl Contact {
         let leaderless = named.split_off(overview.ranges.len());
         match (table, &naming_error) {
             (Some(_), Some(reason)) => {
-                let message = format!("the node does not say where tables are: {reason}");
+                let message = format!("could not map tables to ranges: {reason}");
                 return Err(Failure::Usage(message));
             }
             (None, Some(reason)) => {
-                print_flushed(&format!("names of tables are not known: {reason}\n\n"))
+                print_flushed(&format!("table names are unavailable: {reason}\n\n"))
             }
             (_, None) => {}
         }
@@ -153,14 +150,13 @@ impl Contact {
         if let (Some(table), true) = (table, shown.is_empty() && leaderless.is_empty()) {
             return Err(Failure::Usage(format!(
                 "there is no table {table:?}; `pontoon range ls` shows the tables that ranges hold \
-                 (with their schemas, but for public)"
+                 (schema-qualified, except in public)"
             )));
         }
         print_flushed(&ranges::list(&overview, &shown));
         for NamedSpan { start, end, .. } in leaderless {
             print_flushed(&format!(
-                "\nno node leads the keys from {start} to {end}: too few of their replicas are \
-                 there\n"
+                "\nno node leads the keys from {start} to {end}: too few of their replicas are up\n"
             ));
         }
         Ok(())
@@ -191,7 +187,7 @@ impl Contact {
             Some(Answer::Done) => Ok(()),
             Some(_) => Err(self.unexpected_response()),
             None => Err(Failure::Usage(
-                "another node coordinates at this moment; try it again".to_owned(),
+                "the coordinator has changed; try again".to_owned(),
             )),
         }
     }
@@ -211,7 +207,7 @@ impl Contact {
         self.request_change(&overview, left, OperatorAction::Merge(range))
             .await?;
         let left = left.descriptor.range;
-        print_flushed(&format!("range {range} is a part of range {left}\n"));
+        print_flushed(&format!("range {range} is merged into range {left}\n"));
         Ok(())
     }
 
@@ -239,8 +235,8 @@ impl Contact {
                     .any(|replica_move| replica_move.range == range)
                 {
                     return Err(Failure::Usage(format!(
-                        "the move was given up: the log of {} says why, and `pontoon range status \
-                         {range}` how the range is",
+                        "the move was aborted: see the log of {} for the reason, and `pontoon \
+                         range status {range}` for the range's state",
                         overview.view.coordinator
                     )));
                 }
@@ -248,7 +244,7 @@ impl Contact {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         print_flushed(&format!(
-            "range {range} has its replica on {to}, and none on {from} any more\n"
+            "range {range} now has a replica on {to}, and no longer on {from}\n"
         ));
         Ok(())
     }

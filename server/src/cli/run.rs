@@ -48,8 +48,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         (None, true) => demo_dir()?,
         (None, false) => {
             return Err(Failure::Usage(
-                "say where the data shall lie: --data-dir DIR (the directory is made when it \
-                 does not exist)"
+                "specify a data directory: --data-dir DIR (it is created if it does not exist)"
                     .to_owned(),
             ));
         }
@@ -118,8 +117,6 @@ fn demo_dir() -> Result<PathBuf, Failure> {
         .or_else(home)
         .map(|dir| dir.join("pontoon/demo"))
         .ok_or_else(|| {
-            Failure::Usage(
-                "HOME is not set; say where the data shall lie: --data-dir DIR".to_owned(),
-            )
+            Failure::Usage("HOME is not set; specify a data directory: --data-dir DIR".to_owned())
         })
 }

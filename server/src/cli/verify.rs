@@ -16,7 +16,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// An isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Isolation {
-    /// As if transactions ran one after the other, in the order of time.
+    /// As if transactions ran one after the other, in real-time order.
     Serializable,
     /// Each transaction reads one snapshot.
     RepeatableRead,
@@ -27,7 +27,7 @@ pub(crate) enum Isolation {
 /// Flags of `pontoon verify`.
 #[derive(Args, Debug)]
 pub(crate) struct VerifyCommand {
-    /// The --listen-sql of a node; give all of them to have clients at each.
+    /// The --listen-sql of a node; list every node to run clients on each.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -50,7 +50,7 @@ pub(crate) struct VerifyCommand {
 }
 
 fn address(host: &str) -> Result<Address, Failure> {
-    let invalid = || Failure::Usage(format!("{host:?} is no address; write HOST:PORT"));
+    let invalid = || Failure::Usage(format!("{host:?} is not an address; write HOST:PORT"));
     let (name, port) = host.rsplit_once(':').ok_or_else(invalid)?;
     let port = port.parse().map_err(|_| invalid())?;
     Ok(Address {
@@ -61,8 +61,8 @@ fn address(host: &str) -> Result<Address, Failure> {
 
 fn connection_failure(error: WireError) -> Failure {
     Failure::Usage(format!(
-        "cannot work on the database: {error}\n\
-         Give the --listen-sql of nodes that run: --host HOST:PORT"
+        "cannot run the workload: {error}\n\
+         Give the --listen-sql of running nodes: --host HOST:PORT"
     ))
 }
 
@@ -108,11 +108,11 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
         .next()
     {
         None => {
-            print_flushed("nothing was seen that cannot be\n");
+            print_flushed("no anomalies found\n");
             Ok(())
         }
         Some(about) => Err(Failure::Usage(format!(
-            "something was seen that cannot be at {name}; it does not hold that {about}"
+            "anomaly found at {name}; violated property: {about}"
         ))),
     }
 }

@@ -80,7 +80,7 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
             let reason = status.message();
             return Err(Failure::Usage(format!(
                 "cannot watch at {host}: {reason}\n\
-                 Go on where it ended, at this node or another: --host HOST:PORT --since {since}"
+                 Resume on this node or another: --host HOST:PORT --since {since}"
             )));
         }
         tokio::time::sleep(RETRY_DELAY).await;
@@ -148,7 +148,7 @@ fn as_json(page: &Response) -> String {
 fn as_text(page: &Response) -> String {
     let compacted = (page.kind == WatchedKind::Compacted).then(|| {
         let revision = page.revision;
-        format!("{revision} what changed since is not known any more, this is what there is:\n")
+        format!("{revision} earlier changes were compacted, the current state is:\n")
     });
     let line = |event: &Event| format!("{} {}\n", event.revision, describe_event(event));
     // A snapshot omits decommissioned nodes: their rows remain only so that the cluster can refuse them.
@@ -183,7 +183,7 @@ fn describe_event(event: &Event) -> String {
             });
             let changed: Vec<_> = changed.collect();
             match changed.is_empty() {
-                true => format!("{what} was written again"),
+                true => format!("{what} was rewritten"),
                 false => format!("{what} changed: {}", changed.join(", ")),
             }
         }
@@ -251,7 +251,7 @@ mod tests {
             printed(leaving, active),
             "7 node 2 changed: state active -> leaving\n"
         );
-        assert_eq!(printed(active, active), "7 node 2 was written again\n");
+        assert_eq!(printed(active, active), "7 node 2 was rewritten\n");
         assert_eq!(printed("", active), "7 node 2 is gone\n");
         assert_eq!(
             printed("\"on\"", "\"off\""),
@@ -262,7 +262,7 @@ mod tests {
         let gone = as_text(&page(WatchedKind::Compacted, "{\"state\":\"gone\"}", ""));
         assert!(!gone.contains("node 2"), "{gone}");
         let compacted = as_text(&page(WatchedKind::Compacted, active, ""));
-        assert!(compacted.starts_with("9 what changed since is not known any more"));
+        assert!(compacted.starts_with("9 earlier changes were compacted"));
     }
 
     #[test]

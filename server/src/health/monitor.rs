@@ -260,7 +260,7 @@ async fn forget(db: Db, node: NodeId) {
     let state = NodeState::Gone;
     if let Ok(Answer::Done) = db.node().answer(Call::SetNodeState { node, state }).await {
         tracing::info!(
-            "{node} is removed from the cluster: it has been silent for longer than \
+            "{node} is removed from the cluster: it has been unresponsive for longer than \
              --forget-dead-after, and no range has a replica there"
         );
     }

@@ -32,7 +32,7 @@ impl DataDir {
             ),
             io::ErrorKind::StorageFull => fail(
                 "the disk is full".to_owned(),
-                "Make room on the disk and start again.",
+                "Free disk space and start again.",
             ),
             io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => fail(
                 "it is not a directory".to_owned(),

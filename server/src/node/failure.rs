@@ -41,9 +41,9 @@ pub(crate) enum Failure {
     Join(String),
     /// The directory belongs to a different cluster than the one to join.
     #[error(
-        "the data directory {} belongs to another cluster than {other}\n\
-         To join, start with an empty directory; move this one aside if its data matters. To go on \
-         with the cluster of this directory, leave out --join.",
+        "the data directory {} belongs to a different cluster than {other}\n\
+         To join, start with an empty directory; move this one aside if its data matters. To keep \
+         the cluster of this directory, leave out --join.",
         path.display()
     )]
     Foreign {
@@ -54,7 +54,7 @@ pub(crate) enum Failure {
     },
     /// The node was decommissioned.
     #[error(
-        "{0} has left the cluster for good, and its data directory is of no use any more\n\
+        "{0} was removed from the cluster, and its data directory can no longer be used\n\
          To add this machine again, start with an empty directory and --join."
     )]
     Removed(NodeId),
@@ -78,6 +78,6 @@ pub(crate) enum Failure {
         source: SqlError,
     },
     /// The tables of the demo could not be made.
-    #[error("cannot make the demo tables: {0}")]
+    #[error("cannot create the demo tables: {0}")]
     Demo(SqlError),
 }

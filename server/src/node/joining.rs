@@ -18,7 +18,7 @@ use crate::rpc::{Identity, Network, wrong_address};
 
 /// The advice for a rejected token.
 const NEW_TOKEN_ADVICE: &str =
-    "run `pontoon node token` on the machine of a node that runs, and start again with that token";
+    "run `pontoon node token` on the machine of a running node, and start again with that token";
 
 /// Joins without authentication.
 pub(super) struct InsecureJoin(pub(super) Network);
@@ -94,8 +94,8 @@ impl JoinClient for TokenJoin {
                 Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 Err(PeerError::Unreachable { .. }) if pin.saw_other_authority() => {
                     Err(NotJoined::Permanent(format!(
-                        "the node to join belongs to another cluster than the join token; check \
-                         --join, or {NEW_TOKEN_ADVICE}"
+                        "the node to join belongs to a different cluster than the join token; \
+                         check --join, or {NEW_TOKEN_ADVICE}"
                     )))
                 }
                 other => Err(not_joined(&network, address, other).await),
@@ -122,7 +122,7 @@ fn install_certificate(
     authority: CertificateDer<'static>,
 ) -> Result<(), String> {
     if !token.pins(&authority) {
-        return Err("the cluster has sent another authority than that of the token".into());
+        return Err("the cluster's certificate authority does not match the token".into());
     }
     // Verify before saving: the next start depends on these files.
     let key = directory.load_or_generate_key()?;

@@ -242,13 +242,13 @@ impl Certificates {
                 Ok((Arc::new(by_token), !valid))
             }
             Some(_) if !valid => Err(Failure::Usage(
-                "a join token says how to join, and not whom: give the --listen-rpc of a node too, \
-                 as in --join 10.0.0.1:26257"
+                "a join token does not contain an address: give the --listen-rpc of a node too, as \
+                 in --join 10.0.0.1:26257"
                     .to_owned(),
             )),
             None if !valid && !config.join.is_empty() => Err(Failure::Usage(
                 "joining a cluster needs a join token: run `pontoon node token` on the machine of \
-                 a node that runs, and start again with --join-token TOKEN\n\
+                 a running node, and start again with --join-token TOKEN\n\
                  (a cluster whose nodes run with --insecure is joined with --insecure)"
                     .to_owned(),
             )),
@@ -263,8 +263,8 @@ struct NoJoin;
 
 impl JoinClient for NoJoin {
     fn ask(&self, _: String, _: JoinRequest) -> BoxFuture<'static, Result<Joined, NotJoined>> {
-        let message = "the store does not know its number: its first start was interrupted; start \
-                       again with --join and --join-token (another one if that has expired)";
+        let message = "the store has no node id: its first start was interrupted; start again with \
+                       --join and --join-token (another one if that has expired)";
         async move { Err(NotJoined::Permanent(message.to_owned())) }.boxed()
     }
 }
@@ -300,7 +300,7 @@ impl RpcDispatcher {
         // If signing fails, the joining node retries and gets the same id.
         let unavailable = |message| CallRefusal::Error(Error::Unavailable { message });
         let stored = node.coordinator.authority().await?;
-        let stored = stored.ok_or_else(|| unavailable("the cluster has no authority".into()))?;
+        let stored = stored.ok_or_else(|| unavailable("the cluster has no CA".into()))?;
         let authority = Authority::decode(&stored).map_err(unavailable)?;
         let certificate = authority
             .issue_certificate(joined.node, &key)
@@ -338,7 +338,7 @@ impl Handler for RpcDispatcher {
 
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>> {
         let engine = self.engine.get().and_then(Weak::upgrade);
-        let engine = engine.ok_or("it does not run statements at this moment");
+        let engine = engine.ok_or("it is not accepting statements now");
         let monitor = Arc::clone(&self.monitor);
         async move {
             match operation {
@@ -360,7 +360,7 @@ impl Handler for RpcDispatcher {
     fn sql(&self, rpc_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         let engine = self.engine.get().and_then(Weak::upgrade);
         async move {
-            let engine = engine.ok_or("it does not run queries at this moment")?;
+            let engine = engine.ok_or("it is not accepting queries now")?;
             engine.answer(rpc_request).await.map_err(|e| e.to_string())
         }
         .boxed()

@@ -155,7 +155,7 @@ impl Node {
             _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
             _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
             () = self.monitor.removed(), if others.is_empty() => tracing::info!(
-                "shutting down: {} has left the cluster for good, and its data directory can be removed",
+                "shutting down: {} was removed from the cluster, and its data directory can be removed",
                 self.id()
             ),
         }
@@ -186,7 +186,7 @@ impl Node {
             let left = self.monitor.db().node().store.drain(DRAIN_TIME_MAX).await;
             if left > 0 {
                 tracing::warn!(
-                    "this node stops while it leads {left} ranges: no other replica takes over"
+                    "stopping while still leading {left} ranges: no other replica took over"
                 );
             }
         }
@@ -274,7 +274,7 @@ async fn open_engine(db: &Db, config: &NodeConfig) -> Result<Arc<Engine>, SqlErr
         match Engine::open(db.clone(), engine_config.clone()).await {
             Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {
                 tracing::warn!(
-                    "this node waits for a majority of the cluster, and refuses clients"
+                    "waiting for a majority of the cluster; clients are refused until then"
                 );
             }
             opened => return opened,
@@ -287,7 +287,7 @@ async fn close_store(db: &Db) {
     match tokio::time::timeout(SHUTDOWN_TIME_MAX, db.shutdown()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::error!("the store did not close in good order, but nothing is lost: {error}");
+            tracing::error!("the store did not close cleanly, but nothing is lost: {error}");
         }
         Err(_) => tracing::error!("the store did not close in time; nothing is lost"),
     }

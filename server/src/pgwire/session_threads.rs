@@ -78,7 +78,7 @@ impl SessionThreads {
         let socket = match socket.into_std() {
             Ok(socket) => socket,
             Err(error) => {
-                tracing::warn!("could not hand a connection to a thread, and closes it: {error}");
+                tracing::warn!("could not assign a connection to a thread; closing it: {error}");
                 return;
             }
         };
@@ -86,9 +86,9 @@ impl SessionThreads {
             // The first poll is on the session thread, so the socket registers with its reactor.
             match TcpStream::from_std(socket) {
                 Ok(socket) => session(socket).await,
-                Err(error) => tracing::warn!(
-                    "could not hand a connection to a thread, and closes it: {error}"
-                ),
+                Err(error) => {
+                    tracing::warn!("could not assign a connection to a thread; closing it: {error}")
+                }
             }
         };
         SessionTask {

@@ -203,26 +203,26 @@ pub(super) fn authorize(
         }
         PeerAuthentication::NoCertificate => {
             return Err(Status::unauthenticated(format!(
-                "the caller says that it is {}, and shows no certificate",
+                "the caller claims to be {}, but presents no certificate",
                 hello.from
             )));
         }
         PeerAuthentication::Plain => {
             return Err(PermanentFailure::Mismatch.mark(Status::failed_precondition(
-                "this node talks to others by TLS only, and the caller was started with \
-                 --insecure: start it without; a new node needs a join token, which \
-                 `pontoon node token` prints on the machine of a node that runs",
+                "this node requires TLS, but the caller was started with --insecure: restart it \
+                 without that flag; a new node needs a join token, which `pontoon node token` \
+                 prints on the machine of a running node",
             )));
         }
     };
     if name.cluster != local.cluster() {
         return Err(Status::permission_denied(
-            "the certificate of the caller is one of another cluster",
+            "the caller's certificate belongs to another cluster",
         ));
     }
     if name.node != hello.from {
         return Err(Status::permission_denied(format!(
-            "the caller says that it is {}, and its certificate that it is {}",
+            "the caller claims to be {}, but its certificate names {}",
             hello.from, name.node
         )));
     }
@@ -234,7 +234,7 @@ pub(super) fn authorize(
 
 /// The status returned to a decommissioned node.
 pub(super) fn decommissioned_status(node: NodeId) -> Status {
-    let status = Status::permission_denied(format!("{node} has left the cluster for good"));
+    let status = Status::permission_denied(format!("{node} was removed from the cluster"));
     PermanentFailure::Removed.mark(status)
 }
 
@@ -257,5 +257,5 @@ fn number(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
 }
 
 fn missing(key: &str) -> Status {
-    Status::invalid_argument(format!("the caller does not say what its {key} is"))
+    Status::invalid_argument(format!("the caller sent no valid {key}"))
 }

@@ -202,7 +202,7 @@ impl Link {
 
     fn unsent(&self, error: Rejected) -> DeliveryError {
         DeliveryError::Unsent(match error {
-            Rejected::Full => format!("too many messages wait for {}", self.target).into(),
+            Rejected::Full => format!("the send queue for {} is full", self.target).into(),
             Rejected::Ended => format!("{}: the connection has just ended", self.target).into(),
             Rejected::Down(reason) => reason,
         })
@@ -212,7 +212,7 @@ impl Link {
     pub(super) fn close(&self) {
         let stage = std::mem::replace(&mut self.state.lock().stage, Stage::Idle);
         if let Stage::Live(exchange) = stage {
-            exchange.end("this node shuts down".into());
+            exchange.end("this node is stopping".into());
         }
     }
 
@@ -277,10 +277,10 @@ impl Link {
             self.failures.store(0, Ordering::Relaxed);
             if exchange.complete_calls(frame).is_err() {
                 tracing::warn!(
-                    "an answer of {} cannot be read; check that all nodes run the same release",
+                    "a response from {} is malformed; check that all nodes run the same release",
                     self.target
                 );
-                return End::Broken("an answer cannot be read".into());
+                return End::Broken("malformed response".into());
             }
         }
     }
@@ -292,7 +292,7 @@ impl Link {
             return false;
         }
         state.stage = Stage::Idle;
-        exchange.end("the connection was not used".into());
+        exchange.end("the connection was idle".into());
         true
     }
 

@@ -92,13 +92,13 @@ pub(super) enum Answer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum EncodeError {
     /// It is longer than a frame may be.
-    #[error("a message of {bytes} bytes is longer than can be sent")]
+    #[error("a message of {bytes} bytes is too large to send")]
     TooLong {
         /// Its length.
         bytes: usize,
     },
     /// Serialization failed.
-    #[error("a message has no encoding")]
+    #[error("could not encode a message")]
     Unencodable,
 }
 

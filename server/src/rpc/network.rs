@@ -221,7 +221,7 @@ impl Inner {
                 link.suspend_relaying();
                 None
             }
-            Ok(_) => Some(Err(DeliveryError::Lost("it could not be passed on".into()))),
+            Ok(_) => Some(Err(DeliveryError::Lost("it could not be forwarded".into()))),
             Err(DeliveryError::Unsent(_)) => None,
             Err(lost) => Some(Err(lost)),
         }

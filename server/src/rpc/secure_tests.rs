@@ -81,7 +81,7 @@ async fn a_caller_without_a_certificate_may_only_join() {
     assert_eq!(status.code(), Code::Unauthenticated);
     assert_eq!(
         status.message(),
-        "the caller says that it is n1, and shows no certificate"
+        "the caller claims to be n1, but presents no certificate"
     );
 
     let frames = encoded_request(Call::Now { count: 1 });
@@ -233,7 +233,7 @@ async fn a_certificate_identifies_its_node() {
     let error = reason(now(&network_of(&peer.address, me)).await.unwrap_err());
     assert_eq!(
         error,
-        "n2: the caller says that it is n5, and its certificate that it is n1"
+        "n2: the caller claims to be n5, but its certificate names n1"
     );
     assert_eq!(peer.view_cache.address(NodeId(5)), None);
 }
@@ -245,7 +245,7 @@ async fn secure_and_insecure_nodes_refuse_each_other_with_a_reason() {
     let me = identity(Credentials::Insecure, ME);
     let error = reason(now(&network_of(&secure.address, me)).await.unwrap_err());
     assert!(
-        error.starts_with("n2: this node talks to others by TLS only")
+        error.starts_with("n2: this node requires TLS")
             && error.contains("--insecure")
             && error.contains("pontoon node token"),
         "{error}"
@@ -256,7 +256,7 @@ async fn secure_and_insecure_nodes_refuse_each_other_with_a_reason() {
         let me = identity(credentials, ME);
         let error = reason(now(&network_of(&insecure.address, me)).await.unwrap_err());
         assert!(
-            error.starts_with("n2: it was started with --insecure and speaks no TLS"),
+            error.starts_with("n2: it was started with --insecure and does not use TLS"),
             "{error}"
         );
     }
@@ -311,7 +311,7 @@ async fn a_decommissioned_node_is_refused() {
         loop {
             // The first errors may only report the closed stream.
             if let Err(PeerError::Unreachable { reason }) = now(&network).await
-                && reason.contains("n1 has left the cluster for good")
+                && reason.contains("n1 was removed from the cluster")
             {
                 return;
             }
@@ -320,7 +320,7 @@ async fn a_decommissioned_node_is_refused() {
     };
     tokio::time::timeout(LONG, refused).await.unwrap();
     let error = reason(now(&network_of(&peer.address, me())).await.unwrap_err());
-    assert_eq!(error, "n2: n1 has left the cluster for good");
+    assert_eq!(error, "n2: n1 was removed from the cluster");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

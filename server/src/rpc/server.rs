@@ -243,7 +243,7 @@ impl AcceptedStream {
             () = self.wait_for_decommission() => Some(handshake::decommissioned_status(self.hello.from)),
             () = wait_until_set(self.rpc_listener.shutdown.clone()) => {
                 self.finish().await;
-                Some(Status::unavailable("the node shuts down"))
+                Some(Status::unavailable("the node is shutting down"))
             }
         };
         self.outbox.end(status);
@@ -285,7 +285,7 @@ impl AcceptedStream {
                     Err(error) => {
                         let from = self.hello.from;
                         tracing::warn!(
-                            "a message of {from} cannot be read ({error}); check that all nodes run the same release"
+                            "invalid message from {from} ({error}); check that all nodes run the same release"
                         );
                         return Some(Status::invalid_argument(error.to_string()));
                     }
@@ -293,7 +293,7 @@ impl AcceptedStream {
                 let joins = matches!(&rpc_request, RpcRequest::Call(Call::JoinByToken { .. }));
                 if self.access_level == AccessLevel::Unauthenticated && !joins {
                     return Some(Status::unauthenticated(
-                        "the caller shows no certificate of this cluster",
+                        "the caller has no certificate of this cluster",
                     ));
                 }
                 self.outbox.wait_for_capacity().await;

@@ -76,7 +76,7 @@ pub(super) async fn connect(
         .await
         .map_err(|_| "it does not answer".to_owned())??;
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|_| format!("{address} is no address"))?
+        .map_err(|_| format!("{address} is not an address"))?
         .http2_keep_alive_interval(PING_EVERY)
         .keep_alive_timeout(PING_TIME_MAX)
         .keep_alive_while_idle(true)
@@ -125,7 +125,7 @@ async fn dial(
     let Some((config, name)) = tls else {
         return Ok(Socket::Plain(socket));
     };
-    let expected = name.expected().ok_or("its name cannot be written")?;
+    let expected = name.expected().ok_or("its TLS server name is invalid")?;
     let connector = TlsConnector::from(config);
     let handshake = connector.connect(expected, socket).await;
     let stream = handshake.map_err(|error| NotConnected::of_handshake(&error))?;
@@ -206,7 +206,7 @@ pub(super) fn accept(
                 }
                 Err(e) => {
                     // Mostly: too many open files. The listener works again when some are closed.
-                    tracing::warn!("could not accept a connection of another node: {e}");
+                    tracing::warn!("could not accept a connection from another node: {e}");
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }

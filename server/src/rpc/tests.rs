@@ -417,7 +417,7 @@ async fn a_watch_streams_pages_until_the_node_shuts_down() {
     let stopping = tokio::spawn(peer.stop());
     let status = pages.message().await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
-    assert_eq!(status.message(), "the node shuts down: go on at another");
+    assert_eq!(status.message(), "the node is shutting down: use another");
     stopping.await.unwrap();
 }
 
@@ -729,7 +729,7 @@ async fn a_request_without_capacity_fails_immediately() {
         queued.push(request);
         result
     });
-    let reason = "too many messages wait for n2".into();
+    let reason = "the send queue for n2 is full".into();
     assert_eq!(
         first_result.unwrap().unwrap_err(),
         TransportError::Unreachable { reason }

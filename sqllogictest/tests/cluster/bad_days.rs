@@ -204,7 +204,7 @@ fn decommissioned_dead_node_cannot_rejoin() {
     let since = Instant::now();
     let said = cli(&cluster.nodes[0], &["node", "decommission", "n2"]);
     println!("after {:.1?}:\n{said}", since.elapsed());
-    assert!(said.contains("n2 has left the cluster for good"), "{said}");
+    assert!(said.contains("n2 was removed from the cluster"), "{said}");
     wait_for_status(&cluster.nodes[2], "all 3 nodes answer\n");
     let said = cli(&cluster.nodes[0], &["node", "decommission", "n9"]);
     assert_eq!(said, "pontoon: there is no n9 in the cluster\n");
@@ -212,7 +212,7 @@ fn decommissioned_dead_node_cannot_rejoin() {
     cluster.nodes[1].spawn_again().unwrap();
     cluster.nodes[1].wait_for_exit().unwrap();
     let log = cluster.nodes[1].whole_log();
-    assert!(log.contains("n2 has left the cluster for good"), "{log}");
+    assert!(log.contains("n2 was removed from the cluster"), "{log}");
     assert_clean_log(&cluster.nodes[0].whole_log());
 }
 
@@ -244,10 +244,10 @@ fn a_directory_of_another_cluster_is_refused() {
     let path = |name: &str| folder.path().join(name);
     let first = PontoonNode::start_in(&path("n1")).unwrap();
     let unjoined = PontoonNode::start_in(&path("n2")).unwrap();
-    assert!(unjoined.whole_log().contains("founds a new cluster"));
+    assert!(unjoined.whole_log().contains("creating a new cluster"));
     drop(unjoined);
     let said = failed_start(&path("n2"), &["--insecure", "--join", &first.rpc_address()]);
-    assert!(said.contains("another cluster than the node at"), "{said}");
+    assert!(said.contains("different cluster than the node"), "{said}");
 
     let first = PontoonNode::start_secure(&path("s1"), &[]).unwrap();
     drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
@@ -256,11 +256,11 @@ fn a_directory_of_another_cluster_is_refused() {
     let flags = ["--join", &first.rpc_address(), "--join-token", token.trim()];
     let said = failed_start(&path("s2"), &flags);
     assert!(
-        said.contains("another cluster than the join token"),
+        said.contains("a different cluster than the join token"),
         "{said}"
     );
     let said = failed_start(&path("s2"), &flags[..2]);
-    assert!(said.contains("another cluster than the node at"), "{said}");
+    assert!(said.contains("different cluster than the node"), "{said}");
     // The directory is as it was, and the token is unused.
     drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
     let mut joined = PontoonNode::start_secure(&path("s3"), &flags).unwrap();
@@ -268,11 +268,11 @@ fn a_directory_of_another_cluster_is_refused() {
     // With certificates, too, a node learns that it was decommissioned.
     joined.kill9().unwrap();
     let said = command(&first, &["node", "decommission", "n2"], &access);
-    assert!(said.contains("n2 has left the cluster for good"), "{said}");
+    assert!(said.contains("n2 was removed from the cluster"), "{said}");
     joined.spawn_again().unwrap();
     joined.wait_for_exit().unwrap();
     let log = joined.whole_log();
-    assert!(log.contains("n2 has left the cluster for good"), "{log}");
+    assert!(log.contains("n2 was removed from the cluster"), "{log}");
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn invalid_join_address_fails_startup() {
         ("127.0.0.1", "not of the form HOST:PORT"),
         (&sql, "a port for SQL clients"),
         (&first.admin_address(), "the port of the status pages"),
-        (&secure.rpc_address(), "by TLS only"),
+        (&secure.rpc_address(), "requires TLS"),
     ] {
         let said = failed_start(&path, &["--insecure", "--join", address]);
         assert!(said.contains(named), "{said}");

@@ -215,7 +215,7 @@ fn cluster_rebalances_when_nodes_are_added_removed_and_replaced() {
     let leave = ["node", "decommission", "n1", "--insecure", "--host", &host];
     let said = run_within(MOVE_WAIT_MAX, &leave);
     println!("  n1 has left after {:.1} s", began.elapsed().as_secs_f64());
-    assert!(said.contains("n1 has left the cluster for good"), "{said}");
+    assert!(said.contains("n1 was removed from the cluster"), "{said}");
     bench.end("while n1 left");
     cluster.nodes[0].kill9().unwrap();
 

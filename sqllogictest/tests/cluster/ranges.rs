@@ -84,7 +84,7 @@ fn change(cluster: &Cluster, row: &str, args: impl Fn(&RangeRow) -> Vec<String>)
         if done {
             return said;
         }
-        let retry = ["try it again", "look at it again", "is to be changed first"];
+        let retry = ["; try again", "check it again", "another change first"];
         let retry = retry.iter().any(|reason| said.contains(reason));
         assert!(retry && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
         thread::sleep(Duration::from_millis(200));
@@ -165,13 +165,13 @@ fn check_invalid_input_is_refused(cluster: &Cluster) {
         }
     };
     refused(&["ls", "--table", "nothing"], "there is no table");
-    refused(&["status", "999"], "no node leads a range 999");
-    refused(&["lead", "999", "--node", "n1"], "no node leads a range");
+    refused(&["status", "999"], "no node leads range 999");
+    refused(&["lead", "999", "--node", "n1"], "no node leads range");
     refused(
         &["lead", "2", "--node", "n9"],
-        "n9 has no replica of range 2",
+        "n9 has no voting replica of range 2",
     );
-    refused(&["lead", "2", "--node", "x"], "is no node");
+    refused(&["lead", "2", "--node", "x"], "is not a node");
     let unknown = ["split", "--table", "nothing", "--at", "1"];
     refused(&unknown, "relation \"nothing\" does not exist");
     let odd = [

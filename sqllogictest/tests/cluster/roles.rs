@@ -42,9 +42,9 @@ fn query_nodes_serve_sql_without_holding_replicas() {
     cluster.nodes[1].start_again().unwrap();
     let host = cluster.nodes[0].rpc_address();
     let status = || run(&["node", "status", "--insecure", "--host", &host]);
-    wait_for("n2 has no role data: ", status);
+    wait_for("n2 has no data role: ", status);
     wait_for("no other node can hold one", status);
-    wait_for("does not have the role data", || {
+    wait_for("does not have the data role", || {
         cluster.nodes[1].whole_log()
     });
     assert_eq!(counted(&cluster.nodes[1]), "5001");
@@ -54,16 +54,16 @@ fn query_nodes_serve_sql_without_holding_replicas() {
     });
     // The node's next heartbeat reports that to the coordinator, within half a second.
     let since = Instant::now();
-    while status().contains("n2 has no role data") {
+    while status().contains("n2 has no data role") {
         assert!(since.elapsed() < WAIT_MAX, "{}", status());
         thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(counted(&cluster.nodes[1]), "5001");
     let log = cluster.nodes.iter().map(PontoonNode::whole_log);
     let log: String = log.collect();
-    assert!(log.contains("n5 gets replicas") && log.contains("n3 gets replicas"));
+    assert!(log.contains("n5 is receiving") && log.contains("n3 is receiving"));
     assert!(
-        !log.contains("n4 gets replicas"),
+        !log.contains("n4 is receiving"),
         "the query node n4 was assigned replicas"
     );
 }
@@ -79,7 +79,7 @@ fn check_roles(cluster: &Cluster) {
     assert!(Client::connect(&cluster.nodes[2].address()).is_err());
     let health = |node: usize| cluster.nodes[node].admin_page("/health").unwrap();
     assert_eq!(health(0), "ok\n");
-    assert_eq!(health(2), "ok\nrole data: it answers no SQL clients\n");
+    assert_eq!(health(2), "ok\nrole data: it does not serve SQL clients\n");
     assert_eq!(health(3), "ok\nrole query: it holds no replicas\n");
 }
 
@@ -94,7 +94,7 @@ fn invalid_role_flags_are_refused() {
         said
     };
     let said = refused(&["--role", "query"]);
-    assert!(said.contains("cannot found a cluster"), "{said}");
+    assert!(said.contains("cannot create a new cluster"), "{said}");
     let said = refused(&["--role", "data", "--listen-sql", "127.0.0.1:0"]);
     assert!(said.contains("leave out --listen-sql"), "{said}");
     let said = refused(&["--role", "everything"]);

@@ -62,9 +62,9 @@ impl Service {
         let watchers = Arc::clone(&self.0.watchers).try_acquire_owned();
         let permit = watchers.map_err(|error| match error {
             TryAcquireError::NoPermits => {
-                Status::resource_exhausted("too many watch at this node: go to another")
+                Status::resource_exhausted("too many watches on this node: use another")
             }
-            TryAcquireError::Closed => Status::unavailable("the node shuts down"),
+            TryAcquireError::Closed => Status::unavailable("the node is shutting down"),
         })?;
         Ok(WatchCursor {
             rpc_listener: Arc::clone(&self.0),
@@ -90,7 +90,7 @@ fn authorize(rpc_listener: &RpcListener, caller: Option<Caller>) -> Result<(), S
             if name.cluster != rpc_listener.network.identity().cluster() =>
         {
             Err(Status::permission_denied(
-                "the certificate of the caller is one of another cluster",
+                "the caller's certificate belongs to another cluster",
             ))
         }
         PeerAuthentication::Node(name) if rpc_listener.network.view_cache().is_gone(name.node) => {
@@ -98,7 +98,7 @@ fn authorize(rpc_listener: &RpcListener, caller: Option<Caller>) -> Result<(), S
         }
         PeerAuthentication::Node(_) => Ok(()),
         PeerAuthentication::NoCertificate | PeerAuthentication::Plain => Err(
-            Status::unauthenticated("the caller shows no certificate of this cluster"),
+            Status::unauthenticated("the caller has no certificate of this cluster"),
         ),
     }
 }
@@ -111,7 +111,7 @@ impl WatchCursor {
         let response = tokio::select! {
             response = self.ask() => response,
             () = wait_until_set(self.rpc_listener.shutdown.clone()) => {
-                Err(Status::unavailable("the node shuts down: go on at another"))
+                Err(Status::unavailable("the node is shutting down: use another"))
             }
         };
         match &response {

@@ -102,7 +102,7 @@ fn freeze(ctx: &mut Scenario<'_>) {
 
 fn decommission(site: &Site, name: &str) {
     let said = site.machines[0].cli(&["node", "decommission", name]);
-    assert!(said.contains("has left the cluster for good"), "{said}");
+    assert!(said.contains("was removed from the cluster"), "{said}");
 }
 
 fn replace(ctx: &mut Scenario<'_>) {
@@ -126,14 +126,14 @@ fn resize(ctx: &mut Scenario<'_>) {
 fn drain(ctx: &mut Scenario<'_>) {
     let chosen = ctx.choose();
     let said = ctx.site.machines[chosen].cli(&["node", "drain"]);
-    assert!(said.contains("leads nothing any more"), "{said}");
+    assert!(said.contains("no longer leads any range"), "{said}");
     ctx.site.machines[chosen].restart();
 }
 
 fn fill_one_disk(ctx: &mut Scenario<'_>) {
     let chosen = ctx.choose();
     let machine = &ctx.site.machines[chosen];
-    let sentence = format!("the disk of {} is full, and writes go on", machine.name);
+    let sentence = format!("the disk of {} is full, and writes continue", machine.name);
     crate::wait_for(&sentence, || {
         // The program also takes the space that the node frees meanwhile.
         machine.disk.fill().unwrap();
