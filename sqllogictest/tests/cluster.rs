@@ -622,14 +622,14 @@ fn check_explain_dist(client: &mut Client) {
                 let mut of_node = of_node.peekable();
                 of_node.peek().is_some() && of_node.all(|line| line.contains(what) == read)
             };
-            assert!(all(&lines, " came in "), "{node}: {lines:#?}");
+            assert!(all(&lines, " received in "), "{node}: {lines:#?}");
             assert!(all(&lines, ", the last after "), "{node}: {lines:#?}");
             let mut shown = planned.iter();
             assert!(shown.any(|line| line.starts_with(node)), "{planned:#?}");
         }
-        assert!(!planned.concat().contains("came"), "{planned:#?}");
+        assert!(!planned.concat().contains("received"), "{planned:#?}");
         assert_eq!(sum(&lines, " rows read"), 12_000, "{lines:#?}");
-        assert!(sum(&lines, " bytes came") > 100, "{lines:#?}");
+        assert!(sum(&lines, " bytes received") > 100, "{lines:#?}");
     }
     // The limit is pushed down: each node returns only its top rows.
     let top = "SELECT id, name FROM parts ORDER BY big DESC NULLS LAST, id LIMIT 5";
@@ -649,7 +649,7 @@ fn check_explain_dist(client: &mut Client) {
         "ANALYZE, DIST",
         "SELECT * FROM parts WHERE id IN (5, 5500, 11500)",
     );
-    assert_eq!(lines[1], "  No parts", "{lines:#?}");
+    assert_eq!(lines[1], "  No plan fragments", "{lines:#?}");
     let asked = lines.iter().filter(|line| line.starts_with("    range "));
     assert_eq!(asked.count(), 3, "{lines:#?}");
 }

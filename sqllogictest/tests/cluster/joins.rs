@@ -141,7 +141,7 @@ fn check_explain_of_joins(client: &mut Client) {
     // The other nodes return partial aggregates, not joined rows.
     let received: Vec<String> = lines
         .iter()
-        .filter(|l| l.contains(" came in "))
+        .filter(|l| l.contains(" received in "))
         .cloned()
         .collect();
     assert!(sum(&received, " rows") <= 12_000 + 3 * 12, "{lines:#?}");

@@ -181,7 +181,7 @@ fn check_invalid_input_is_refused(cluster: &Cluster) {
         "--at",
         "1); DROP TABLE t; --",
     ];
-    refused(&odd, "not one statement");
+    refused(&odd, "expected a single SPLIT AT");
     refused(&["split", "--at", "1"], "--table");
 }
 
