@@ -1,5 +1,6 @@
-//! The interface to the operating system: its clocks, entropy and threads. Other modules read the system's
-//! clocks through this one; their async timers use tokio's clock, which a simulation can pause.
+//! The impure shell around the deterministic core: the operating system's clocks, entropy and threads. Other
+//! modules read the system's clocks through this one; their async timers use tokio's clock, which a simulation
+//! can pause.
 
 #![expect(
     clippy::disallowed_methods,

@@ -167,7 +167,7 @@ pub struct Overview {
     /// Under-replicated ranges for which no node can take another replica: range id and reason.
     pub stuck: Vec<(u64, String)>,
     /// Range changes in progress.
-    pub moves: Vec<Move>,
+    pub moves: Vec<RunningChange>,
 }
 
 impl Overview {
@@ -204,7 +204,7 @@ impl Overview {
 
 /// A range change in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Move {
+pub struct RunningChange {
     /// The range.
     pub range: u64,
     /// What changes.
@@ -389,7 +389,7 @@ pub struct RangeReport {
     pub membership: Membership,
     /// Whether the membership is stable: it is committed, not a joint configuration, and the range
     /// is not frozen for a merge.
-    pub settled: bool,
+    pub is_membership_stable: bool,
     /// The leader.
     pub leader: Peer,
     /// Each member's replication lag in log entries, if the leader knows it.

@@ -15,7 +15,7 @@
 //! * `Call`, `Answer`: a request to a node, and its response.
 //! * `Denial`: the cluster's reason to reject a join permanently. `NotJoined`: any failed attempt, classified
 //!   by whether to retry. `Secret`: the secret of a join token.
-//! * `Overview`: the `View` plus the ranges and their changes in progress (`Move`s).
+//! * `Overview`: the `View` plus the ranges and their changes in progress (`RunningChange`s).
 //! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
 //! * `Usage`: a node's disk capacity and usage.
 //! * `Address`: a range's bounds and members. `Peer`: a replica with its `Place` (node and store).
@@ -36,9 +36,9 @@ mod watch;
 
 pub(crate) use coordinator_hint::CoordinatorHint;
 pub use message::{
-    Answer, Blocked, Call, ChangeKind, Denial, JoinClient, JoinRequest, Joined, Move, NotJoined,
-    OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport, Secret,
-    TokenHash,
+    Answer, Blocked, Call, ChangeKind, Denial, JoinClient, JoinRequest, Joined, NotJoined,
+    OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport,
+    RunningChange, Secret, TokenHash,
 };
 pub use peers::{PeerError, Peers, Recipient};
 pub use row::{Address, NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};

@@ -72,7 +72,8 @@ impl Coordinator {
         let mut changed = Vec::new();
         for report in &node_report.leads {
             let version = (report.descriptor.generation, report.membership.position);
-            if report.settled && published_versions.get(&report.descriptor.range) != Some(&version)
+            if report.is_membership_stable
+                && published_versions.get(&report.descriptor.range) != Some(&version)
             {
                 changed.push((report, version));
             }

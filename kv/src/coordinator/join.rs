@@ -165,7 +165,7 @@ impl Coordinator {
             });
         let now = self.runtime.monotonic();
         let view = self
-            .node_reports
+            .coordinator_state
             .view(self.router.me.place.node, members.collect(), now);
         View {
             system_position: membership.position,

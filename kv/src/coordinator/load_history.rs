@@ -84,7 +84,7 @@ pub(super) mod tests {
                 },
             },
             membership: Membership::default(),
-            settled: true,
+            is_membership_stable: true,
             leader: Peer {
                 replica: ReplicaId(leader),
                 place: Place {

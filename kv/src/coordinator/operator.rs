@@ -16,7 +16,7 @@ use futures::future::{self, BoxFuture};
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Call, ChangeKind, Move, OperatorAction, OperatorRequest, RangeChange, RangeReport,
+    Call, ChangeKind, OperatorAction, OperatorRequest, RangeChange, RangeReport, RunningChange,
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
@@ -39,12 +39,14 @@ pub(super) struct OperatorRequests {
 
 impl OperatorRequests {
     /// The pending moves for the cluster overview, each shown as the addition of its target replica.
-    pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
-        self.moves.iter().map(|(range, (from, to, _))| Move {
-            range: *range,
-            what: ChangeKind::Add(*to),
-            why: format!("an operator requested a move from {from}"),
-        })
+    pub(super) fn moves(&self) -> impl Iterator<Item = RunningChange> {
+        self.moves
+            .iter()
+            .map(|(range, (from, to, _))| RunningChange {
+                range: *range,
+                what: ChangeKind::Add(*to),
+                why: format!("an operator requested a move from {from}"),
+            })
     }
 
     /// Drops completed and invalid requests, and adds the remaining ones to the planner's input.
@@ -61,7 +63,7 @@ impl OperatorRequests {
         moves.retain(|number, (from, to, since)| {
             let found = planner_input.ranges.iter();
             let mut found = found.filter(|range| range.descriptor.range == *number);
-            let Some(range) = found.next().filter(|range| range.settled) else {
+            let Some(range) = found.next().filter(|range| range.is_membership_stable) else {
                 return now.saturating_sub(*since) < MOVE_TIMEOUT;
             };
             let (from, to) = (*from, *to);
@@ -98,9 +100,10 @@ impl Coordinator {
     /// Adds operator requests to the planner's input.
     pub(super) fn apply_operator_requests(&self, planner_input: &mut PlannerInput, now: Duration) {
         let placement_config = &self.router.config.placement;
-        self.node_reports.operator_requests(|operator_requests| {
-            operator_requests.apply_to(planner_input, placement_config, now)
-        });
+        self.coordinator_state
+            .operator_requests(|operator_requests| {
+                operator_requests.apply_to(planner_input, placement_config, now)
+            });
     }
 
     /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
@@ -113,15 +116,15 @@ impl Coordinator {
         let (system, leadership) = self.router.coordinating()?;
         let (number, now) = (operator_request.range, self.runtime.monotonic());
         // Refresh the local report without waiting for a heartbeat.
-        self.node_reports.note(self.store.report(), now);
+        self.coordinator_state.note(self.store.report(), now);
         let mut planner_input = self.planner_input(now);
         let metadata = self.metadata.metadata(&system, leadership.term).await?;
-        (_, planner_input.pinned_splits, planner_input.rules) = metadata;
+        (_, planner_input.manual_splits, planner_input.rules) = metadata;
         self.apply_operator_requests(&mut planner_input, now);
         let mut ranges = planner_input.ranges.iter();
         let range = ranges.find(|range| range.descriptor.range == number);
         let range = range.ok_or_else(|| refuse(format!("no node leads range {number}")))?;
-        let is_changing = planner_input.changing.contains(&number) || !range.settled;
+        let is_changing = planner_input.changing.contains(&number) || !range.is_membership_stable;
         if is_changing || planner_input.requested_moves.contains_key(&number) {
             let message = format!("range {number} is being changed; try again");
             return Err(refuse(message));
@@ -141,31 +144,34 @@ impl Coordinator {
         }
         tracing::debug!(range = number, what = ?operator_request.what, "operator requested a range change");
         let earlier_pin = self
-            .node_reports
+            .coordinator_state
             .operator_requests(|requests| requests.pinned_ranges.get(&number).copied());
         let what = match operator_request.what {
             OperatorAction::Move { from, to } => {
                 // Begins with the next plan, which is made within seconds.
                 let wanted = (from, to, now);
-                self.node_reports.operator_requests(|operator_requests| {
-                    operator_requests.moves.insert(number, wanted)
-                });
+                self.coordinator_state
+                    .operator_requests(|operator_requests| {
+                        operator_requests.moves.insert(number, wanted)
+                    });
                 return Ok(());
             }
             OperatorAction::Lead(node) => {
                 let members = range.membership.members.iter();
                 let mut on_node = members.filter(|(_, place)| place.node == node);
+                // Validation has already refused a node without a replica.
                 let (replica, _) = on_node.next().ok_or(Refusal::Moved)?;
-                self.node_reports.operator_requests(|operator_requests| {
-                    operator_requests.pinned_ranges.insert(number, now)
-                });
+                self.coordinator_state
+                    .operator_requests(|operator_requests| {
+                        operator_requests.pinned_ranges.insert(number, now)
+                    });
                 ChangeKind::Lead(*replica)
             }
             OperatorAction::Merge(right) => ChangeKind::Merge(right),
         };
         let done = self.change_for_operator(range, what, now).await;
         if done.is_err() {
-            self.node_reports
+            self.coordinator_state
                 .operator_requests(|requests| match earlier_pin {
                     Some(since) => requests.pinned_ranges.insert(number, since),
                     None => requests.pinned_ranges.remove(&number),
@@ -185,7 +191,7 @@ impl Coordinator {
             return future::ready(Err(refuse("the node is shutting down"))).boxed();
         };
         let (number, leader) = (range.descriptor.range, range.leader.place.node);
-        let begun = Move {
+        let begun = RunningChange {
             range: number,
             what: what.clone(),
             why: "an operator requested it".to_owned(),
@@ -195,10 +201,10 @@ impl Coordinator {
             membership: range.membership.position,
             what,
         };
-        self.node_reports.begin_change(begun, now);
+        self.coordinator_state.begin_change(begun, now);
         async move {
             let done = strong.router.call_node(leader, Call::Change(change)).await;
-            strong.node_reports.end_change(number);
+            strong.coordinator_state.end_change(number);
             done.map(|_| ())
         }
         .boxed()

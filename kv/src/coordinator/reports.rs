@@ -1,4 +1,4 @@
-//! [`NodeReports`]: the coordinator's in-memory state, built from node heartbeats (reports).
+//! [`CoordinatorState`]: the coordinator's in-memory state, built from node heartbeats (reports).
 //!
 //! It yields the cluster view and the input of the placement planner, tracks range changes in progress, and
 //! finds replicas that are orphaned or missing.
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pontoon_raft::{NodeId, Peer, ReplicaId};
 
 use crate::cluster::{
-    Move, NodeRow, NodeState, NodeStatus, OpenReplica, RangeReport, Report, View,
+    NodeRow, NodeState, NodeStatus, OpenReplica, RangeReport, Report, RunningChange, View,
 };
 use crate::coordinator::load_history::LoadHistory;
 use crate::coordinator::operator::OperatorRequests;
@@ -33,7 +33,7 @@ struct Transfer {
 
 /// The node reports and range changes of one Raft term of range 1, whose leader is the coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct NodeReports {
+pub(crate) struct CoordinatorState {
     inner: Mutex<ReportState>,
 }
 
@@ -52,7 +52,7 @@ struct ReportState {
     /// Each node's last heartbeat, and when it arrived.
     reports: BTreeMap<NodeId, (Report, Duration)>,
     /// Range changes in progress, with their start times.
-    changing: BTreeMap<u64, (Move, Duration)>,
+    changing: BTreeMap<u64, (RunningChange, Duration)>,
     /// Leadership transfers, by range.
     transfers: BTreeMap<u64, Transfer>,
     /// By range: the times of the first and the last of the consecutive failures to change it.
@@ -71,7 +71,7 @@ struct ReportState {
     operator_requests: OperatorRequests,
 }
 
-impl NodeReports {
+impl CoordinatorState {
     /// Resets the state if `term` has changed.
     pub(super) fn enter_term(&self, term: u64, now: Duration) {
         let mut inner = self.inner.lock();
@@ -225,7 +225,7 @@ impl NodeReports {
     }
 
     /// Records the start of a range change.
-    pub(super) fn begin_change(&self, change: Move, now: Duration) {
+    pub(super) fn begin_change(&self, change: RunningChange, now: Duration) {
         let mut inner = self.inner.lock();
         inner.report_changes += 1;
         inner.changing.insert(change.range, (change, now));
@@ -246,7 +246,7 @@ impl NodeReports {
     }
 
     /// The changes in progress, and the moves that operators have requested.
-    pub(super) fn moves(&self) -> Vec<Move> {
+    pub(super) fn moves(&self) -> Vec<RunningChange> {
         let inner = self.inner.lock();
         let begun = inner.changing.values().map(|(change, _)| change.clone());
         let wanted = inner.operator_requests.moves();
@@ -282,7 +282,7 @@ impl NodeReports {
         let members: BTreeMap<u64, BTreeSet<ReplicaId>> = planner_input
             .ranges
             .iter()
-            .filter(|range| range.settled)
+            .filter(|range| range.is_membership_stable)
             .map(|range| {
                 let members = range.membership.members.keys().copied().collect();
                 (range.descriptor.range, members)
@@ -326,7 +326,7 @@ impl NodeReports {
     }
 }
 
-impl NodeReports {
+impl CoordinatorState {
     /// Members that have been missing from their live nodes for a grace period. This happens when a
     /// replica catches up by snapshot and so skips the split that would have created the new range's replica.
     pub(super) fn missing(
@@ -336,7 +336,11 @@ impl NodeReports {
     ) -> Vec<(NodeId, OpenReplica)> {
         let mut inner = self.inner.lock();
         let mut missing = BTreeMap::new();
-        for range in planner_input.ranges.iter().filter(|range| range.settled) {
+        for range in planner_input
+            .ranges
+            .iter()
+            .filter(|range| range.is_membership_stable)
+        {
             let range_id = range.descriptor.range;
             for (replica, place) in &range.membership.members {
                 let Some((report, at)) = inner.reports.get(&place.node) else {
@@ -432,8 +436,9 @@ mod tests {
 
     #[test]
     fn a_success_or_a_pause_ends_a_series_of_failures() {
-        let node_reports = NodeReports::default();
-        let note = |is_done, now| node_reports.note_outcome(7, is_done, Duration::from_secs(now));
+        let coordinator_state = CoordinatorState::default();
+        let note =
+            |is_done, now| coordinator_state.note_outcome(7, is_done, Duration::from_secs(now));
         assert_eq!(note(false, 10), Duration::ZERO);
         assert_eq!(note(false, 45).as_secs(), 35);
         assert_eq!(note(false, 80).as_secs(), 70);
@@ -446,8 +451,8 @@ mod tests {
     fn the_leader_report_with_the_higher_term_wins() {
         let now = Duration::from_secs(1);
         for (old, new) in [(1, 2), (2, 1)] {
-            let node_reports = NodeReports::default();
-            node_reports.enter_term(1, now);
+            let coordinator_state = CoordinatorState::default();
+            coordinator_state.enter_term(1, now);
             for (leader, term) in [(old, 4), (new, 5)] {
                 let mut row = NodeRow::default();
                 row.place.node = NodeId(leader);
@@ -462,9 +467,9 @@ mod tests {
                     replicas: Vec::new(),
                     stopping: false,
                 };
-                node_reports.note(heartbeat, now);
+                coordinator_state.note(heartbeat, now);
             }
-            let planner_input = node_reports.planner_input(now);
+            let planner_input = coordinator_state.planner_input(now);
             let leaders: Vec<u64> = planner_input
                 .ranges
                 .iter()

@@ -9,8 +9,8 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Answer, Call, ChangeKind, Move, NodeRow, NodeState, OpenReplica, Overview, RangeReport, Report,
-    View,
+    Answer, Call, ChangeKind, NodeRow, NodeState, OpenReplica, Overview, RangeReport, Report,
+    RunningChange, View,
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
@@ -79,8 +79,8 @@ impl Coordinator {
     pub(crate) fn receive_report(&self, report: Report) -> Result<View, Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.node_reports.enter_term(leadership.term, now);
-        self.node_reports.note(report, now);
+        self.coordinator_state.enter_term(leadership.term, now);
+        self.coordinator_state.note(report, now);
         Ok(self.view_of(&system))
     }
 
@@ -93,10 +93,13 @@ impl Coordinator {
             return Ok(());
         };
         let now = self.runtime.monotonic();
-        self.node_reports.enter_term(leadership.term, now);
+        self.coordinator_state.enter_term(leadership.term, now);
         // Later reports of this node arrive as ordinary heartbeats.
-        if !self.node_reports.has_report_of(self.router.me.place.node) {
-            self.node_reports.note(self.store.report(), now);
+        if !self
+            .coordinator_state
+            .has_report_of(self.router.me.place.node)
+        {
+            self.coordinator_state.note(self.store.report(), now);
         }
         // Sample the counter before reading the metadata, so that no write is missed.
         let metadata_writes = system.state().metadata_writes.count();
@@ -107,7 +110,7 @@ impl Coordinator {
             self.write_rows(std::slice::from_ref(&own)).await?;
             rows.push(own);
         }
-        for changed in self.node_reports.install_rows(rows) {
+        for changed in self.coordinator_state.install_rows(rows) {
             self.write_reported_row(changed).await?;
         }
         let view = self.view_of(&system);
@@ -118,7 +121,7 @@ impl Coordinator {
         let version = PlanVersion {
             term: leadership.term,
             metadata_writes,
-            report_changes: self.node_reports.report_changes(),
+            report_changes: self.coordinator_state.report_changes(),
             at: now,
         };
         if last_plan
@@ -129,7 +132,7 @@ impl Coordinator {
         }
         *last_plan = Some(version);
         let mut planner_input = self.planner_input(now);
-        (planner_input.pinned_splits, planner_input.rules) = (splits, rules);
+        (planner_input.manual_splits, planner_input.rules) = (splits, rules);
         self.apply_operator_requests(&mut planner_input, now);
         self.reconcile_replicas(&planner_input, now);
         self.start_changes(&planner_input, now);
@@ -138,7 +141,7 @@ impl Coordinator {
 
     /// Closes replicas that are not members of their ranges, and opens members that have no replica.
     fn reconcile_replicas(&self, planner_input: &PlannerInput, now: Duration) {
-        for (node, range, replica) in self.node_reports.orphans(planner_input, now) {
+        for (node, range, replica) in self.coordinator_state.orphans(planner_input, now) {
             tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
             let known = planner_input
                 .ranges
@@ -151,7 +154,7 @@ impl Coordinator {
             };
             self.spawn_call(node, call, None);
         }
-        for (node, opening) in self.node_reports.missing(planner_input, now) {
+        for (node, opening) in self.coordinator_state.missing(planner_input, now) {
             let (range, replica) = (opening.descriptor.range, opening.replica);
             tracing::debug!(%node, range, %replica, "opening a missing replica");
             self.spawn_open(node, opening);
@@ -175,15 +178,15 @@ impl Coordinator {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
                 if let ChangeKind::Lead(to) = change.what {
-                    self.node_reports.begin_transfer(report, to, now);
+                    self.coordinator_state.begin_transfer(report, to, now);
                 }
             }
-            let begun = Move {
+            let begun = RunningChange {
                 range,
                 what: change.what.clone(),
                 why: why.to_owned(),
             };
-            self.node_reports.begin_change(begun, now);
+            self.coordinator_state.begin_change(begun, now);
             self.spawn_call(node, Call::Change(change), Some(range));
         }
     }
@@ -193,7 +196,7 @@ impl Coordinator {
         let notices = self.store.full_notices().into_iter();
         PlannerInput {
             were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
-            ..self.node_reports.planner_input(now)
+            ..self.coordinator_state.planner_input(now)
         }
     }
 
@@ -211,10 +214,10 @@ impl Coordinator {
         };
         // Refresh the local report without waiting for a heartbeat.
         let now = self.runtime.monotonic();
-        self.node_reports.enter_term(leadership.term, now);
-        self.node_reports.note(self.store.report(), now);
+        self.coordinator_state.enter_term(leadership.term, now);
+        self.coordinator_state.note(self.store.report(), now);
         // A new coordinator must load the node rows first, or it would report an empty cluster.
-        while !self.node_reports.knows_nodes() {
+        while !self.coordinator_state.knows_nodes() {
             if self.runtime.monotonic() - now >= OVERVIEW_TIMEOUT {
                 return Err(Refusal::NotLeader(None));
             }
@@ -235,7 +238,7 @@ impl Coordinator {
             view: self.view_of(&system),
             stuck: planner_input.ranges.iter().filter_map(stuck).collect(),
             ranges: planner_input.ranges,
-            moves: self.node_reports.moves(),
+            moves: self.coordinator_state.moves(),
         })
     }
 
@@ -267,7 +270,7 @@ impl Coordinator {
             let now = strong.runtime.monotonic();
             // A change that was planned from an outdated report has not failed.
             let has_not_failed = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::Moved));
-            let failing = range.map(|range| strong.node_reports.note_outcome(range, has_not_failed, now));
+            let failing = range.map(|range| strong.coordinator_state.note_outcome(range, has_not_failed, now));
             match (done.map_err(into_error), range.zip(failing)) {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= LOG_FAILURES_AFTER => {
@@ -280,7 +283,7 @@ impl Coordinator {
                 (Err(error), _) => tracing::debug!(%node, range, %error, "a request has failed"),
             }
             if let Some(range) = range {
-                strong.node_reports.end_change(range);
+                strong.coordinator_state.end_change(range);
             }
         });
     }
@@ -294,7 +297,7 @@ impl Coordinator {
         self.runtime.spawn(async move {
             let member = (opening.descriptor.range, opening.replica);
             match strong.router.call_node(node, Call::Open(opening)).await {
-                Ok(Answer::Closed) => strong.node_reports.note_lost_member(member),
+                Ok(Answer::Closed) => strong.coordinator_state.note_lost_member(member),
                 Ok(_) => {}
                 Err(refusal) => {
                     let error = into_error(refusal);
@@ -308,7 +311,7 @@ impl Coordinator {
     pub(crate) fn time_since_heartbeat(&self, node: NodeId) -> Result<Duration, Refusal> {
         let (_, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.node_reports.enter_term(leadership.term, now);
-        Ok(self.node_reports.time_since_report(node, now))
+        self.coordinator_state.enter_term(leadership.term, now);
+        Ok(self.coordinator_state.time_since_report(node, now))
     }
 }

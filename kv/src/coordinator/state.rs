@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
-use crate::coordinator::NodeReports;
+use crate::coordinator::CoordinatorState;
 use crate::metadata::MetadataWatch;
 use crate::routing::Router;
 use crate::shell::Runtime;
@@ -21,7 +21,7 @@ pub struct Coordinator {
     pub(crate) store: Arc<Store>,
     /// The cluster id; 0 until it is assigned.
     pub(crate) cluster: AtomicU64,
-    pub(crate) node_reports: NodeReports,
+    pub(crate) coordinator_state: CoordinatorState,
 }
 
 impl Coordinator {
@@ -34,7 +34,7 @@ impl Coordinator {
             metadata: Arc::clone(&store.metadata),
             store: Arc::clone(store),
             cluster: AtomicU64::new(cluster),
-            node_reports: NodeReports::default(),
+            coordinator_state: CoordinatorState::default(),
         })
     }
 }

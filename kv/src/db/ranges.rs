@@ -35,7 +35,7 @@ impl Db {
         should_unpin: fn(&Bytes) -> bool,
     ) -> Result<Vec<Bytes>, Error> {
         let txn = self.begin(TxnOptions::default()).await?;
-        let mut split_keys = pinned_splits(&txn, span).await?;
+        let mut split_keys = manual_splits(&txn, span).await?;
         split_keys.retain(should_unpin);
         for key in &split_keys {
             txn.delete(keys::pinned_split_key(key).into())?;
@@ -101,7 +101,7 @@ impl Db {
 }
 
 /// The pinned split keys within `span`.
-async fn pinned_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
+async fn manual_splits(txn: &Txn, span: &Span) -> Result<Vec<Bytes>, Error> {
     let rows = Span {
         start: keys::pinned_split_key(&span.start).into(),
         end: keys::pinned_split_key(&span.end).into(),

@@ -112,7 +112,7 @@ fn colocation_step(
     let (moving, other) = direction(plan, (left, right))?;
     let replica_move = next_move(plan, moving, other)?;
     let is_settled = |range: &RangeReport| {
-        range.settled && !planner_input.changing.contains(&range.descriptor.range)
+        range.is_membership_stable && !planner_input.changing.contains(&range.descriptor.range)
     };
     // A range in mid-change cannot be judged; a later round checks it.
     (!is_settled(moving) || !is_settled(other) || is_stable(plan, (moving, other), replica_move))

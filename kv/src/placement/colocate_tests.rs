@@ -52,7 +52,7 @@ impl Model {
             pair[0].descriptor.span.end == *start
                 && pair[0].bytes + pair[1].bytes <= placement_config.merge_bytes
                 && pair[0].requests + pair[1].requests <= placement_config.merge_requests
-                && !self.planner_input.pinned_splits.contains(start)
+                && !self.planner_input.manual_splits.contains(start)
         });
         pairs.count()
     }
@@ -111,7 +111,7 @@ fn ranges_are_colocated_only_if_they_can_merge() {
         .span
         .start
         .clone();
-    pinned_split.planner_input.pinned_splits.insert(start);
+    pinned_split.planner_input.manual_splits.insert(start);
     assert_not_moved(pinned_split);
 }
 
@@ -252,7 +252,7 @@ proptest! {
     #[test]
     fn all_mergeable_neighbours_are_merged(
         (nodes, shapes) in shapes(),
-        pinned_splits in prop::collection::vec(any::<prop::sample::Index>(), 0..4),
+        manual_splits in prop::collection::vec(any::<prop::sample::Index>(), 0..4),
         zones in 1..4_u64,
     ) {
         let mut model = Model::small(nodes, &shapes);
@@ -260,10 +260,10 @@ proptest! {
             let zone = (n % zones).to_string();
             model.node(n).0.row.locality = vec![("zone".into(), zone)];
         }
-        for pinned_split in pinned_splits {
+        for pinned_split in manual_splits {
             let range = pinned_split.get(&model.planner_input.ranges);
             let start = range.descriptor.span.start.clone();
-            model.planner_input.pinned_splits.insert(start);
+            model.planner_input.manual_splits.insert(start);
         }
         let steps = model.settle();
         prop_assert!(steps <= 30 * shapes.len() + 50, "{steps} steps for {}", shapes.len());

@@ -34,7 +34,7 @@ pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec
         .filter(|(left, right)| {
             let key = &right.descriptor.span.start;
             left.descriptor.span.end == *key
-                && !planner_input.pinned_splits.contains(key)
+                && !planner_input.manual_splits.contains(key)
                 && !planner_input.rules.is_boundary(key)
         })
         // The merge's outcome is recorded under the left start key, which must not be too long.

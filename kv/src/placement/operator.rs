@@ -139,10 +139,10 @@ fn merge_objection(
     if number == SYSTEM_RANGE {
         return Some("range 1 cannot be merged".to_owned());
     }
-    if planner_input.changing.contains(&right) || !other.settled {
+    if planner_input.changing.contains(&right) || !other.is_membership_stable {
         return Some(format!("range {right} is being changed"));
     }
-    if planner_input.pinned_splits.contains(&span.end) {
+    if planner_input.manual_splits.contains(&span.end) {
         return Some(format!(
             "SPLIT AT has pinned the start of range {right}; run UNSPLIT first"
         ));

@@ -135,9 +135,9 @@ fn a_merge_needs_unpinned_neighbours_on_the_same_nodes() {
     assert!(why(&model, 1, 4).contains("does not begin where range 2 ends"));
     assert!(why(&model, 0, 2).contains("range 1 cannot be merged"));
     let start = model.planner_input.ranges[2].descriptor.span.start.clone();
-    model.planner_input.pinned_splits.insert(start);
+    model.planner_input.manual_splits.insert(start);
     assert!(why(&model, 1, 3).contains("UNSPLIT"));
-    model.planner_input.pinned_splits.clear();
+    model.planner_input.manual_splits.clear();
     model.planner_input.ranges[2].membership.members.clear();
     assert!(why(&model, 1, 3).contains("different nodes"));
 }

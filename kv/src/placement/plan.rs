@@ -71,7 +71,7 @@ pub struct PlannerInput {
     /// overshoot without them.
     pub next_leaders: BTreeMap<u64, NodeId>,
     /// Pinned split keys, across which ranges are not merged.
-    pub pinned_splits: BTreeSet<Bytes>,
+    pub manual_splits: BTreeSet<Bytes>,
     /// How long each range's bounds have been unchanged.
     pub bounds_age: BTreeMap<u64, Duration>,
     /// Replica moves requested by operators, by range: source and target.
@@ -151,7 +151,7 @@ pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) ->
         if planner_input.changing.contains(&range.descriptor.range) {
             continue;
         }
-        if !range.settled {
+        if !range.is_membership_stable {
             steps.extend(unfinished_change(range));
             continue;
         }
@@ -194,7 +194,7 @@ pub fn stuck(
     let needed = members
         .needed(&plan, range)
         .saturating_sub(incoming.count());
-    if needed == 0 || !range.settled {
+    if needed == 0 || !range.is_membership_stable {
         return None;
     }
     let replicas = if needed == 1 { "replica" } else { "replicas" };

@@ -64,7 +64,7 @@ impl Model {
                 configs: vec![BTreeSet::from([ReplicaId(1)])],
                 members: BTreeMap::from([(ReplicaId(1), place(1))]),
             },
-            settled: true,
+            is_membership_stable: true,
             leader: Peer {
                 replica: ReplicaId(1),
                 place: place(1),
@@ -511,7 +511,7 @@ fn an_abandoned_joint_configuration_is_completed() {
     let mut new = old.clone();
     new.remove(old.iter().find(|r| **r != range.leader.replica).unwrap());
     range.membership.configs = vec![old, new.clone()];
-    range.settled = false;
+    range.is_membership_stable = false;
     model.planner_input.changing.insert(2);
     assert!(plan(&model.planner_input, &PlacementConfig::default()).is_empty());
     model.planner_input.changing.clear();
@@ -557,9 +557,9 @@ fn the_smallest_neighbours_on_the_same_nodes_are_merged() {
     model.planner_input.ranges[2].bytes = 0;
     assert_eq!(planned_merge(&model), Some((2, 3)));
     let wanted = model.planner_input.ranges[2].descriptor.span.start.clone();
-    model.planner_input.pinned_splits.insert(wanted);
+    model.planner_input.manual_splits.insert(wanted);
     assert_eq!(planned_merge(&model), Some((3, 4)));
-    model.planner_input.pinned_splits.clear();
+    model.planner_input.manual_splits.clear();
     model.planner_input.bounds_age.remove(&2);
     assert_eq!(planned_merge(&model), Some((3, 4)));
     model.planner_input.changing.insert(4);

@@ -398,7 +398,8 @@ impl Cluster {
     pub(super) fn change_random_range(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let reports = nodes.iter().flat_map(|db| db.node().store.report().leads);
-        let reports: Vec<RangeReport> = reports.filter(|range| range.settled).collect();
+        let reports: Vec<RangeReport> =
+            reports.filter(|range| range.is_membership_stable).collect();
         if reports.is_empty() {
             return;
         }

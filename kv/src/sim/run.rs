@@ -381,7 +381,7 @@ fn caught_up_voters(nodes: &[Db]) -> Result<Vec<Members>, String> {
                 let local = local.filter(|local| local.group().replica() == replica);
                 let local =
                     local.ok_or_else(|| format!("{replica} of range {range} is not there"))?;
-                if !report.settled
+                if !report.is_membership_stable
                     || local.state().descriptor() != report.descriptor
                     || !local.state().intents.is_empty()
                 {

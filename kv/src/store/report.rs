@@ -108,7 +108,9 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
             place: place.copied().unwrap_or_default(),
         },
         behind,
-        settled: is_unfrozen && status.membership_committed && status.membership.configs.len() == 1,
+        is_membership_stable: is_unfrozen
+            && status.membership_committed
+            && status.membership.configs.len() == 1,
         membership: status.membership,
         bytes: replica.state().size(),
         requests: replica.state().load.per_second(),

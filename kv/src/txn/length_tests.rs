@@ -132,7 +132,7 @@ async fn a_range_keeps_serving_with_overlong_keys_in_its_log() {
     let directory = tempfile::tempdir().unwrap();
     let mut db = open(directory.path()).await;
     put(&db, "a", "1").await;
-    // The row's key fits, that of its history does not.
+    // The key fits the store, but not with the suffix under which its old versions are stored.
     let long = of_length(65_530);
     assert_eq!(propose_write(&db, &long, Some("2")).await, Outcome::Applied);
     let before = begin(&db).await;
@@ -178,7 +178,7 @@ async fn overlong_keys_of_older_releases_can_be_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_of_many_wide_rows_leaves_no_intents() {
+async fn wide_rows_of_a_large_transaction_can_be_read_and_overwritten() {
     let config = DbConfig {
         txn_bytes_max: 1 << 20,
         ..DbConfig::default()
@@ -224,5 +224,6 @@ async fn row_ids_ascend_and_are_unique() {
         assert!(all.last() < later.first());
         before = later.last().copied().unwrap_or(before);
     }
+    // Row ids are taken from the timestamp oracle.
     assert!(Timestamp(before) < db.now().await.unwrap());
 }

@@ -87,7 +87,7 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
         .iter()
         .filter(|replica_move| replica_move.range == number);
     let mut changes: Vec<_> = moves.map(|replica_move| replica_move.why.clone()).collect();
-    if !range.settled && changes.is_empty() {
+    if !range.is_membership_stable && changes.is_empty() {
         changes.push("its members or bounds are changing".to_owned());
     }
     let stuck = overview.stuck.iter().filter(|(range, _)| *range == number);

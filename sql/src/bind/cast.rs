@@ -85,7 +85,7 @@ impl Binder<'_> {
     /// reference if `writes_reference`, and else removed.
     fn cast_target(&mut self, ty: &DataType, writes_reference: bool) -> Result<PgType, SqlError> {
         let target = resolve_type(ty, self)?;
-        let Some(element) = target.oid.user_element() else {
+        let Some(element) = target.oid.underlying_user_type() else {
             return Ok(target);
         };
         self.named_types.insert(element);
@@ -118,7 +118,7 @@ impl Binder<'_> {
     pub(super) fn note_constant(&mut self, text: &Arc<str>, value: &Datum, ty: PgType) {
         if let Some(desc) = ty
             .oid
-            .user_element()
+            .underlying_user_type()
             .and_then(|oid| self.cx.catalog.types.get(&oid))
             && let Some((_, span)) = self
                 .strings

@@ -9,8 +9,8 @@ use sqlparser::tokenizer::Span;
 
 use super::coerce::{Assignee, Context};
 use super::lock::LockedItems;
+use super::match_marker::MatchMarkers;
 use super::names::{Level, Namespace};
-use super::presence::Presences;
 use super::table_oid::TableOids;
 use super::tree::{BoundStatement, ColId, Column, Expr, SubqueryId};
 use super::view_text::ViewEdits;
@@ -78,7 +78,7 @@ pub struct Binder<'a> {
     /// A `tableoid` column for each scan; only those that the statement references are added to the tree.
     pub(crate) table_oids: TableOids,
     /// Marker columns that show whether an outer join matched a row.
-    pub(crate) presences: Presences,
+    pub(crate) match_markers: MatchMarkers,
     /// Tables and views referenced, directly or indirectly; `None` if one is a virtual catalog table.
     pub(crate) referenced_tables: RefCell<Option<BTreeSet<Oid>>>,
     /// The OIDs of the primary key indexes that let a column stay out of GROUP BY. A view depends on them.
@@ -120,7 +120,7 @@ impl<'a> Binder<'a> {
             size: super::size::TreeSize::default(),
             records: HashMap::new(),
             table_oids: TableOids::default(),
-            presences: Presences::default(),
+            match_markers: MatchMarkers::default(),
             referenced_tables: RefCell::new(Some(BTreeSet::new())),
         }
     }

@@ -276,7 +276,7 @@ impl Printer<'_> {
                 format!("NULL::{name}")
             });
         }
-        if ty.oid.user_element().is_some() {
+        if ty.oid.underlying_user_type().is_some() {
             return Ok(reference::constant(datum, ty, self.cx));
         }
         let mut text = String::new();

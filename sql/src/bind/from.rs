@@ -360,7 +360,11 @@ impl Binder<'_> {
                     None => Ok((rel, ns)),
                     Some(a) => {
                         self.note_alias(Some(a), &ns.columns);
-                        let keys = ns.tables.into_iter().flat_map(|t| t.keys).collect();
+                        let keys = ns
+                            .tables
+                            .into_iter()
+                            .flat_map(|t| t.lockable_keys)
+                            .collect();
                         let ns =
                             aliased_namespace(String::new(), None, ns.columns, Some(a), false)?;
                         Ok((rel, ns.with_keys(keys)))
@@ -506,7 +510,7 @@ impl Binder<'_> {
                 }
                 if let Some(first) = ns.tables.first_mut() {
                     first.table = Some(t);
-                    first.keys = named_table.keys;
+                    first.lockable_keys = named_table.lockable_keys;
                 }
                 Ok((rel, ns))
             }
@@ -556,10 +560,10 @@ impl Binder<'_> {
             schema: Some(t.schema_name.clone()),
             columns: visible,
             table: Some(Arc::clone(t)),
-            keys: vec![(Arc::clone(t), key)],
-            scalar: false,
+            lockable_keys: vec![(Arc::clone(t), key)],
+            is_scalar_function: false,
             table_oid: None,
-            presence: None,
+            match_marker: None,
         };
         (
             Rel::Scan {
@@ -650,10 +654,10 @@ pub(super) fn aliased_namespace(
         schema,
         columns: Vec::new(),
         table: None,
-        keys: Vec::new(),
-        scalar,
+        lockable_keys: Vec::new(),
+        is_scalar_function: scalar,
         table_oid: None,
-        presence: None,
+        match_marker: None,
     };
     if let Some(TableAlias {
         explicit: _,

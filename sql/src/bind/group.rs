@@ -428,7 +428,7 @@ impl Binder<'_> {
                 .columns
                 .iter()
                 .any(|c| matches!(&c.expr, Expr::Column(i, _) if *i == id))
-                || t.presence.as_ref().is_some_and(|p| p.id() == id);
+                || t.match_marker.as_ref().is_some_and(|p| p.id() == id);
             let primary = table
                 .primary_key()
                 .filter(|key| has_column && key.is_always_unique())?;
@@ -473,7 +473,7 @@ impl Binder<'_> {
     }
 }
 
-/// The error for an ungrouped column. A table's `presence` column (its match marker in an outer join) is read
+/// The error for an ungrouped column. A table's match marker in an outer join is read
 /// by whole-row references, so it is reported as `t.*`.
 fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
     let name = level
@@ -481,7 +481,7 @@ fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
         .tables
         .iter()
         .find_map(|t| {
-            if t.presence.as_ref().is_some_and(|p| p.id() == id) {
+            if t.match_marker.as_ref().is_some_and(|p| p.id() == id) {
                 return Some(format!("{}.*", t.alias));
             }
             t.columns

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use sqlparser::ast::Expr as Ast;
 
 use super::context::Binder;
+use super::match_marker::map_row;
 use super::names::Level;
-use super::presence::map_row;
 use super::tree::{CastKind, Expr};
 use crate::error::SqlError;
 use crate::types::registry::registry;

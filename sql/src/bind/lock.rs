@@ -62,7 +62,7 @@ fn covered<'l>(clause: &LockClause, level: &'l Level<'_>) -> Result<Vec<&'l Name
     };
     let position = char_position(name.span.start);
     match level.ns.tables.iter().find(|t| t.alias == name.value) {
-        Some(item) if item.keys.is_empty() => {
+        Some(item) if item.lockable_keys.is_empty() => {
             Err(SqlError::unsupported("FOR UPDATE of an item without a table").at(position))
         }
         Some(item) => Ok(vec![item]),
@@ -121,7 +121,7 @@ impl Binder<'_> {
             exprs.push((Expr::Column(inner.id, inner.ty), column.clone()));
             column
         };
-        let keys = items.into_iter().flat_map(|item| &item.keys);
+        let keys = items.into_iter().flat_map(|item| &item.lockable_keys);
         keys.map(|(table, key)| (Arc::clone(table), key.iter().map(&mut project).collect()))
             .collect()
     }

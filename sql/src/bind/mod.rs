@@ -5,7 +5,7 @@
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
-//! * `presence`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
+//! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
@@ -60,8 +60,8 @@ pub(crate) fn position_of(e: &sqlparser::ast::Expr) -> usize {
     position::of(e)
 }
 
+mod match_marker;
 mod position;
-mod presence;
 
 #[cfg(test)]
 mod tests;

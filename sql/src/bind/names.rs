@@ -7,7 +7,7 @@ use std::sync::Arc;
 use sqlparser::ast::{Ident, NamedWindowDefinition};
 
 use super::lock::TableKey;
-use super::presence::Presence;
+use super::match_marker::MatchMarker;
 use super::table_oid::{TABLEOID, TableOid};
 use super::tree::{AggCall, ColId, Column, Expr, WindowCall};
 use crate::catalog::desc::TableDesc;
@@ -36,13 +36,13 @@ pub(crate) struct NamedTable {
     /// The stored table.
     pub(crate) table: Option<Arc<TableDesc>>,
     /// For row locks: the keys of the stored table, or of those within a subquery, view or join.
-    pub(crate) keys: Vec<TableKey>,
+    pub(crate) lockable_keys: Vec<TableKey>,
     /// A function of one scalar column: the alias alone means that column.
-    pub(crate) scalar: bool,
+    pub(crate) is_scalar_function: bool,
     /// The `tableoid` column of a stored table or catalog table; a view has none.
     pub(crate) table_oid: Option<TableOid>,
     /// On the nullable side of an outer join: the marker column that is NULL in unmatched rows.
-    pub(crate) presence: Option<Presence>,
+    pub(crate) match_marker: Option<MatchMarker>,
 }
 
 /// The tables and columns that FROM makes visible.
@@ -57,7 +57,7 @@ impl Namespace {
     /// Sets the row lock keys of the namespace's single table.
     pub(crate) fn with_keys(mut self, keys: Vec<TableKey>) -> Self {
         if let Some(table) = self.tables.first_mut() {
-            table.keys = keys;
+            table.lockable_keys = keys;
         }
         self
     }
@@ -83,10 +83,10 @@ impl Namespace {
             schema: None,
             columns,
             table: None,
-            keys: Vec::new(),
-            scalar: false,
+            lockable_keys: Vec::new(),
+            is_scalar_function: false,
             table_oid: None,
-            presence: None,
+            match_marker: None,
         })
     }
 
@@ -194,7 +194,7 @@ impl<'p> Level<'p> {
         own_columns.extend(
             ns.tables
                 .iter()
-                .filter_map(|t| Some(t.presence.as_ref()?.id())),
+                .filter_map(|t| Some(t.match_marker.as_ref()?.id())),
         );
         Self {
             ns,
@@ -348,7 +348,7 @@ impl<'p> Level<'p> {
     }
 
     fn whole_row(&self, t: &NamedTable, position: usize) -> Expr {
-        if let (true, [one]) = (t.scalar, t.columns.as_slice()) {
+        if let (true, [one]) = (t.is_scalar_function, t.columns.as_slice()) {
             return self.use_column(one, position);
         }
         let names = t.columns.iter().map(|c| Arc::clone(&c.name)).collect();
@@ -358,8 +358,8 @@ impl<'p> Level<'p> {
             .map(|c| self.use_column(c, position))
             .collect();
         let row = Expr::Row(items, Some(names));
-        match &t.presence {
-            Some(presence) => presence.guard(row),
+        match &t.match_marker {
+            Some(match_marker) => match_marker.guard(row),
             None => row,
         }
     }

@@ -151,8 +151,8 @@ fn immutable(e: &Expr) -> bool {
         // A cast from or to an enum is not immutable, because its labels can be renamed.
         Expr::Cast { arg, ty, .. } => ty
             .oid
-            .user_element()
-            .or(arg.ty().oid.user_element())
+            .underlying_user_type()
+            .or(arg.ty().oid.underlying_user_type())
             .is_none(),
         _ => true,
     };

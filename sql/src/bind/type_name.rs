@@ -90,7 +90,7 @@ pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid
         ["pg_catalog", name] => built_in(name),
         [name] => built_in(name).or_else(|| scope.user_type_named(None, name)),
         [schema, number, ..] if let Some(oid) = reference::parse_name(schema, number) => oid
-            .user_element()
+            .underlying_user_type()
             .and_then(|ty| scope.user_type(ty))
             .map(|_| oid),
         [schema, _] if !scope.has_schema(schema) => {

@@ -7,10 +7,10 @@ use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 use super::coerce::Assignee;
 use super::context::Binder;
 use super::expr::row_items;
+use super::match_marker::MatchMarker;
 use super::names::{Clause, Level, Namespace};
 use super::position::strip_parens;
 use super::position_of;
-use super::presence::Presence;
 use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel};
 use super::write::{column, column_position, is_default, scope_entry};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
@@ -149,7 +149,7 @@ impl Binder<'_> {
             // RETURNING sees only the source's output: hide `tableoid`, keep outer joins' match markers.
             for table in &mut others.tables {
                 table.table_oid = None;
-                table.presence.iter().for_each(Presence::mark_used);
+                table.match_marker.iter().for_each(MatchMarker::mark_used);
             }
         }
         let level = Level::new(ns, None);

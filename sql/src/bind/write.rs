@@ -66,10 +66,10 @@ pub(super) fn scope_entry(
             })
             .collect(),
         table: Some(Arc::clone(t)),
-        keys: Vec::new(),
-        scalar: false,
+        lockable_keys: Vec::new(),
+        is_scalar_function: false,
         table_oid: Some(TableOid::constant(t.oid)),
-        presence: None,
+        match_marker: None,
     }
 }
 
@@ -88,7 +88,7 @@ impl Binder<'_> {
             }
             Relation::Table(t) if t.kind == RelationKind::Table => {
                 if let Some(referenced) = self.referenced_tables.borrow_mut().as_mut()
-                    && t.has_late_checks()
+                    && t.has_checks_after_write()
                 {
                     referenced.extend(self.cx.catalog.foreign_key_closure(&t));
                 }

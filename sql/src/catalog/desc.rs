@@ -285,7 +285,7 @@ impl TableDesc {
 
     /// Whether some constraint is checked after a statement has written its rows. PostgreSQL has
     /// triggers for these.
-    pub fn has_late_checks(&self) -> bool {
+    pub fn has_checks_after_write(&self) -> bool {
         !self.foreign_keys.is_empty()
             || !self.children.is_empty()
             || self.indexes.iter().any(|i| i.deferral.is_deferrable())

@@ -112,8 +112,8 @@ fn reference_at(tokens: &[Lexed]) -> Option<Reference> {
     let ((ty, length), value) = match &first.token.token {
         Token::SingleQuotedString(value) => {
             let (ty, length) = cast_at(1, VALUE_SCHEMA)?;
-            let repeated =
-                cast_at(length, TYPE_SCHEMA).filter(|(again, _)| Some(*again) == ty.user_element());
+            let repeated = cast_at(length, TYPE_SCHEMA)
+                .filter(|(again, _)| Some(*again) == ty.underlying_user_type());
             (
                 repeated.map_or((ty, length), |(_, length)| {
                     (ty, length + brackets(tokens, length))
@@ -153,7 +153,7 @@ fn references(sql: &str) -> Vec<Reference> {
 pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
     references(sql)
         .into_iter()
-        .filter_map(|found| found.ty.user_element())
+        .filter_map(|found| found.ty.underlying_user_type())
 }
 
 /// Stored SQL with the current names of its types and enum labels.
@@ -181,7 +181,7 @@ impl ColumnDesc {
     pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
         self.ty
             .oid
-            .user_element()
+            .underlying_user_type()
             .into_iter()
             .chain(self.generated.iter().flat_map(|sql| types_in(sql)))
     }

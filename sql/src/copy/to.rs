@@ -10,7 +10,7 @@ use super::options::{CopyFormat, CopyOptions, Header};
 use crate::bind::tree::OutputColumn;
 use crate::engine::run::rows_of;
 use crate::error::{SqlError, SqlState};
-use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
+use crate::exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use crate::memory_limit;
 use crate::result::{CopySource, RowSource};
 use crate::types::registry::EvalContext;
@@ -164,7 +164,7 @@ impl CopySource for CopyOut {
                 };
                 self.pending = rows_of(batch, &self.columns).into_iter();
             }
-            let count = leading_rows(self.pending.as_slice(), BATCH_ROWS);
+            let count = next_batch_length(self.pending.as_slice(), BATCH_ROWS);
             let rows: Vec<_> = self.pending.by_ref().take(count).collect();
             let mut text = String::new();
             self.count += rows.len() as u64;

@@ -283,8 +283,8 @@ impl Ddl {
             let is_user_defined = old
                 .ty
                 .oid
-                .user_element()
-                .or(ty.oid.user_element())
+                .underlying_user_type()
+                .or(ty.oid.underlying_user_type())
                 .is_some();
             if !is_assignable(old.ty.oid, ty.oid) && (is_user_defined || !text.starts_with('\'')) {
                 return Err(SqlError::new(

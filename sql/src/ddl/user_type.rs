@@ -204,7 +204,7 @@ impl Ddl {
 
     /// The error for dropping a built-in type or an array type.
     fn required_type_error(&self, oid: Oid) -> SqlError {
-        let reason = match oid.user_element() {
+        let reason = match oid.underlying_user_type() {
             Some(element) => format!("{} requires it", self.type_text(element)),
             None => "it is required by the database system".to_owned(),
         };

@@ -51,7 +51,7 @@ fn dependency_rows(
         .iter()
         .filter_map(|oid| catalog.tables.get(oid))
         .flat_map(|table| &table.columns);
-    types.extend(columns.filter_map(|column| column.ty.oid.user_element()));
+    types.extend(columns.filter_map(|column| column.ty.oid.underlying_user_type()));
     let tables = tables
         .iter()
         .map(|oid| RowKind::Table.key(catalog.database, *oid));

@@ -58,7 +58,7 @@ impl ExecContext {
     /// Enables `events` for a statement that writes `table`, if it has constraints to check afterwards and
     /// `session_replication_role` is not `replica`. The statement must end with [`super::integrity::finish`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
-        let is_checked = table.has_late_checks() && !self.eval.is_replica();
+        let is_checked = table.has_checks_after_write() && !self.eval.is_replica();
         self.events = is_checked.then(Arc::default);
     }
 

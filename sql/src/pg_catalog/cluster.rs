@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use pontoon_kv::cluster::{
-    ChangeKind, Constraint, Move, NodeState, NodeStatus, Overview, RangeReport,
+    ChangeKind, Constraint, NodeState, NodeStatus, Overview, RangeReport, RunningChange,
 };
 use pontoon_kv::keys;
 use pontoon_kv::placement::unmet;
@@ -134,7 +134,7 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
                 array(Oid::INT8, nodes.into_iter().map(number).collect())
             }),
             reported(|range| number(range.bytes)),
-            reported(|range| Datum::Bool(range.settled)),
+            reported(|range| Datum::Bool(range.is_membership_stable)),
         ]
     };
     Ok(span_reports(overview).into_iter().map(row).collect())
@@ -193,7 +193,7 @@ fn moves(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext)
             .moves
             .iter()
             .any(|range_move| range_move.range == number);
-        if !range.settled && !has_move {
+        if !range.is_membership_stable && !has_move {
             let why = "its leader has not reported the end of a change";
             add(
                 number,
@@ -249,7 +249,7 @@ fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> 
 
 /// Describes a range change, including the nodes of the affected replicas.
 fn describe_move(
-    range_move: &Move,
+    range_move: &RunningChange,
     range: Option<&RangeReport>,
     text: impl Fn(&[u8]) -> String,
 ) -> String {
@@ -312,7 +312,7 @@ pub(super) mod tests {
                 configs: vec![voters],
                 members: BTreeMap::from([1, 2, 3].map(|node| (replica(node), place(node)))),
             },
-            settled: true,
+            is_membership_stable: true,
             leader: Peer {
                 replica: replica(2),
                 place: place(2),
@@ -340,7 +340,7 @@ pub(super) mod tests {
             replicas: 2,
             leads: 1,
         };
-        let moved = Move {
+        let moved = RunningChange {
             range: 1,
             what: ChangeKind::Voters([ReplicaId(11), ReplicaId(13)].into()),
             why: "its replicas are ready".to_owned(),

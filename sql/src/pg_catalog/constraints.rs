@@ -117,10 +117,10 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
         Datum::Bool(c.deferral == Deferral::InitiallyDeferred),
         Datum::Bool(c.valid),
         Datum::Oid(table.oid),
-        NONE,
+        INVALID_OID,
         Datum::Oid(c.index),
-        NONE,
-        key.map_or(NONE, |key| Datum::Oid(key.parent)),
+        INVALID_OID,
+        key.map_or(INVALID_OID, |key| Datum::Oid(key.parent)),
         Datum::text(key.map_or(" ", |key| action_code(key.on_update))),
         Datum::text(key.map_or(" ", |key| action_code(key.on_delete))),
         Datum::text(key.map_or(" ", |key| if key.match_full { "f" } else { "s" })),
@@ -290,7 +290,7 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
                 derived_oid(table.oid, attnum),
                 default_text(column),
             ));
-            if ty.user_element().is_some() {
+            if ty.underlying_user_type().is_some() {
                 edges.push((PG_CLASS, table.oid, attnum.into(), PG_TYPE, ty, 0, "n"));
             }
         }

@@ -240,7 +240,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 }
 
 fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
-    let Some(ty) = oid.user_element().and_then(|ty| s.types.get(&ty)) else {
+    let Some(ty) = oid.underlying_user_type().and_then(|ty| s.types.get(&ty)) else {
         return [
             Datum::text("pg_catalog"),
             Datum::text(registry().type_info(oid).map_or("", |info| info.name)),

@@ -151,8 +151,8 @@ pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         fixed_oid(10),
         Datum::Bool(false),
         Datum::Bool(false),
-        NONE,
-        NONE,
+        INVALID_OID,
+        INVALID_OID,
         fixed_oid(2246),
         NULL,
     ]])
@@ -238,8 +238,8 @@ pub(super) fn pg_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::Bool(d.is_template),
             Datum::Bool(d.allows_connections),
             Datum::Int4(d.connection_limit),
-            NONE,
-            NONE,
+            INVALID_OID,
+            INVALID_OID,
             fixed_oid(1663),
             Datum::text(LOCALE),
             Datum::text(LOCALE),
@@ -260,7 +260,7 @@ pub(super) fn pg_db_role_setting(s: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
             .map(|(name, value)| Datum::text(format!("{name}={value}")));
         vec![
             Datum::Oid(d.oid),
-            NONE,
+            INVALID_OID,
             array(Oid::TEXT, settings.collect()),
         ]
     });

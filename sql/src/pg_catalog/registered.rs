@@ -58,7 +58,7 @@ fn io_of(ty: Oid) -> Option<&'static TypeIo> {
         storage: "p",
         collation: 0,
     };
-    match ty.user_element() {
+    match ty.underlying_user_type() {
         Some(_) if ty.is_enum() => Some(&ENUM),
         // An array of a user type has the same generic array functions as oid[].
         Some(_) => IO.get(&Oid::OID_ARRAY.0),
@@ -131,7 +131,7 @@ fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
         Datum::Bool(x.preferred),
         Datum::Bool(true),
         Datum::text(x.delimiter.to_string()),
-        NONE,
+        INVALID_OID,
         fixed_oid(subscript),
         Datum::Oid(x.element),
         Datum::Oid(x.array),
@@ -141,11 +141,11 @@ fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
         fixed_oid(send),
         fixed_oid(modifier_in),
         fixed_oid(modifier_out),
-        NONE,
+        INVALID_OID,
         Datum::text(x.align.to_string()),
         Datum::text(storage_of(x.oid)),
         Datum::Bool(false),
-        NONE,
+        INVALID_OID,
         Datum::Int4(-1),
         Datum::Int4(0),
         fixed_oid(collation_of(x.oid)),
@@ -198,7 +198,7 @@ fn function_row(f: &'static Function) -> Row {
         Datum::Float4(1.0),
         Datum::Float4(if returns_set { 1000.0 } else { 0.0 }),
         Datum::Oid(f.variadic.unwrap_or_default()),
-        NONE,
+        INVALID_OID,
         Datum::text(kind),
         Datum::Bool(false),
         Datum::Bool(false),
@@ -275,7 +275,7 @@ fn operator_row(x: &'static Operator) -> Row {
                 .iter()
                 .find(|c| c.left == left && c.right == right)
         });
-        found.map_or(NONE, |c| Datum::Oid(c.oid))
+        found.map_or(INVALID_OID, |c| Datum::Oid(c.oid))
     };
     let equality = x.name == "=";
     vec![
@@ -292,8 +292,8 @@ fn operator_row(x: &'static Operator) -> Row {
         named(x.commutator, x.right, x.left),
         named(x.negator, x.left, x.right),
         Datum::Oid(x.function.oid),
-        NONE,
-        NONE,
+        INVALID_OID,
+        INVALID_OID,
     ]
 }
 
@@ -327,16 +327,16 @@ pub(super) fn pg_aggregate(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         .filter(|f| matches!(f.body, FunctionBody::Aggregate(_)));
     let row = |f: &'static Function| {
         let mut row = vec![Datum::Oid(f.oid), Datum::text("n"), Datum::Int2(0)];
-        row.extend(std::iter::repeat_n(NONE, 8));
+        row.extend(std::iter::repeat_n(INVALID_OID, 8));
         row.extend([
             Datum::Bool(false),
             Datum::Bool(false),
             Datum::text("r"),
             Datum::text("r"),
-            NONE,
-            NONE,
+            INVALID_OID,
+            INVALID_OID,
             Datum::Int4(0),
-            NONE,
+            INVALID_OID,
             Datum::Int4(0),
             NULL,
             NULL,

@@ -70,17 +70,21 @@ fn class_row(c: &Class<'_>) -> Row {
         Datum::Oid(c.oid),
         Datum::text(c.name),
         Datum::Oid(c.schema),
-        NONE,
-        NONE,
+        INVALID_OID,
+        INVALID_OID,
         Datum::Oid(c.owner),
         fixed_oid(c.access_method),
-        if stored { Datum::Oid(c.oid) } else { NONE },
-        NONE,
+        if stored {
+            Datum::Oid(c.oid)
+        } else {
+            INVALID_OID
+        },
+        INVALID_OID,
         // relpages and reltuples: those of a new index, or unknown for a table.
         Datum::Int4(i32::from(c.kind == "i")),
         Datum::Float4(if c.kind == "i" { 0.0 } else { -1.0 }),
         Datum::Int4(0),
-        NONE,
+        INVALID_OID,
         Datum::Bool(c.has_index),
         Datum::Bool(false),
         Datum::text(if c.schema == TEMPORARY { "t" } else { "p" }),
@@ -95,9 +99,9 @@ fn class_row(c: &Class<'_>) -> Row {
         Datum::Bool(c.is_populated),
         Datum::text(if is_table { "d" } else { "n" }),
         Datum::Bool(false),
-        NONE,
-        NONE,
-        NONE,
+        INVALID_OID,
+        INVALID_OID,
+        INVALID_OID,
         NULL,
         if c.options.is_empty() {
             NULL
@@ -146,7 +150,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             checks: table.checks.len(),
             has_rules: table.view.is_some(),
             is_populated: !table.is_unpopulated,
-            has_triggers: table.has_late_checks(),
+            has_triggers: table.has_checks_after_write(),
             options: &table.options,
         }));
         for index in &table.indexes {
@@ -224,7 +228,7 @@ impl<'a> Attribute<'a> {
             Datum::Oid(self.relation),
             Datum::text(self.name),
             if self.dropped {
-                NONE
+                INVALID_OID
             } else {
                 Datum::Oid(self.ty.oid)
             },
@@ -522,7 +526,7 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         .collect();
     let tables = stored(s).filter(|x| !x.is_materialized());
     rows.extend(tables.map(|x| {
-        let (indexed, has_triggers) = (!x.indexes.is_empty(), x.has_late_checks());
+        let (indexed, has_triggers) = (!x.indexes.is_empty(), x.has_checks_after_write());
         row(&x.schema_name, &x.name, x.owner, indexed, has_triggers)
     }));
     Ok(rows)

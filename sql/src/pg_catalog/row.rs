@@ -21,7 +21,7 @@ pub(super) fn fixed_oid(oid: u32) -> Datum {
 }
 
 /// OID 0, PostgreSQL's `InvalidOid`: no object.
-pub(super) const NONE: Datum = Datum::Oid(Oid::INVALID);
+pub(super) const INVALID_OID: Datum = Datum::Oid(Oid::INVALID);
 
 /// A count as int8.
 pub(super) fn number(value: u64) -> Datum {

@@ -1,4 +1,5 @@
-//! pg_stat_statements, with the columns of that extension's version 1.10. Untracked counters are NULL.
+//! pg_stat_statements, with the columns of that extension's version 1.10. Planning counters are 0, other
+//! untracked ones NULL.
 
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;

@@ -174,7 +174,11 @@ impl Session {
     async fn statement_to_bind(&mut self, name: &str) -> Result<Arc<Prepared>, SqlError> {
         let prepared = self.statement_named(name)?;
         self.check_not_failed(&prepared.parsed.statement)?;
-        if prepared.params.iter().any(|ty| ty.user_element().is_some()) {
+        if prepared
+            .params
+            .iter()
+            .any(|ty| ty.underlying_user_type().is_some())
+        {
             Box::pin(self.catalog_now()).await?;
         }
         Ok(prepared)

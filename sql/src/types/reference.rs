@@ -29,12 +29,13 @@ pub(crate) const VALUE_SCHEMA: &str = "pg_value";
 /// The type that a qualified name refers to, if it is a reference.
 pub(crate) fn parse_name(schema: &str, number: &str) -> Option<Oid> {
     let oid = Oid(number.parse().ok()?);
-    (matches!(schema, TYPE_SCHEMA | VALUE_SCHEMA) && oid.user_element().is_some()).then_some(oid)
+    (matches!(schema, TYPE_SCHEMA | VALUE_SCHEMA) && oid.underlying_user_type().is_some())
+        .then_some(oid)
 }
 
 /// The name of any type in stored SQL.
 pub(crate) fn type_name(ty: PgType) -> String {
-    match ty.oid.user_element() {
+    match ty.oid.underlying_user_type() {
         Some(_) => format!("{TYPE_SCHEMA}.\"{}\"", ty.oid.0),
         None => format_type(ty, &NoUserTypes),
     }
@@ -79,7 +80,7 @@ fn convert(value: &Datum, element: Oid) -> Datum {
 /// The text format of any value, but with keys in place of labels.
 pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> String {
     let mut text = String::new();
-    match ty.oid.user_element() {
+    match ty.oid.underlying_user_type() {
         Some(_) => io::output(&convert(value, Oid::BYTEA), key_type(ty.oid), cx, &mut text),
         None => io::output(value, ty, cx, &mut text),
     }
@@ -88,7 +89,7 @@ pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> Str
 
 /// Reads a [`value_text`]. A user-defined type need not be in the catalog of `cx`.
 pub(crate) fn parse_value(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
-    match ty.oid.user_element() {
+    match ty.oid.underlying_user_type() {
         Some(element) => Ok(convert(&io::input(text, key_type(ty.oid), cx)?, element)),
         None => io::input(text, ty, cx),
     }

@@ -74,7 +74,7 @@ impl Oid {
     }
 
     /// The user-defined type that this type is, or is an array of.
-    pub(crate) fn user_element(self) -> Option<Self> {
+    pub(crate) fn underlying_user_type(self) -> Option<Self> {
         (self.0 >> 24 == u32::from(ENUM_TAG)).then_some(Self(self.0 & !1))
     }
 
@@ -84,13 +84,13 @@ impl Oid {
     }
 
     pub(crate) fn is_enum(self) -> bool {
-        self.user_element() == Some(self)
+        self.underlying_user_type() == Some(self)
     }
 }
 
 /// The `pg_type` properties of a user-defined type or its array type, without names.
 pub(super) fn type_info(oid: Oid) -> Option<TypeInfo> {
-    let element = oid.user_element()?;
+    let element = oid.underlying_user_type()?;
     let scalar = TypeInfo {
         oid,
         name: "",

@@ -45,16 +45,16 @@ fn failed_start(data_dir: &Path, flags: &[&str]) -> String {
 }
 
 /// Asserts that no log line is an error or contains internals such as Rust debug output.
-pub(super) fn assert_no_errors_or_internals(log: &str) {
+pub(super) fn assert_no_errors_or_debug_output(log: &str) {
     for word in ["ERROR", "Id(", "Some(", "docs.rs", "b\""] {
         assert_eq!(log.lines().find(|line| line.contains(word)), None);
     }
 }
 
-/// Like [`assert_no_errors_or_internals`], and also asserts that no warning appears three times.
+/// Like [`assert_no_errors_or_debug_output`], and also asserts that no warning appears three times.
 fn assert_clean_log(log: &str) {
     println!("{log}");
-    assert_no_errors_or_internals(log);
+    assert_no_errors_or_debug_output(log);
     let warnings = log.lines().filter_map(|line| line.split_once("WARN"));
     let mut warnings: Vec<&str> = warnings.map(|(_, text)| text).collect();
     warnings.sort_unstable();

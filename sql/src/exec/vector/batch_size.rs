@@ -34,7 +34,10 @@ type Operator = Arc<dyn ExecutionPlan>;
 
 /// How many of `rows` make the next batch: at most `rows_max`, and about [`BATCH_BYTES`]. A value that rows
 /// share counts once per row, because the batch copies it for each.
-pub fn leading_rows<'a>(rows: impl IntoIterator<Item = &'a Vec<Datum>>, rows_max: usize) -> usize {
+pub fn next_batch_length<'a>(
+    rows: impl IntoIterator<Item = &'a Vec<Datum>>,
+    rows_max: usize,
+) -> usize {
     let mut bytes = 0;
     let fits = |row: &&Vec<Datum>| {
         let fits = bytes < BATCH_BYTES;

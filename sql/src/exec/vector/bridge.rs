@@ -23,7 +23,7 @@ use crate::plan::node::{Op, Plan};
 use crate::types::Datum;
 use crate::types::arrow::build_array;
 
-use super::batch_size::{BATCH_ROWS, leading_rows};
+use super::batch_size::{BATCH_ROWS, next_batch_length};
 use super::custom::{CustomExec, schema_of};
 use super::stream::rows_of;
 
@@ -101,7 +101,7 @@ struct Running {
 impl Running {
     async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
         loop {
-            let count = leading_rows(self.out.as_slice(), BATCH_ROWS);
+            let count = next_batch_length(self.out.as_slice(), BATCH_ROWS);
             let rows: Vec<Values> = self.out.by_ref().take(count).collect();
             if !rows.is_empty() {
                 return batch_of(&rows, &self.plan.columns, &self.schema).map(Some);

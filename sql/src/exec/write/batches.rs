@@ -15,7 +15,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
 use crate::exec::error::{is_rerun, rerun};
 use crate::exec::rows::Executor;
-use crate::exec::vector::batch_size::{BATCH_BYTES, leading_rows};
+use crate::exec::vector::batch_size::{BATCH_BYTES, next_batch_length};
 use crate::exec::{query, vector};
 use crate::plan::node::{Op, Plan};
 use crate::result::{RowBatch, RowSource};
@@ -93,7 +93,7 @@ impl<'a> BatchedWrite<'a> {
         }
         let count = match self.single_batch {
             true => self.collected.len(),
-            false => leading_rows(self.collected.as_slice(), rows_per_batch(table)),
+            false => next_batch_length(self.collected.as_slice(), rows_per_batch(table)),
         };
         if count == 0 {
             return Ok(None);

@@ -8,7 +8,7 @@ use pontoon_kv::ScanOptions;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
-use crate::exec::vector::batch_size::{BATCH_ROWS, leading_rows};
+use crate::exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use crate::table::key;
 use crate::types::Datum;
 
@@ -53,7 +53,7 @@ pub async fn insert_in_batches(
 ) -> Result<u64, SqlError> {
     let (mut rows, mut inserted) = (rows.into_iter(), 0);
     while rows.len() > 0 {
-        let count = leading_rows(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
+        let count = next_batch_length(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
         inserted += insert_rows(table, rows.by_ref().take(count).collect(), cx).await?;
     }
     Ok(inserted)

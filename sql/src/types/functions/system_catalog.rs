@@ -124,7 +124,7 @@ fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let Some(oid) = a.oid(0)?.user_element() else {
+    let Some(oid) = a.oid(0)?.underlying_user_type() else {
         return Ok(Datum::Bool(true));
     };
     let ty = cx.types().user_type(oid);

@@ -80,7 +80,7 @@ impl Clients {
         }
     }
 
-    pub(super) fn take_longest_pause(&self) -> Duration {
+    pub(super) fn take_longest_stall(&self) -> Duration {
         std::mem::take(&mut self.shared.answers.lock().unwrap().longest_pause)
     }
 

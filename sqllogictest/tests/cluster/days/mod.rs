@@ -48,7 +48,7 @@ fn random_operational_faults_lose_no_acknowledged_write() {
                 is_long: minutes.is_some(),
             });
             site.wait_until_healthy();
-            let pause = site.clients.take_longest_pause();
+            let pause = site.clients.take_longest_stall();
             println!(
                 "    healthy after {:.1?}; no write for {pause:.1?} at most",
                 since.elapsed()

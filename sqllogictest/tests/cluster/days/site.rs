@@ -9,7 +9,7 @@ use pontoon_sqllogictest::server::{NodeHost, PontoonNode, SmallDisk, pontoon_bin
 use pontoon_sqllogictest::wire::Client;
 
 use super::clients::Clients;
-use crate::bad_days::assert_no_errors_or_internals;
+use crate::bad_days::assert_no_errors_or_debug_output;
 use crate::clock::{self, Clock};
 use crate::{retry, wait_for};
 
@@ -52,7 +52,7 @@ impl Site {
         };
         disks.iter().for_each(|megabytes| site.add(*megabytes));
         site.wait_until_healthy();
-        site.clients.take_longest_pause();
+        site.clients.take_longest_stall();
         Some(site)
     }
 
@@ -66,7 +66,7 @@ impl Site {
         let name = format!("n{}", self.made);
         let path = self.folder.path().join(&name);
         let disk = SmallDisk::mount(&path.with_extension("disk"), megabytes).unwrap();
-        // The log is on another file system, so it is written when the disk is full.
+        // The text log is on another file system, so it is still written when the disk is full.
         fs::create_dir(disk.path().join("data")).unwrap();
         symlink(disk.path().join("data"), &path).unwrap();
         let (clock, host) = clock::make(&path.with_extension("clock"), &self.clock_library);
@@ -141,7 +141,7 @@ impl Site {
     pub(super) fn finish(mut self) {
         let addresses: Vec<_> = self.machines.iter().map(|of| of.node.address()).collect();
         self.clients.check(&addresses);
-        assert_no_errors_or_internals(&self.logs());
+        assert_no_errors_or_debug_output(&self.logs());
     }
 }
 

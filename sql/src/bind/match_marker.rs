@@ -15,12 +15,12 @@ use crate::types::{Datum, Oid, PgType, RowNames};
 
 /// The marker column, NULL in unmatched rows, and whether the statement uses it.
 #[derive(Clone, Debug)]
-pub(crate) struct Presence {
+pub(crate) struct MatchMarker {
     column: Column,
     used: Arc<AtomicBool>,
 }
 
-impl Presence {
+impl MatchMarker {
     /// The column's id.
     pub(crate) fn id(&self) -> ColId {
         self.column.id
@@ -47,8 +47,8 @@ impl Presence {
     }
 }
 
-/// Replaces a whole-row expression by `f` of its fields and their names, within the [`Presence::guard`] if it
-/// has one. Other expressions are unchanged.
+/// Replaces a whole-row expression by `f` of its fields and their names, within the [`MatchMarker::guard`] if
+/// it has one. Other expressions are unchanged.
 pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> Expr {
     match e {
         Expr::Row(items, Some(names)) => f(items, names),
@@ -74,19 +74,21 @@ pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> E
 
 /// The marker columns reserved for one statement.
 #[derive(Debug, Default)]
-pub(crate) struct Presences(HashMap<ColId, Presence>);
+pub(crate) struct MatchMarkers(HashMap<ColId, MatchMarker>);
 
-impl Presences {
+impl MatchMarkers {
     /// Reserves `column` for one side of a join and assigns it to the tables that have no marker yet.
     fn reserve(&mut self, side: &mut Rel, tables: &mut Namespace, column: Column) {
-        let presence = Presence {
+        let match_marker = MatchMarker {
             column: column.clone(),
             used: Arc::new(AtomicBool::new(false)),
         };
         for table in &mut tables.tables {
-            table.presence.get_or_insert_with(|| presence.clone());
+            table
+                .match_marker
+                .get_or_insert_with(|| match_marker.clone());
         }
-        self.0.insert(column.id, presence);
+        self.0.insert(column.id, match_marker);
         *side = with_constant(std::mem::replace(side, Rel::Unit), column);
     }
 
@@ -140,17 +142,17 @@ impl super::context::Binder<'_> {
             JoinKind::Full => [Some(left), Some(right)],
         };
         for (side, tables) in nullable_sides.into_iter().flatten() {
-            if tables.tables.iter().all(|t| t.presence.is_some()) {
+            if tables.tables.iter().all(|t| t.match_marker.is_some()) {
                 continue;
             }
             let column = self.new_column("presence", PgType::new(Oid::BOOL));
-            self.presences.reserve(side, tables, column);
+            self.match_markers.reserve(side, tables, column);
         }
     }
 
     /// Adds the `tableoid` columns that the statement references, and removes the unused marker columns.
     pub(crate) fn add_reserved_columns(&mut self, rel: &mut Rel) {
         self.table_oids.add_reserved_columns(rel);
-        self.presences.remove_unused(rel);
+        self.match_markers.remove_unused(rel);
     }
 }
