@@ -12,25 +12,25 @@ groups:
         expr: pontoon_disk_full == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has a full disk. `pontoon node status` says whether writes go on, and what to do."
+          summary: "{{ $labels.instance }} has a full disk. `pontoon node status` says whether writes continue, and what to do."
       - alert: PontoonNodeDown
         expr: up{job="pontoon"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is down, or waits for other nodes. Its /health says which."
+          summary: "{{ $labels.instance }} is down, or is waiting for other nodes. Its /health says which."
       - alert: PontoonNodeSilent
         expr: max by (job) (pontoon_nodes_silent) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes do not answer the others. `pontoon node status` names them."
+          summary: "{{ $value }} nodes are not responding to their peers. `pontoon node status` names them."
       - alert: PontoonRangesUnderreplicated
         expr: max by (job) (pontoon_ranges_underreplicated) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} ranges lack a replica. Start the silent node, or add one."
+          summary: "{{ $value }} ranges lack a replica. Start the unresponsive node, or add one."
       - alert: PontoonDiskFillsUp
         expr: predict_linear(pontoon_disk_free_bytes[1h], 6 * 3600) < pontoon_disk_floor_bytes
         for: 15m
@@ -48,10 +48,10 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One statement in a hundred takes over a second. pg_stat_activity shows those that run."
+          summary: "The 99th percentile of statement latency is over a second. pg_stat_activity shows the running statements."
       - alert: PontoonCommitsSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(pontoon_commit_duration_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One commit in a hundred on {{ $labels.instance }} takes over a second. Check the disks and the network."
+          summary: "The 99th percentile of commit latency on {{ $labels.instance }} is over a second. Check the disks and the network."

@@ -1,23 +1,23 @@
 #!/usr/bin/env python3
-"""A model of the transaction protocol: runs it with random interleavings and checks the history that comes out.
+"""A model of the transaction protocol: runs it with random interleavings and checks the resulting history.
 
-usage: transactions.py SEEDS [BUG]    runs seeds until one fails, which exits with 1
+usage: transactions.py SEEDS [BUG]    runs seeds until one fails, and then exits with 1
        transactions.py --bugs         plants every bug; exits with 1 if one is not found in 2,000 seeds
 
 Each seed is a small cluster: a few keys in a few ranges, some transactions of random reads and writes, and its own
-mixture of faults. Every `yield` is a point where others may run. Begin with `client`, then `serve`. The names are
-those of transactions.md, large-transactions.md, locks.md and routing.md in docs/internals.
+mix of faults. Every `yield` is a point where other processes may run. Read `client` first, then `serve`. The terms
+are those of transactions.md, large-transactions.md, locks.md and routing.md in docs/internals.
 
-Modelled: commits in one range and over several: plain, async and large; row locks; leaders that change between any two
-steps; ranges that are split and merged; answers that are lost, requests that come late and twice; gateways that die;
-garbage collection, which passes the beginning of open transactions, but not that of commits, unless they are large.
-Left out: Raft (an entry takes effect or does not), the oracle (timestamps increase), scans, weaker isolation levels,
-the catalog, followers that serve the past, leaders that do not know yet that they were deposed.
+Modelled: single-range and multi-range commits (two-phase, async and large); row locks; leader changes between any two
+steps; splits and merges; lost responses, delayed and duplicated requests; gateway crashes; garbage collection, which
+may pass the start timestamp of an open transaction, but not that of a committing one unless it is large.
+Not modelled: Raft (an entry takes effect or does not), the oracle (timestamps increase), scans, weaker isolation
+levels, the catalog, follower reads, deposed leaders that still act as leaders.
 
-Checked, in all versions ever written: what a transaction has read is the newest version below its read timestamp and,
-if it committed, below its commit timestamp; who begins after another was acknowledged comes after it; a commit is on
-all of its keys, once, at one timestamp; what was acknowledged is there, what was reported as failed is not. And there
-is progress: all transactions end, and no intent is left.
+Checked against all versions ever written: a transaction reads the newest version below its read timestamp and, if it
+commits, below its commit timestamp; a transaction that begins after another is acknowledged is ordered after it; a
+commit writes all of its keys, once, at one timestamp; acknowledged commits are present, and those reported as failed
+are absent. Progress is checked too: all transactions end, and no intent is left.
 """
 import random
 import sys
@@ -26,41 +26,41 @@ from types import SimpleNamespace
 
 KEYS, TRANSACTIONS, BUSY, STEPS_MAX, SEEDS_PER_BUG = 4, 16, 9, 50_000, 2_000
 FOREVER = 1 << 60
-ROLLED_BACK = 0  # Answers above it are timestamps, those below it are these:
+ROLLED_BACK = 0  # Larger answers are timestamps. The smaller ones are:
 PENDING, OPEN, MOVED, UNKNOWN = -1, -2, -3, -4
-ASK, END_UNLESS_OPEN, END, END_BARRED = range(4)  # what a push wants
+ASK, END_UNLESS_OPEN, END, END_BLOCKED = range(4)  # push modes
 
 BUGS = {
     'no_validation': 'reads are not validated at the commit',
-    'early_timestamp': 'the commit timestamp is taken before the intents are there',
+    'early_timestamp': 'the commit timestamp is taken before the intents are written',
     'no_record': 'a rollback leaves no record',
-    'late_prewrite': 'the record of a rollback is there and refuses nobody',
+    'late_prewrite': 'a rollback record is written but does not block a late prewrite',
     'no_latches': 'requests for the same keys do not wait for each other',
-    'blind_refresh': 'the read timestamp moves though something that was read has changed',
-    'primary_only': 'of an async commit only the intent at the primary key is looked for',
-    'late_async': 'the intent of an async commit is admitted where somebody has barred it',
-    'believed_conflict': 'a conflict of an async commit is believed without a look at the primary key',
-    'stays_open': 'a large transaction takes its timestamp while others take it for open',
-    'applied_twice': 'a commit that is asked for again is done again',
-    'old_timestamp': 'a new leader writes at a timestamp of its predecessor, below what was read since',
+    'blind_refresh': 'the read timestamp advances although a key that was read has changed',
+    'primary_only': 'recovery of an async commit checks only the intent at the primary key',
+    'late_async': 'the intent of an async commit is admitted although a probe has blocked it',
+    'believed_conflict': 'an async commit reports a conflict without checking the primary key',
+    'stays_open': 'a large transaction takes its commit timestamp while it is still marked open',
+    'applied_twice': 'a retried commit is applied twice',
+    'old_timestamp': 'a new leader writes at a timestamp of its predecessor, below reads served since',
     'old_entry': 'an entry of a former leader takes effect while the new one serves',
-    'hasty_split': 'a range is split while requests are at work in it',
-    'no_room': 'a full disk refuses a commit that is asked for again, and may have happened',
-    'old_prewrite': 'intents are admitted below the safe point, where what stood against them may be gone',
+    'hasty_split': 'a range is split while requests hold latches in it',
+    'no_room': 'a full disk refuses a retried commit whose first attempt may have succeeded',
+    'old_prewrite': 'intents are admitted below the safe point, where conflicting versions or records may be gone',
 }
 
-Version = namedtuple('Version', 'commit start value')  # the value: who wrote it, or None for a deletion
+Version = namedtuple('Version', 'commit start value')  # the value: the writer's id, or None for a deletion
 Intent = namedtuple('Intent', 'key start primary value mark at others')  # the mark: 'plain', 'open' or 'async'
 Entry = namedtuple('Entry', 'answer visible apply')  # readers below `visible` need not wait until it is applied
 Process = namedtuple('Process', 'steps since')  # garbage collection does not reach `since`
 
 
 class Failed(Exception):
-    """The transaction cannot go on."""
+    """The transaction must abort."""
 
 
 class Transaction:
-    """What a client does and hears. Of all that runs only this may die."""
+    """A client's operations and their results. The only kind of process that can crash."""
     def __init__(self, world):
         self.steps, self.since = world.client(self), FOREVER
         self.start = self.read = self.began = -1
@@ -68,12 +68,12 @@ class Transaction:
         self.answer, self.answered = UNKNOWN, FOREVER
 
     def unchecked(self):
-        """What it has read and its own writes do not cover."""
+        """The keys that need validation: read but not written."""
         return self.reads.keys() - self.writes.keys()
 
 
 class Range:
-    """Some keys, and what only their leader knows: latches, row locks, above what transactions will commit."""
+    """A key span and its leader's in-memory state: latches, row locks, lower bounds of commit timestamps."""
     def __init__(self, first, end, safe=0):
         self.first, self.end, self.safe = first, end, safe
         self.latches, self.locks, self.passed = [], {}, {}
@@ -83,13 +83,13 @@ class Range:
 
 
 class Store:
-    """What is stored, which every leader has, and what runs."""
+    """The replicated state, which every leader has, and the running processes."""
     def __init__(self, seed, bug):
         self.rng, self.bug, self.live, self.timestamp, self.step = random.Random(seed), bug, [], 0, 0
         self.ranges = [Range(0, 2), Range(2, KEYS)]
         self.versions = [[Version(0, 0, 0)] for _ in range(KEYS)]
-        self.history = [[Version(0, 0, 0)] for _ in range(KEYS)]  # with what was collected
-        self.intents, self.records = {}, {}  # the latter: (key, start) -> (how it ended, all keys)
+        self.history = [[Version(0, 0, 0)] for _ in range(KEYS)]  # includes garbage-collected versions
+        self.intents, self.records = {}, {}  # records: (key, start) -> (outcome, all keys)
 
     def now(self):
         self.timestamp += 1
@@ -104,7 +104,7 @@ class Store:
         return self.intents[key] if key in self.intents and self.intents[key].start == start else None
 
     def foreign(self, keys, own, upto):
-        """An intent in the way of whoever wants to know what was committed up to then."""
+        """Returns another transaction's intent that blocks a read at `upto`, if there is one."""
         for intent in [self.intents[key] for key in keys if key in self.intents]:
             passed = self.home([intent.key]).passed.get(intent.start, intent.start)
             if intent.start != own and passed < upto:
@@ -112,7 +112,7 @@ class Store:
         return None
 
     def write(self, key, version):
-        assert not self.changed(key, version.commit), 'while an intent is on a key nobody else writes it'
+        assert not self.changed(key, version.commit), 'no other transaction writes a key that has an intent'
         self.versions[key].append(version)
         self.history[key].append(version)
 
@@ -123,16 +123,16 @@ class Store:
                 self.write(key, Version(ending, start, intent.value))
 
     def ending(self, primary, start):
-        """How a transaction ended, if it has."""
+        """Returns a transaction's outcome, or None if it is undecided."""
         ending = self.records.get((primary, start), [None])[0]
         unknown = ending is None or ending == ROLLED_BACK and self.bug == 'late_prewrite'
         return self.committed(primary, start) if unknown else ending
 
 
 class Leaders(Store):
-    """What is evaluated under latches: each request comes to an answer, or to an entry to be replicated."""
-    def commit_here(self, latch, t):
-        """All of a transaction, which lies in one range."""
+    """Request evaluation under latches: each request yields an answer, or an entry to replicate."""
+    def commit_one_range(self, latch, t):
+        """Commits a transaction whose keys are all in one range."""
         if self.chance(.02) and (not latch.again or self.bug == 'no_room'):
             return ROLLED_BACK
         done = self.committed(min(t.writes), t.start)
@@ -140,7 +140,7 @@ class Leaders(Store):
             return done
         met = self.foreign(t.writes, t.start, FOREVER) or self.foreign(latch.reads, t.start, latch.at)
         if met or t.start < latch.home.safe:
-            # What was sent before may yet find the way free.
+            # An earlier attempt may still succeed.
             return UNKNOWN if latch.again else met or ROLLED_BACK
         if any(self.changed(key, base) for key, (_, base) in t.writes.items()) and not done:
             return ROLLED_BACK
@@ -150,11 +150,11 @@ class Leaders(Store):
             self.write(key, Version(latch.at, t.start, value)) for key, (value, _) in t.writes.items()])
 
     def prewrite(self, latch, t, mark):
-        """Intents. The answer is a timestamp; an async commit has the largest of them."""
+        """Writes intents and answers with a timestamp. An async commit takes the largest of these timestamps."""
         keys, (primary, *others) = latch.writes, sorted(t.writes)
         guarded = keys if mark == 'async' else keys & {primary}
-        barred = any((key, t.start) in self.records for key in guarded)
-        if barred and self.bug != ('late_async' if mark == 'async' else 'late_prewrite'):
+        blocked = any((key, t.start) in self.records for key in guarded)
+        if blocked and self.bug != ('late_async' if mark == 'async' else 'late_prewrite'):
             return ROLLED_BACK
         if t.start < latch.home.safe and (guarded or self.bug != 'old_prewrite'):
             return ROLLED_BACK
@@ -168,7 +168,7 @@ class Leaders(Store):
         return Entry(latch.at, t.start, lambda: self.intents.update(new))
 
     def close(self, _, primary, start):
-        """Takes the mark off a large transaction."""
+        """Removes the 'open' mark from a large transaction's primary intent."""
         intent = self.own(primary, start)
         closed = intent and {primary: intent._replace(mark='plain')}
         return Entry(start, start, lambda: self.intents.update(closed)) if intent else ROLLED_BACK
@@ -182,29 +182,29 @@ class Leaders(Store):
         undecided = ending is None and self.own(primary, start)
         return Entry(commit, commit, apply) if undecided else ending or ROLLED_BACK
 
-    def push(self, latch, primary, start, wish):
-        """How a transaction stands; its intent, if it is an async commit that must be looked for."""
+    def push(self, latch, primary, start, mode):
+        """Returns a transaction's status, or its primary intent if it is an async commit that must be probed."""
         ending, intent = self.ending(primary, start), self.own(primary, start)
         mark = intent.mark if intent else None
         if ending is not None or not intent and start < latch.home.safe:
             return ending or ROLLED_BACK
-        gives_up = wish != ASK or self.chance(.1)  # nobody has heard of it for long
-        if mark == 'open' and (not gives_up or wish == END_UNLESS_OPEN):
+        gives_up = mode != ASK or self.chance(.1)  # its heartbeat has expired
+        if mark == 'open' and (not gives_up or mode == END_UNLESS_OPEN):
             return OPEN
-        if mark == 'async' and gives_up and wish != END_BARRED:
+        if mark == 'async' and gives_up and mode != END_BLOCKED:
             return intent
         return self.roll_back(primary, start) if gives_up else PENDING
 
     def roll_back(self, key, start):
-        """Removes an intent, and sees to it that none comes later."""
+        """Removes an intent, and writes a rollback record that blocks a late one."""
         def apply():
             self.end_intent(key, start, ROLLED_BACK)
             if self.bug != 'no_record':
                 self.records[key, start] = ROLLED_BACK, []
         return Entry(ROLLED_BACK, FOREVER, apply)
 
-    def trace(self, latch, key, start):
-        """The timestamp of what an async commit has left at a key; where there is nothing, nothing will come."""
+    def probe(self, latch, key, start):
+        """Returns the timestamp of an async commit's intent or version at a key, or else blocks a late intent."""
         intent = self.own(key, start)
         found = intent.at if intent else self.committed(key, start)
         never = (key, start) in self.records or start < latch.home.safe
@@ -217,7 +217,7 @@ class Leaders(Store):
         return Entry(ROLLED_BACK, FOREVER, lambda: self.records.pop((primary, start), None))
 
     def serve(self, reply, again, writes, reads, evaluate, *of):
-        """What becomes of a request. It begins anew with the next leader, who may find it done."""
+        """Serves a request. After a leader change it restarts, and the new leader may find it already applied."""
         at = 0
         while True:
             home = self.home(writes | reads)
@@ -228,7 +228,7 @@ class Leaders(Store):
             if met and self.bug != 'no_latches':
                 yield
                 continue
-            # From `apply` on it has been proposed, and when it is `sure` it cannot be lost.
+            # `apply` is set once the entry is proposed, `sure` once it is committed and cannot be lost.
             latch = SimpleNamespace(home=home, writes=writes, reads=reads, again=again, visible=0, apply=None,
                                     sure=False, over=False)
             home.latches.append(latch)
@@ -245,7 +245,7 @@ class Leaders(Store):
                     continue
                 latch.sure = True
                 reply.append(found.answer)
-                yield  # It is answered when it is committed, and applied later.
+                yield  # The answer is sent when the entry is committed; it is applied later.
                 if latch.over:
                     return
                 latch.apply()
@@ -255,9 +255,9 @@ class Leaders(Store):
 
 
 class World(Leaders):
-    """What gateways do for clients, and what happens to them."""
+    """The gateways' side of the protocol, faults and background jobs."""
     def ask(self, evaluate, writes, *of, reads=frozenset(), patient=True):
-        """Sends a request until an answer comes. What was sent is carried out, be it long after the next one."""
+        """Retries a request until it is answered. Every attempt is executed, possibly long after the next one."""
         again = False
         while patient or not again or self.chance(.7):
             reply, lost = [], self.chance(.08)
@@ -269,25 +269,25 @@ class World(Leaders):
             again = True
         return UNKNOWN
 
-    def outcome(self, primary, start, wish=END):
-        """Asks at the primary key how a transaction stands, and finds out whether an async commit has happened."""
-        found = yield from self.ask(self.push, [primary], primary, start, wish)
+    def outcome(self, primary, start, mode=END):
+        """Pushes a transaction at its primary key, and recovers the outcome of an async commit."""
+        found = yield from self.ask(self.push, [primary], primary, start, mode)
         if not isinstance(found, Intent):
             return found
         commit = found.at
         for key in found.others if self.bug != 'primary_only' else []:
-            at = yield from self.ask(self.trace, [key], key, start)
+            at = yield from self.ask(self.probe, [key], key, start)
             if at == ROLLED_BACK:
-                return (yield from self.ask(self.push, [primary], primary, start, END_BARRED))
+                return (yield from self.ask(self.push, [primary], primary, start, END_BLOCKED))
             commit = max(commit, at)
         return (yield from self.ask(self.decide, [primary], primary, start, commit, [primary, *found.others]))
 
-    def settle(self, intent, upto, force):
-        """Waits until an intent is in nobody's way who wants to know what was committed up to then, or sees to it."""
+    def wait_or_resolve(self, intent, upto, force):
+        """Waits for or resolves an intent until it no longer blocks a read at `upto`."""
         key, start = intent.key, intent.start
-        wish = ASK if not force else END if upto == FOREVER else END_UNLESS_OPEN
+        mode = ASK if not force else END if upto == FOREVER else END_UNLESS_OPEN
         while self.own(key, start):
-            ending = yield from self.outcome(intent.primary, start, wish)
+            ending = yield from self.outcome(intent.primary, start, mode)
             if ending == OPEN and upto < FOREVER or ending > upto:
                 passed = self.home([key]).passed
                 passed[start] = max(upto, passed.get(start, 0))
@@ -296,22 +296,22 @@ class World(Leaders):
                 yield from self.ask(self.resolve, [key], key, start, ending)
             yield
 
-    def conclude(self, primary, start, keys):
-        """Clears away what a transaction has left."""
+    def clean_up(self, primary, start, keys):
+        """Resolves a transaction's intents and, if it committed, removes its record."""
         ending = yield from self.outcome(primary, start)
         for key in keys:
             yield from self.ask(self.resolve, [key], key, start, ending)
         if ending != ROLLED_BACK:
             yield from self.ask(self.forget, [primary], primary, start)
 
-    def look(self, t, key, upto, force=False):
-        """Waits until all is there that was committed to a key up to then. An older transaction may use force."""
+    def wait_for_key(self, t, key, upto, force=False):
+        """Waits until all commits to a key up to `upto` are applied. `force` aborts younger transactions."""
         while True:
             home, met = self.home([key]), self.foreign([key], t.start, upto)
             if any(key in latch.writes and latch.visible <= upto for latch in home.latches):
                 yield
             elif met:
-                yield from self.settle(met, upto, force and t.start < met.start)
+                yield from self.wait_or_resolve(met, upto, force and t.start < met.start)
             elif t.read < home.safe:
                 raise Failed
             else:
@@ -319,17 +319,17 @@ class World(Leaders):
 
     def validate(self, t, keys, upto, force):
         for key in keys:
-            yield from self.look(t, key, upto, force)
+            yield from self.wait_for_key(t, key, upto, force)
             if self.changed(key, t.read):
                 raise Failed
 
     def read(self, t, key):
-        yield from self.look(t, key, t.read)
+        yield from self.wait_for_key(t, key, t.read)
         versions = (version.value for version in reversed(self.versions[key]) if version.commit <= t.read)
         t.reads[key] = next(versions, None)
 
     def buffer(self, t, key):
-        """Buffers a write. The row lock is a courtesy: whoever has waited for long goes on without."""
+        """Buffers a write. The row lock is best effort: after a long wait the transaction continues without it."""
         for _ in range(self.rng.randrange(20)):
             locks = self.home([key]).locks
             if locks.get(key) not in self.live:
@@ -341,7 +341,7 @@ class World(Leaders):
             yield
             yield from self.validate(t, t.reads if self.bug != 'blind_refresh' else [], now, False)
             t.read = now
-        # What was written before rested on what was read then.
+        # A key that is written again keeps the read timestamp of its first write.
         t.writes[key] = None if self.chance(.5) else t.start, t.writes.get(key, (0, t.read))[1]
 
     def prewrite_all(self, t, mark):
@@ -351,15 +351,15 @@ class World(Leaders):
             part = [key for key in left if self.home(left[:1]).holds([key])]
             found = yield from self.ask(self.prewrite, part, t, mark, patient=False)
             if isinstance(found, Intent):
-                yield from self.settle(found, FOREVER, t.start < found.start)
+                yield from self.wait_or_resolve(found, FOREVER, t.start < found.start)
             elif found > ROLLED_BACK:
                 latest, left = max(latest, found), [key for key in left if key not in part]
             elif found != MOVED:
                 raise Failed
         return latest
 
-    def commit_over_several(self, t, primary):
-        """Intents, timestamp, validation, decision. Of an async commit the intents are enough."""
+    def commit_multi_range(self, t, primary):
+        """Prewrites, takes the commit timestamp, validates and decides. An async commit only prewrites."""
         early = self.now()
         mark = self.rng.choice(['plain', 'open'] if t.unchecked() else ['plain', 'open', 'async', 'async', 'async'])
         t.since = FOREVER if mark == 'open' else t.since
@@ -368,7 +368,7 @@ class World(Leaders):
             if mark == 'async':
                 return commit
             if mark == 'open' and self.bug != 'stays_open':
-                # Should it be rolled back by now, the decision will tell.
+                # If the transaction is already rolled back, `decide` reports that.
                 yield from self.ask(self.close, [primary], primary, t.start)
             commit = early if self.bug == 'early_timestamp' else self.now()
             t.since = min(t.since, commit)
@@ -383,18 +383,18 @@ class World(Leaders):
     def commit(self, t):
         """Commits in one round while one range holds everything."""
         while self.home(t.writes.keys() | t.unchecked()):
-            found = yield from self.ask(self.commit_here, t.writes, t, reads=t.unchecked(), patient=False)
+            found = yield from self.ask(self.commit_one_range, t.writes, t, reads=t.unchecked(), patient=False)
             if isinstance(found, Intent):
-                yield from self.settle(found, FOREVER, t.start < found.start)
+                yield from self.wait_or_resolve(found, FOREVER, t.start < found.start)
             elif found != MOVED:
                 t.answer = found
                 return
-        t.answer = yield from self.commit_over_several(t, min(t.writes))
+        t.answer = yield from self.commit_multi_range(t, min(t.writes))
         t.answered, t.since = self.step, FOREVER
-        yield from self.conclude(min(t.writes), t.start, list(t.writes))
+        yield from self.clean_up(min(t.writes), t.start, list(t.writes))
 
     def client(self, t):
-        """A transaction from its beginning to its end."""
+        """Runs one transaction from start to end."""
         t.began, t.start = self.step, self.now()
         t.read = t.start
         yield
@@ -417,7 +417,7 @@ class World(Leaders):
         t.answered = min(t.answered, self.step)
 
     def change_leader(self, home):
-        """What was only in memory is gone. What was proposed has taken effect or never will, and nobody is told."""
+        """Drops in-memory state. Each proposed entry is either applied or lost, and no response is sent."""
         for latch in home.latches if self.bug != 'old_entry' else []:
             latch.over = True
             if latch.apply and (latch.sure or self.chance(.5)):
@@ -425,7 +425,7 @@ class World(Leaders):
         home.latches, home.locks, home.passed = [], {}, {}
 
     def split_or_merge(self, home):
-        """Splits a range, or has it absorb the next one, while nothing is at work there."""
+        """Splits a range, or merges it with the next one, if neither has latches."""
         index = self.ranges.index(home) + 1
         after = self.ranges[index:index + 1]
         if any(near.latches for near in [home, *after]) and self.bug != 'hasty_split':
@@ -450,10 +450,10 @@ class World(Leaders):
                 del self.records[key, start]
 
     def clear(self, _=None):
-        """Somebody looks after what was left."""
+        """Starts background cleanup of a leftover record or intent."""
         decided = [(*of, keys) for of, (ending, keys) in self.records.items() if ending != ROLLED_BACK]
         if len(self.live) < BUSY and (decided or self.intents):
-            left = self.conclude(*self.rng.choice(decided)) if decided else self.settle(
+            left = self.clean_up(*self.rng.choice(decided)) if decided else self.wait_or_resolve(
                 self.rng.choice(list(self.intents.values())), FOREVER, not self.live)
             self.live.append(Process(left, self.timestamp))
 
@@ -466,7 +466,7 @@ class World(Leaders):
         mixture = [self.rng.choice([1, 2, 12]) for _ in events]
         while self.live or self.intents or len(transactions) < TRANSACTIONS:
             self.step += 1
-            assert self.step < STEPS_MAX, 'there is progress'
+            assert self.step < STEPS_MAX, 'no progress within the step limit'
             if self.chance(.04):
                 self.rng.choices(events, mixture)[0](self.rng.choice(self.ranges))
             if len(transactions) < TRANSACTIONS and len(self.live) < BUSY and self.chance(.1):
@@ -482,12 +482,12 @@ class World(Leaders):
 
 
 def check(history, transactions):
-    """Asserts what the history of all versions must be like."""
+    """Asserts the invariants on the history of all versions."""
     for t in transactions:
         made = [version.commit for versions in history for version in versions if version.start == t.start]
-        assert made in ([], made[:1] * len(t.writes)), f'{t.start} wrote {len(t.writes)} keys, and is at {made}'
+        assert made in ([], made[:1] * len(t.writes)), f'{t.start} wrote {len(t.writes)} keys, found at {made}'
         told = [t.answer] if t.answer > ROLLED_BACK else []
-        assert made[:1] == told or t.answer == UNKNOWN or not t.writes, f'{t.start} was told {told}, and is at {made}'
+        assert made[:1] == told or t.answer == UNKNOWN or not t.writes, f'{t.start} was told {told}, found at {made}'
         t.point = made[0] if made else t.read
         for key, seen in t.reads.items():
             for point in (t.read, t.point):
@@ -495,7 +495,7 @@ def check(history, transactions):
                 assert next(known) == seen, f'{t.start} read {seen} of key {key}, which is wrong at {point}'
     for first in [t for t in transactions if t.answer > ROLLED_BACK]:
         late = [t.start for t in transactions if first.answered < t.began and first.point >= t.point]
-        assert not late, f'{late} began after {first.start} was acknowledged, and come before it'
+        assert not late, f'{late} began after {first.start} was acknowledged, but are ordered before it'
 
 
 def main(seeds=None, bug=None):
