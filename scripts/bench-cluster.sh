@@ -1,14 +1,14 @@
-# scripts/bench --cluster: three nodes beside PostgreSQL with one synchronous standby (ANY 1), all on
+# scripts/bench --cluster: three nodes against PostgreSQL with one synchronous standby (ANY 1), all on
 # this machine. Sourced by scripts/bench, never run.
 #
 # All servers and the clients share the cores, and three nodes do three times the work of one, so a
-# ratio says what the machine does, not what three machines would. Clients of Pontoon are all on
-# node 1, whichever nodes lead.
+# ratio describes this machine, not a cluster of three machines. All clients of Pontoon connect to
+# node 1, whichever nodes lead the ranges.
 
 nodes=3
 standby_port=$(free_port)
 
-# page NODE: what the node (from 0) tells of the cluster.
+# page NODE: the /cluster page of a node (numbered from 0).
 page() {
   python3 -c 'import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1], timeout=5).read().decode())' \
     "http://127.0.0.1:${admin_ports[$1]}/cluster" 2>/dev/null || true
@@ -18,13 +18,13 @@ range_lines() {
   local node
   for node in $(seq 0 $((nodes - 1))); do page "$node" | awk '/^Ranges that/{on=1} on && /^[0-9]/'; done
 }
-# until_replicated: waits until every range has three members that vote.
+# until_replicated: waits until every range has three voters.
 until_replicated() {
   local tries=0
   until range_lines | awk '{n++} gsub(/, n/, "&") < 2 || /learns/ {bad=1} END{exit bad || n < 2}'; do
     tries=$((tries + 1))
     if [ $tries -gt 600 ]; then
-      echo "the ranges do not get their replicas:" >&2
+      echo "timed out waiting for the ranges to replicate:" >&2
       range_lines >&2
       exit 1
     fi
@@ -33,7 +33,7 @@ until_replicated() {
 }
 
 # start_nodes SERVER SQL_PORT VARIABLE: starts a cluster, and adds its processes to the variable. The
-# functions above ask the cluster that was started last.
+# functions above query the cluster that was started last.
 start_nodes() {
   local -n pids=$3
   local node first_rpc
@@ -94,14 +94,14 @@ if [ -z "$only" ] || [[ scan-1M == *$only* ]]; then
     done
   done
   for node in $(seq 0 $((nodes - 1))); do
-    printf '  n%d: %8.1f a second\n' $((node + 1)) "$(stat_of "$work/results/scan.$node" 1 median)"
+    printf '  n%d: %8.1f per second\n' $((node + 1)) "$(stat_of "$work/results/scan.$node" 1 median)"
   done
   for node in $(seq 0 $((nodes - 1))); do stat_of "$work/results/scan.$node" 1 median; done | sort -n |
-    awk '{a[NR]=$1} END{printf "slowest through fastest: %.2f (target 0.5)\n", a[1] / a[NR]}'
+    awk '{a[NR]=$1} END{printf "ratio of slowest to fastest: %.2f (target 0.5)\n", a[1] / a[NR]}'
 fi
 
 if [ -z "$only" ] || [[ idle == *$only* ]]; then
-  say "200 tables, 100 ranges, nothing to do"
+  say "200 tables, 100 ranges, idle"
   on pn
   for table in $(seq 1 200); do echo "CREATE TABLE idle_$table (id int PRIMARY KEY, v text);"; done | psql -Xq -v ON_ERROR_STOP=1
   for table in $(seq 1 98); do echo "ALTER TABLE idle_$table SPLIT AT VALUES (0);"; done | psql -Xq -v ON_ERROR_STOP=1

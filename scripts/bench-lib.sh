@@ -1,4 +1,4 @@
-# What the benchmarks share: the servers, the tables, the loads, the table of results. Sourced with
+# Shared benchmark code: servers, tables, workloads and the result table. Sourced with
 # `rounds`, `seconds`, `only` and `against` set, never run.
 
 work=$(mktemp -d "${BENCH_DIR:-${TMPDIR:-/tmp}}/pontoon-bench.XXXXXX")
@@ -11,7 +11,7 @@ pg_more='' pn_more=''
 servers=(pg pn ${against:+base})
 base_pids=''
 
-# Programs of PostgreSQL refuse to run as root.
+# PostgreSQL's programs refuse to run as root.
 as_pg=()
 [ "$(id -u)" != 0 ] || as_pg=(setpriv --reuid=postgres --regid=postgres --init-groups --)
 
@@ -30,7 +30,7 @@ free_port() {
 now_ms() { date +%s%3N; }
 pg_port=$(free_port) pn_port=$(free_port) rpc_port=$(free_port) admin_port=$(free_port) base_port=$(free_port)
 
-# on SERVER: makes libpq's variables name that server.
+# on SERVER: points libpq's environment variables at that server.
 on() {
   export PGHOST=127.0.0.1 PGUSER=postgres PGDATABASE=postgres PGSSLMODE=disable PGCONNECT_TIMEOUT=10
   local port=$1_port
@@ -38,17 +38,17 @@ on() {
 }
 sql() { psql -XqAt -v ON_ERROR_STOP=1 -c "$1"; }
 
-# init_pg: an empty PostgreSQL in the folder pg.
+# init_pg: initializes an empty PostgreSQL in the directory pg.
 init_pg() {
   if [ "$(id -u)" = 0 ]; then chown postgres "$work/pg"; fi
   ${as_pg[@]+"${as_pg[@]}"} "$pgbin/initdb" -D "$work/pg/data" -U postgres -A trust -E UTF8 --locale=C >/dev/null
 }
-# pg_server NAME PORT: starts the PostgreSQL in a folder, in the background.
+# pg_server NAME PORT: starts PostgreSQL on the directory NAME, in the background.
 pg_server() {
   ${as_pg[@]+"${as_pg[@]}"} "$pgbin/postgres" -D "$work/$1/data" -p "$2" -c listen_addresses=127.0.0.1 \
     -c unix_socket_directories= >"$work/$1.log" 2>&1 &
 }
-# pn_node NAME SQL_PORT RPC_PORT ADMIN_PORT FLAG...: starts a node on a folder, in the background.
+# pn_node NAME SQL_PORT RPC_PORT ADMIN_PORT FLAG...: starts a node on the directory NAME, in the background.
 pn_node() {
   local name=$1 sql_port=$2 rpc=$3 admin=$4
   shift 4
@@ -69,7 +69,7 @@ until_answer() {
   done
 }
 
-# Processor ticks used so far by servers: their processes and the children they have waited for.
+# CPU ticks used so far by servers: their processes and the children they have waited for.
 ticks() {
   local total=0 server pid stat
   for server in "$@"; do
@@ -128,7 +128,7 @@ load() {
   psql -Xqc 'VACUUM ANALYZE' >/dev/null 2>&1 || true
 }
 
-# load_of SCRIPT: sets `load` to what pgbench runs for it, and `isolation` to the level, if it has one.
+# load_of SCRIPT: sets `load` to the workload's pgbench arguments, and `isolation` to the level, if it has one.
 load_of() {
   isolation=''
   case $1 in
@@ -144,7 +144,7 @@ load_of() {
 }
 
 # measure SERVER NAME CLIENTS SCRIPT: appends "tps cpu_us transactions failures" to the results of that
-# workload. A failed transaction is not tried again.
+# workload. A failed transaction is not retried.
 measure() {
   local who=$1 name=$2 clients=$3 script=$4 threads=2 before after tps done failed load isolation
   [ "$clients" -gt 1 ] || threads=1
@@ -170,7 +170,7 @@ measure() {
 # failed_of FILE: percent of the transactions that failed.
 failed_of() { awk '{done += $3; bad += $4} END{printf "%.3f", done + bad ? bad * 100 / (done + bad) : 0}' "$1"; }
 
-# stat FILE COLUMN min|median|max
+# stat_of FILE COLUMN min|median|max
 stat_of() {
   awk -v c="$2" '{print $c}' "$1" | sort -n | awk -v w="$3" \
     '{a[NR]=$1} END{if (w=="min") print a[1]; else if (w=="max") print a[NR]; else print (a[int((NR+1)/2)] + a[int(NR/2)+1]) / 2}'
@@ -191,7 +191,7 @@ report() {
         name, pn, pg, mid, lo, hi, target, verdict, pnc, pgc, pnf, pgf }'
 }
 
-# compare NAME: the build of --against in ratio to PostgreSQL, and this build in ratio to it.
+# compare NAME: the ratios of the --against build to PostgreSQL, and of this build to the --against build.
 compare() {
   local results=$work/results/$1 ratios=$work/results/$1.against
   paste -d' ' "$results".{pn,base,pg} |
@@ -201,7 +201,7 @@ compare() {
     "$(stat_of "$ratios" 3 median)"
 }
 
-# load_all: the same tables on each server.
+# load_all: loads the same tables on each server.
 load_all() {
   local who began
   for who in "${servers[@]}"; do
@@ -211,7 +211,7 @@ load_all() {
   done
 }
 
-# stolen: ticks that the host has given to others while this machine had work, and all ticks.
+# stolen: prints the machine's CPU steal ticks and total ticks.
 stolen() { awk '/^cpu /{for (i = 2; i <= 9; i++) all += $i; print $9, all}' /proc/stat; }
 
 # run_rounds: measures the workloads of the variable `workloads`, a line for each: name, clients,
@@ -225,7 +225,7 @@ run_rounds() {
   local stolen_before
   stolen_before=$(stolen)
   for round in $(seq 1 "$rounds"); do
-    # A server works in the background after its turn, so each follows the others equally often.
+    # A server does background work after its run, so each follows the others equally often.
     case $((round % 2))${against:+-against} in
       0) order='pn pg' ;;
       0-against) order='pg base pn' ;;
@@ -247,10 +247,10 @@ run_rounds() {
     while read -r name _; do compare "$name"; done <<<"$workloads"
   fi
   echo "$stolen_before $(stolen)" |
-    awk '{printf "processor time that the machine was not given: %.1f %%\n", 100 * ($3 - $1) / ($4 - $2)}'
+    awk '{printf "CPU steal time: %.1f %%\n", 100 * ($3 - $1) / ($4 - $2)}'
 }
 
-# one_commit TARGET: the median latency of an INSERT of one row by one client, which is a transaction.
+# one_commit TARGET: the median latency of a single-row autocommit INSERT, with one client.
 one_commit() {
   [ -z "$only" ] || [[ one-commit == *$only* ]] || return 0
   local round who base=$work/results/commit
@@ -265,16 +265,16 @@ one_commit() {
   echo "latency of a commit of one row, median: $(stat_of "$base.pn" 1 median) us, PostgreSQL $(stat_of "$base.pg" 1 median) us, ratio $(stat_of "$base.ratio" 1 median) (target at most $1)"
 }
 
-# balance pg|pn: what the tables of the orders must say about each other, whatever was done to them.
+# balance pg|pn: checks the consistency conditions between the tables of the orders workload.
 balance() {
   on "$1"
   local wrong
   wrong=$(sql "SELECT concat_ws(', ',
-    CASE WHEN (SELECT sum(next_o - 1) FROM district) <> (SELECT count(*) FROM orders) THEN 'numbers of orders' END,
-    CASE WHEN (SELECT sum(lines) FROM orders) <> (SELECT count(*) FROM order_line) THEN 'lines of orders' END,
-    CASE WHEN (SELECT sum(paid) FROM warehouse) <> (SELECT sum(amount) FROM payment) THEN 'payments of warehouses' END,
-    CASE WHEN (SELECT sum(paid) FROM district) <> (SELECT sum(amount) FROM payment) THEN 'payments of districts' END,
+    CASE WHEN (SELECT sum(next_o - 1) FROM district) <> (SELECT count(*) FROM orders) THEN 'order numbers' END,
+    CASE WHEN (SELECT sum(lines) FROM orders) <> (SELECT count(*) FROM order_line) THEN 'order lines' END,
+    CASE WHEN (SELECT sum(paid) FROM warehouse) <> (SELECT sum(amount) FROM payment) THEN 'warehouse payments' END,
+    CASE WHEN (SELECT sum(paid) FROM district) <> (SELECT sum(amount) FROM payment) THEN 'district payments' END,
     CASE WHEN (SELECT sum(quantity) FROM order_line) <> (SELECT sum(sold) FROM stock) THEN 'stock' END,
     CASE WHEN (SELECT count(*) FROM orders WHERE carrier IS NULL) <> (SELECT count(*) FROM new_order) THEN 'deliveries' END)")
-  echo "the books of the orders on $1: ${wrong:-they balance}"
+  echo "inconsistencies in the orders tables on $1: ${wrong:-none}"
 }

@@ -1,10 +1,10 @@
-# The work of a wholesale supplier, after TPC-C: its tables, its five kinds of transactions and their
-# shares, smaller, and without times to think. Not TPC-C by its rules, so its figures compare with
-# nothing but each other. Sourced by scripts/bench, never run.
+# A wholesale supplier workload modelled on TPC-C: its tables, five transaction types and transaction
+# mix, at a smaller scale and without think times. It does not follow the TPC-C rules, so its figures
+# are comparable only with each other. Sourced by scripts/bench-lib.sh, never run.
 
 warehouses=4
-# Of these each order has five, one of each fifth, in this order, so that no two orders wait for
-# each other's stock.
+# Each order has five items, one from each fifth of the ids, in ascending order, so that two orders
+# cannot deadlock on stock rows.
 items=1000
 
 cat >"$work/order-new.sql" <<SQL
@@ -76,7 +76,7 @@ SELECT count(DISTINCT s.i) FROM order_line l JOIN stock s ON s.i = l.i WHERE l.w
 COMMIT;
 SQL
 
-# load_orders: the tables and their rows, on the server that libpq's variables name.
+# load_orders: creates and fills the tables on the server that libpq's variables name.
 load_orders() {
   psql -Xq -v ON_ERROR_STOP=1 <<SQL
 CREATE TABLE warehouse (w int PRIMARY KEY, name text NOT NULL, tax numeric(4,4) NOT NULL, paid bigint NOT NULL);

@@ -1,4 +1,4 @@
-# What the scripts share: where things lie, and how what is missing gets installed. Sourced, never run.
+# Shared by the scripts: paths, and installation of missing dependencies. Sourced, never run.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/pontoon
@@ -8,7 +8,7 @@ pgbin=${PGBINDIR:-/usr/lib/postgresql/15/bin}
 
 say() { printf '\n== %s\n' "$*"; }
 
-# as_root CMD...: runs it as root, through sudo where we are not.
+# as_root CMD...: runs the command as root, through sudo if necessary.
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
 }
@@ -22,7 +22,7 @@ need_packages() {
   [ ${#missing[@]} -eq 0 ] && return 0
   say "installing ${missing[*]}"
   as_root apt-get update -q >/dev/null
-  # A database server that the package would start of its own accord is of no use here.
+  # The scripts do not use the database server that a package may start on installation.
   as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}" >/dev/null
 }
 
@@ -39,7 +39,7 @@ need_postgres() {
   need_packages postgresql-15 postgresql-client-15
 }
 
-# The commands java, node, npm or a python with venv may come from elsewhere than Debian.
+# The commands java, node, npm or a python with venv need not come from Debian packages.
 need_drivers() {
   [ -f /usr/share/java/postgresql.jar ] || need_packages libpostgresql-jdbc-java
   command -v javac >/dev/null || need_packages default-jdk-headless
@@ -56,10 +56,10 @@ need_drivers() {
   fi
 }
 
-# Faults between nodes need network namespaces, which only root can make.
+# Network fault tests need network namespaces, which only root can create.
 need_namespaces() {
   if [ "$(id -u)" != 0 ]; then
-    say "faults of a network: left out, only root can make network namespaces"
+    say "network fault tests: skipped, only root can create network namespaces"
     return 0
   fi
   { command -v ip && command -v mkfs.ext4 && command -v fsfreeze; } >/dev/null ||

@@ -1,6 +1,6 @@
-// pgJDBC against the server that PGHOST and PGPORT name: what an application does with it.
+// Tests typical application use of pgJDBC against the server at PGHOST and PGPORT.
 //
-// Prints one line a check and, last, how many passed; ends with 1 when one failed.
+// Prints one line per check, then the totals; exits with 1 if a check failed.
 // Run: java -cp /usr/share/java/postgresql.jar JdbcTest.java
 
 import java.math.BigDecimal;

@@ -1,7 +1,7 @@
-// node-postgres against the server that PGHOST and PGPORT name: what an application does with it.
+// Tests typical application use of node-postgres against the server at PGHOST and PGPORT.
 //
-// Prints one line a check and, last, how many passed; ends with 1 when one failed.
-// Run with NODE_PATH at the folder that holds the modules pg and pg-cursor.
+// Prints one line per check, then the totals; exits with 1 if a check failed.
+// Run with NODE_PATH set to the directory that holds the modules pg and pg-cursor.
 'use strict';
 
 const assert = require('node:assert');
