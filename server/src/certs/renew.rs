@@ -33,9 +33,14 @@ pub(crate) async fn ensure_certificate(
 ) -> Result<(), String> {
     let node = db.node().id();
     let what = match keyring.loaded_cert() {
-        Some(loaded_cert)
-            if (loaded_cert.name.node, loaded_cert.name.cluster) != (node, cluster) =>
-        {
+        Some(loaded_cert) if loaded_cert.name.cluster != cluster => {
+            return Err(format!(
+                "the certificate in {} belongs to another cluster than the store beside it: \
+                 restore the matching certificate or store",
+                directory.path().display()
+            ));
+        }
+        Some(loaded_cert) if loaded_cert.name.node != node => {
             return Err(format!(
                 "the certificate in {} belongs to {}, but the store beside it belongs to {node}: \
                  restore the matching certificate or store",
@@ -218,5 +223,9 @@ mod tests {
             .await
             .unwrap_err();
         assert!(error.contains("belongs to n5"), "{error}");
+        let error = ensure_certificate(&db, 8, &directory, &keyring)
+            .await
+            .unwrap_err();
+        assert!(error.contains("belongs to another cluster"), "{error}");
     }
 }
