@@ -1,8 +1,8 @@
 //! Key length limits.
 //!
 //! The engine accepts keys of up to [`ENGINE_KEY_BYTES_MAX`] bytes. The store derives longer keys from a user
-//! key: for its versions in `history`, an intent, a transaction record, and the address of a range that
-//! starts there. Most of these escape zeros ([`super::encode_bytes`]), at one extra byte per zero.
+//! key: for its versions in `history`, an intent, a transaction record, and the routing entry of a range
+//! that starts there. Most of these escape zeros ([`super::encode_bytes`]), at one extra byte per zero.
 //!
 //! Invariant: every written key satisfies [`is_within_limit`]. Stores written by older releases may contain longer
 //! keys: these have no versions in `history` and can only be deleted.
@@ -58,8 +58,9 @@ pub fn check_key_length(key: &[u8]) -> Result<(), TooLong> {
     })
 }
 
-/// Whether a key and its intent key, which is one byte longer, fit the engine's limit.
-pub(crate) fn fits_engine(key: &[u8]) -> bool {
+/// Whether a key and its intent key, which is one byte longer, fit the engine's limit. That is enough to delete
+/// an overlong key of an older release.
+pub(crate) fn fits_without_history(key: &[u8]) -> bool {
     key.len() < ENGINE_KEY_BYTES_MAX
 }
 

@@ -378,7 +378,7 @@ impl Txn {
     /// # Errors
     /// [`Error::KeyTooLong`] when there can be no such key.
     pub fn delete(&self, key: Key) -> Result<(), Error> {
-        if !keys::fits_engine(&key) {
+        if !keys::fits_without_history(&key) {
             keys::check_key_length(&key)?;
         }
         self.write(key, None)

@@ -8,7 +8,7 @@ use crate::log_store::GroupLog;
 /// A replica's log and the last entry that it has applied.
 fn progress(running: &Running) -> (&dyn GroupLog, Option<LogPosition>) {
     match running {
-        Running::Core(core) => (&*core.log, core.applier.applied()),
+        Running::OpenRaft(core) => (&*core.log, core.applier.applied()),
         Running::SingleReplica(single) => (&**single.log(), single.applier().applied()),
     }
 }
@@ -34,7 +34,7 @@ impl Group {
             "only applied entries are purged",
         )?;
         match &running {
-            Running::Core(_) => Ok(()),
+            Running::OpenRaft(_) => Ok(()),
             Running::SingleReplica(single) => single.check(),
         }
     }

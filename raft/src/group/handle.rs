@@ -130,10 +130,10 @@ impl HostContext {
     }
 }
 
-/// How a replica runs: under openraft (`Core`), or without it as the only member of its group.
+/// How a replica runs: under openraft, or without it as the only member of its group.
 #[derive(Clone)]
 pub(crate) enum Running {
-    Core(Arc<Core>),
+    OpenRaft(Arc<Core>),
     SingleReplica(Arc<SingleReplica>),
 }
 
@@ -248,11 +248,11 @@ impl Group {
         match self.inner.running() {
             None => Err(MembershipError::Stopped),
             Some(Running::SingleReplica(_)) => Err(MembershipError::already_initialized()),
-            Some(Running::Core(_)) if members == [self.inner.me] => {
+            Some(Running::OpenRaft(_)) if members == [self.inner.me] => {
                 let inner = Arc::clone(&self.inner);
                 run_to_completion(async move { inner.bootstrap_single().await }).await
             }
-            Some(Running::Core(core)) => core.initialize(&members).await,
+            Some(Running::OpenRaft(core)) => core.initialize(&members).await,
         }
     }
 
@@ -291,7 +291,7 @@ impl Group {
         self.inner.host_context.counters.proposals.add();
         match self.inner.running().ok_or(ProposeError::Stopped)? {
             Running::SingleReplica(single) => single.submit(command, early_ack_term).await,
-            Running::Core(core) => {
+            Running::OpenRaft(core) => {
                 self.inner.note_use_and_wake(&core);
                 core.submit(&self.inner, command, early_ack_term).await
             }
@@ -311,7 +311,7 @@ impl Group {
             CellView::Leased(term) => term,
         };
         let running = self.inner.running.read();
-        let Some(Running::Core(core)) = &*running else {
+        let Some(Running::OpenRaft(core)) = &*running else {
             return None;
         };
         let holds = core.holds_lease(&self.inner, term);
@@ -330,7 +330,7 @@ impl Group {
             return Ok(leadership);
         }
         match self.inner.running().ok_or(BarrierError::Stopped)? {
-            Running::Core(core) => {
+            Running::OpenRaft(core) => {
                 self.inner.note_use_and_wake(&core);
                 core.confirm(&self.inner).await
             }
@@ -347,7 +347,7 @@ impl Group {
     pub fn term(&self) -> u64 {
         match &*self.inner.running.read() {
             None => 0,
-            Some(Running::Core(core)) => core.term(),
+            Some(Running::OpenRaft(core)) => core.term(),
             Some(Running::SingleReplica(single)) => single.term(),
         }
     }
@@ -356,7 +356,7 @@ impl Group {
     pub fn leader_hint(&self) -> Option<Peer> {
         match &*self.inner.running.read() {
             None => None,
-            Some(Running::Core(core)) => core.leader_hint(),
+            Some(Running::OpenRaft(core)) => core.leader_hint(),
             Some(Running::SingleReplica(_)) => Some(self.inner.me),
         }
     }
@@ -367,7 +367,7 @@ impl Group {
         match self.inner.running() {
             None => false,
             Some(Running::SingleReplica(_)) => true,
-            Some(Running::Core(core)) => {
+            Some(Running::OpenRaft(core)) => {
                 let time_limit = self.inner.host_context.config.timing.vote_guard_duration();
                 core.is_quiescent() || self.leads() || core.had_contact_within(time_limit * 2)
             }
@@ -387,7 +387,7 @@ impl Group {
 
     async fn wait(&self, condition: impl Fn() -> bool) -> Result<(), BarrierError> {
         let is_met = match self.inner.running().ok_or(BarrierError::Stopped)? {
-            Running::Core(core) => core.wait(condition).await,
+            Running::OpenRaft(core) => core.wait(condition).await,
             Running::SingleReplica(single) => single.wait(condition).await,
         };
         is_met.then_some(()).ok_or(BarrierError::Stopped)
@@ -402,7 +402,7 @@ impl Group {
         only_if: Option<LogPosition>,
     ) -> Result<(), MembershipError> {
         let core = match self.inner.running().ok_or(MembershipError::Stopped)? {
-            Running::Core(core) => core,
+            Running::OpenRaft(core) => core,
             Running::SingleReplica(single) => {
                 let newest = single.applier().membership().position;
                 if only_if.is_some() && only_if != newest {
@@ -425,7 +425,7 @@ impl Group {
     /// timeout expires.
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), MembershipError> {
         match self.inner.running().ok_or(MembershipError::Stopped)? {
-            Running::Core(core) => {
+            Running::OpenRaft(core) => {
                 self.inner.note_use_and_wake(&core);
                 core.transfer_leader(&self.inner, to).await
             }
@@ -437,7 +437,7 @@ impl Group {
     /// from a leader, whose lease must be respected. Used after a split by the parent range's leader.
     pub async fn campaign(&self) -> Result<(), BarrierError> {
         match self.inner.running().ok_or(BarrierError::Stopped)? {
-            Running::Core(core) => {
+            Running::OpenRaft(core) => {
                 core.resume_timers();
                 // The replica may have acknowledged a leader before it was reopened.
                 if core.vote_guard_holds() {
@@ -456,7 +456,7 @@ impl Group {
     pub fn status(&self) -> GroupStatus {
         match &*self.inner.running.read() {
             None => GroupStatus::default(),
-            Some(Running::Core(core)) => core.status(),
+            Some(Running::OpenRaft(core)) => core.status(),
             Some(Running::SingleReplica(single)) => single.status(self.inner.me),
         }
     }

@@ -147,7 +147,7 @@ impl GroupInner {
         let running = if is_sole_member(self.me.replica, &*log, &applier)? {
             Running::SingleReplica(self.start_single(log, applier, None).await?)
         } else {
-            Running::Core(self.start_core(log, applier).await?)
+            Running::OpenRaft(self.start_core(log, applier).await?)
         };
         *self.running.write() = Some(running);
         Ok(())
@@ -174,7 +174,7 @@ impl GroupInner {
     pub(super) async fn bootstrap_single(&self) -> Result<(), MembershipError> {
         let _starting = self.starting.lock().await;
         let core = match self.running() {
-            Some(Running::Core(core)) if !self.is_closed() => core,
+            Some(Running::OpenRaft(core)) if !self.is_closed() => core,
             Some(Running::SingleReplica(_)) => return Err(MembershipError::already_initialized()),
             _ => return Err(MembershipError::Stopped),
         };
@@ -212,7 +212,7 @@ impl GroupInner {
             let _starting = self.starting.lock().await;
             let single = match self.running() {
                 Some(Running::SingleReplica(single)) if !self.is_closed() => single,
-                Some(Running::Core(core)) => return Ok(core),
+                Some(Running::OpenRaft(core)) => return Ok(core),
                 _ => return Err(MembershipError::Stopped),
             };
             // On failure, the host's supervisor stops the replica.
@@ -233,7 +233,7 @@ impl GroupInner {
                 tracing::error!("range {} cannot switch to openraft: {error}", self.id.0);
                 MembershipError::Stopped
             })?;
-            *self.running.write() = Some(Running::Core(Arc::clone(&core)));
+            *self.running.write() = Some(Running::OpenRaft(Arc::clone(&core)));
             core
         };
         let leads = core.wait(|| matches!(self.cell.view(), CellView::Sole(_)));
@@ -337,7 +337,7 @@ impl GroupInner {
         let running = self.running.write().take();
         self.cell.reset();
         match running {
-            Some(Running::Core(core)) => {
+            Some(Running::OpenRaft(core)) => {
                 let _ = core.raft.shutdown().await;
             }
             Some(Running::SingleReplica(single)) => single.stop().await,

@@ -295,7 +295,7 @@ impl super::Group {
     /// work.
     pub fn stay_awake(&self) {
         self.inner.stays_awake.store(true, Ordering::Relaxed);
-        if let Some(Running::Core(core)) = self.inner.running() {
+        if let Some(Running::OpenRaft(core)) = self.inner.running() {
             self.inner.note_use_and_wake(&core);
         }
     }
@@ -303,7 +303,7 @@ impl super::Group {
     /// Whether the replica's timers are off because the group is idle.
     pub fn is_quiescent(&self) -> bool {
         match &*self.inner.running.read() {
-            Some(Running::Core(core)) => core.is_quiescent(),
+            Some(Running::OpenRaft(core)) => core.is_quiescent(),
             _ => false,
         }
     }
@@ -311,7 +311,7 @@ impl super::Group {
     /// Wakes the group if this replica is quiescent: because its leader is needed, or is believed
     /// to be lost. Returns at once.
     pub fn wake(&self) {
-        if let Some(Running::Core(core)) = self.inner.running() {
+        if let Some(Running::OpenRaft(core)) = self.inner.running() {
             self.inner.wake(&core);
         }
     }
@@ -325,7 +325,9 @@ impl super::Group {
             CellView::Leased(term) => term,
         };
         match &*self.inner.running.read() {
-            Some(Running::Core(core)) => core.is_quiescent() || core.holds_lease(&self.inner, term),
+            Some(Running::OpenRaft(core)) => {
+                core.is_quiescent() || core.holds_lease(&self.inner, term)
+            }
             _ => false,
         }
     }

@@ -51,7 +51,7 @@ impl GroupInner {
     /// Handles a message; the host has checked that it is for this replica.
     pub(crate) async fn serve(&self, envelope: Envelope) -> Result<Reply, Refusal> {
         // Without openraft the replica is either stopped or the only member of its group.
-        let Some(Running::Core(core)) = self.running() else {
+        let Some(Running::OpenRaft(core)) = self.running() else {
             return Err(Refusal::NotAccepting);
         };
         let Envelope { from, body, .. } = envelope;

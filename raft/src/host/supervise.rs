@@ -104,7 +104,7 @@ impl HostInner {
     async fn supervise_group(&self, group: &Arc<GroupInner>) {
         match group.running() {
             None => self.try_reopen(group).await,
-            Some(Running::Core(core)) => self.supervise_core(group, core).await,
+            Some(Running::OpenRaft(core)) => self.supervise_core(group, core).await,
             Some(Running::SingleReplica(single)) => match single.failure() {
                 None => {
                     let host_context = &group.host_context;

@@ -14,7 +14,7 @@ const GROUP: GroupId = GroupId(1);
 /// The openraft instance of the replica on node `n`.
 fn core(cluster: &Cluster, n: u64) -> Arc<Core> {
     match cluster.group(n, GROUP).inner.running() {
-        Some(Running::Core(core)) => core,
+        Some(Running::OpenRaft(core)) => core,
         _ => panic!("replica {n} does not run under openraft"),
     }
 }

@@ -189,7 +189,7 @@ impl Contact {
     }
 
     /// Runs an operation in the SQL layer of the node at `--host`. The error is a message for the user.
-    pub(super) async fn operate(
+    pub(super) async fn run_in_sql_layer(
         &self,
         operation: Operation,
         wait_max: Duration,
@@ -203,7 +203,7 @@ impl Contact {
     pub(super) async fn split_or_unsplit(&self, statement: String) -> Result<(), Failure> {
         let operation = Operation::SplitOrUnsplit(statement);
         match self
-            .with_majority(self.operate(operation, STATEMENT_TIME_MAX))
+            .with_majority(self.run_in_sql_layer(operation, STATEMENT_TIME_MAX))
             .await?
         {
             Ok(OperationResult::SplitOutcome(notices)) => {

@@ -99,7 +99,7 @@ impl Contact {
     /// Resolves spans to readable bounds and table names. On failure, returns raw keys and the reason.
     pub(super) async fn names(&self, spans: Vec<Span>) -> (Vec<NamedSpan>, Option<String>) {
         let operation = Operation::NameSpans(spans.clone());
-        let naming_error = match self.operate(operation, NAMES_TIME_MAX).await {
+        let naming_error = match self.run_in_sql_layer(operation, NAMES_TIME_MAX).await {
             Ok(OperationResult::Named(named)) if named.len() == spans.len() => {
                 return (named, None);
             }

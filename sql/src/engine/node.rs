@@ -128,7 +128,7 @@ impl Engine {
     }
 
     /// Wakes the job that removes dropped storage; called after a commit that dropped some.
-    pub(crate) fn wake_removal(&self) {
+    pub(crate) fn wake_dropped_storage_removal(&self) {
         self.removal.notify_one();
     }
 }

@@ -70,7 +70,7 @@ impl Session {
     }
 
     /// Records the start of a statement, and logs it if `log_statement` covers its kind.
-    pub(super) fn note_start(&mut self, parsed: &Parsed) {
+    pub(super) fn record_and_log_start(&mut self, parsed: &Parsed) {
         self.start_counting(parsed);
         let values = self.shared.values();
         let is_logged = values.log_statement != LoggedStatements::None

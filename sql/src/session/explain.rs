@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::prepared::is_bindable;
+use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
 use crate::bind::tree::BoundStatement;
@@ -45,11 +45,11 @@ impl Session {
             Statement::Execute(execute) => {
                 (prepared, params) = self.resolve_execute(execute).await?;
                 inner = StatementToRun::Prepared(Arc::clone(&prepared));
-                if !is_bindable(&prepared.parsed.statement) {
+                if !is_query_or_dml(&prepared.parsed.statement) {
                     return Err(SqlError::unsupported("EXPLAIN of this statement"));
                 }
             }
-            statement if is_bindable(statement) => inner = work.inner(statement),
+            statement if is_query_or_dml(statement) => inner = work.inner(statement),
             _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
         }
         if options.buffers || options.wal {

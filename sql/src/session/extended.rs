@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::prepared::{Prepared, inner_with_parameters, is_bindable};
+use super::prepared::{Prepared, explained_or_declared_statement, is_query_or_dml};
 use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
 use crate::engine::context::now_micros;
@@ -99,10 +99,10 @@ impl Session {
         parsed: Arc<Parsed>,
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
-        if is_bindable(&parsed.statement) {
+        if is_query_or_dml(&parsed.statement) {
             return self.bind_first(parsed, types).await;
         }
-        let inner = match inner_with_parameters(&parsed).map(Arc::new) {
+        let inner = match explained_or_declared_statement(&parsed).map(Arc::new) {
             Some(inner) => Some(self.bind_first(inner, types).await?),
             None => None,
         };
@@ -118,14 +118,14 @@ impl Session {
     ) -> Result<Prepared, SqlError> {
         let (runner, catalog) = self.catalog_now().await?;
         let types = Self::declared_param_types(types);
-        let prepared = Prepared::bindable(Arc::clone(&parsed), &types, &runner, &catalog)?;
+        let prepared = Prepared::query_or_dml(Arc::clone(&parsed), &types, &runner, &catalog)?;
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
             return Ok(prepared);
         }
         // The statement calls a potentially slow function. The binder does not constant-fold such a call on a
         // thread that serves other sessions, so bind again on the thread pool for long statements.
         scheduling::move_to_pool().await;
-        Prepared::bindable(parsed, &types, &runner, &catalog)
+        Prepared::query_or_dml(parsed, &types, &runner, &catalog)
     }
 
     /// Describe of a statement.
@@ -246,7 +246,7 @@ impl Session {
         if parameters.is_empty() {
             return Ok(Arc::from([]));
         }
-        let eval = self.context_over(None);
+        let eval = self.context_with_fallback_catalog(None);
         let mut values = Vec::with_capacity(parameters.len());
         for (number, (value, oid)) in parameters.iter().zip(&prepared.params).enumerate() {
             values.push(decode(value, *oid, number, eval.as_ref())?);
@@ -308,12 +308,12 @@ impl Session {
         self.has_open_readers = self.has_open_portals(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
         self.report_active(&parsed.text, self.statement_time);
-        self.note_start(&parsed);
+        self.record_and_log_start(&parsed);
         if parsed.as_of.is_some() {
             Box::pin(self.apply_as_of(&parsed, &params, &prepared.params)).await?;
         }
         let work = StatementToRun::Prepared(prepared);
-        if is_bindable(&parsed.statement) {
+        if is_query_or_dml(&parsed.statement) {
             self.check_not_failed(&parsed.statement)?;
             return self.run_bound(&work, params, false).await;
         }

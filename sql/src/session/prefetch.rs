@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::prepared::{Prepared, is_bindable};
+use super::prepared::{Prepared, is_query_or_dml};
 use super::state::Session;
 use crate::engine::run::Runner;
 use crate::exec::{self, ExecContext, Executable};
@@ -34,7 +34,7 @@ impl Session {
         let mut following = Vec::new();
         for (name, parameters) in next {
             let known = self.statements.get(name).cloned();
-            let known = known.filter(|known| is_bindable(&known.parsed.statement));
+            let known = known.filter(|known| is_query_or_dml(&known.parsed.statement));
             let Some(prepared) = known else { break };
             match self.decode_parameters(&prepared, &parameters) {
                 Ok(params) => following.push((prepared, params)),

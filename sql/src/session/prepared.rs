@@ -33,18 +33,20 @@ pub(crate) struct Prepared {
 }
 
 /// Whether the binder handles this statement: a query or DML.
-pub(crate) fn is_bindable(statement: &Statement) -> bool {
+pub(crate) fn is_query_or_dml(statement: &Statement) -> bool {
     statement.class() == StatementClass::Bindable
 }
 
 /// The statement inside DECLARE or EXPLAIN, if it may have parameters.
-pub(crate) fn inner_with_parameters(parsed: &Parsed) -> Option<Parsed> {
+pub(crate) fn explained_or_declared_statement(parsed: &Parsed) -> Option<Parsed> {
     if !parsed.text.contains('$') {
         return None;
     }
     let statement = match &parsed.statement {
         Statement::Declare(declare) => Statement::Query(declare.query.clone()),
-        Statement::Explain(explain) if is_bindable(&explain.statement) => explain.statement.clone(),
+        Statement::Explain(explain) if is_query_or_dml(&explain.statement) => {
+            explain.statement.clone()
+        }
         _ => return None,
     };
     Some(Parsed {
@@ -76,7 +78,7 @@ impl Prepared {
     }
 
     /// Prepares a query or DML by binding it. `declared` are the parameter types that the client specified.
-    pub(crate) fn bindable(
+    pub(crate) fn query_or_dml(
         parsed: Arc<Parsed>,
         declared: &[Oid],
         runner: &Runner,

@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sqlparser::ast::{Query, SetExpr};
 
-use super::prepared::{Prepared, is_bindable};
+use super::prepared::{Prepared, is_query_or_dml};
 use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
 use crate::error::{SqlError, SqlState};
@@ -279,7 +279,7 @@ impl Session {
             };
             let mut last_conflict = None;
             for attempt in attempt..REPLAYS_MAX {
-                self.restart_work(last_conflict.as_ref().unwrap_or(&conflict));
+                self.prepare_retry(last_conflict.as_ref().unwrap_or(&conflict));
                 self.back_off(attempt).await?;
                 match self.repeat(&log).await {
                     Ok(true) => {
@@ -336,7 +336,7 @@ impl Session {
                 let [one] = parsed.as_slice() else {
                     return Ok(false);
                 };
-                if !is_bindable(&one.statement) {
+                if !is_query_or_dml(&one.statement) {
                     return Ok(false);
                 }
                 let work = StatementToRun::Unprepared(&one.statement);

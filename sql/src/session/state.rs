@@ -154,7 +154,7 @@ impl Session {
     /// Runs one statement of a query string; `last` says that it is the only or last one.
     pub async fn run(&mut self, statement: &Parsed, last: bool) -> Result<Outcome, SqlError> {
         self.begin_command();
-        self.note_start(statement);
+        self.record_and_log_start(statement);
         self.text = Arc::clone(&statement.text);
         self.has_open_readers = self.has_open_portals(None);
         let is_whole_txn = last
@@ -238,11 +238,11 @@ impl Session {
 
     /// The context for formatting results as text.
     pub fn output_context(&self) -> Arc<dyn EvalContext> {
-        self.context_over(self.result_catalog.clone())
+        self.context_with_fallback_catalog(self.result_catalog.clone())
     }
 
     /// A context over the catalog of the open transaction, else over `fallback`, else over the node's latest.
-    pub(super) fn context_over(
+    pub(super) fn context_with_fallback_catalog(
         &self,
         fallback: Option<Arc<CatalogSnapshot>>,
     ) -> Arc<dyn EvalContext> {
@@ -436,7 +436,7 @@ impl Session {
             {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) if self.may_restart(&error, attempt) => {
-                    self.restart_work(&error);
+                    self.prepare_retry(&error);
                     self.back_off(attempt).await?;
                 }
                 Err(error) => self.replay(error, attempt).await?,
@@ -543,7 +543,7 @@ impl Session {
             match self.try_ddl(statement, is_whole_txn).await {
                 Ok(tag) => return Ok(Outcome::Done(tag)),
                 Err(error) if self.may_restart(&error, attempt) => {
-                    self.restart_work(&error);
+                    self.prepare_retry(&error);
                     self.back_off(attempt).await?;
                 }
                 Err(error) => return Err(error),

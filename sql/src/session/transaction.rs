@@ -231,10 +231,10 @@ impl Session {
         Ok((txn, catalog))
     }
 
-    /// Ends the KV transaction after a conflict, in preparation for a retry. The new transaction inherits its
-    /// locks, to avoid queueing again on contended rows. After a deadlock they are released instead, because
+    /// Sets the KV transaction aside after a conflict, before a restart or a replay. The new transaction inherits
+    /// its locks, to avoid queueing again on contended rows. After a deadlock they are released instead, because
     /// other transactions wait for them.
-    pub(crate) fn restart_work(&mut self, conflict: &SqlError) {
+    pub(crate) fn prepare_retry(&mut self, conflict: &SqlError) {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
         self.shared.advisory.begin_retry(0);
         self.shared.deferred.forget_events();
@@ -273,7 +273,8 @@ impl Session {
         Ok(())
     }
 
-    /// Commits a transaction of one write or schema change, which a conflict restarts instead of replaying.
+    /// Commits a transaction of one write or schema change, which a conflict restarts instead of replaying:
+    /// the client has seen no result, so none needs to be compared.
     /// After an error the transaction stays open without its writes and locks, so that the restart keeps what
     /// SET has changed earlier in the same query string.
     pub(super) async fn commit_sole_statement(&mut self) -> Result<(), SqlError> {
@@ -298,7 +299,7 @@ impl Session {
             }
             self.shared.end_transaction();
             if tx.has_changed_catalog {
-                self.shared.engine.wake_removal();
+                self.shared.engine.wake_dropped_storage_removal();
             }
         }
         self.release_advisory().await;
@@ -306,7 +307,7 @@ impl Session {
 
     async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
-        if txn.has_private_rows() {
+        if txn.has_temporary_rows() {
             self.apply_on_commit().boxed().await?;
         }
         self.interrupts().await_commit(txn).await

@@ -6,8 +6,8 @@
 //! violation of the isolation level: no delay or fault can explain it.
 //!
 //! The central one is [`lists`], after Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
-//! from Experimental Observations", VLDB 2020). The others look for one anomaly each in the form in
-//! which applications meet it.
+//! from Experimental Observations", VLDB 2020). The others look for particular anomalies in the form in
+//! which applications meet them.
 //!
 //! * `accounts`: transfers keep the total balance.
 //! * `bags`: a set contains every acknowledged insert and no failed one.

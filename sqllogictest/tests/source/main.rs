@@ -1,4 +1,6 @@
-//! Checks of the source tree itself: the layers of its modules, and its pinned formats.
+//! Checks of the source tree itself: the length of files, the absence of import cycles (`layers`), and that the
+//! definitions of stored and transmitted types have not changed (`formats`). `golden` compares a text with a
+//! file of the repository.
 
 #![cfg(test)]
 
@@ -29,7 +31,8 @@ fn rust_files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The files of a crate by their paths below `src`, without tests and comment lines. Relies on rustfmt's layout.
+/// The files of a crate by their paths below `src`, without tests, the simulator and comment lines. Relies on
+/// rustfmt's layout.
 fn product_code(name: &str) -> Vec<(String, String)> {
     let folder = root().join(name).join("src");
     let mut files = Vec::new();

@@ -142,8 +142,8 @@ struct Writer<'a> {
     has_angle_brackets: bool,
     /// The leading sign is already written or is suppressed.
     sign_done: bool,
-    /// PostgreSQL's `num_count`, from which `closing_sign` finds the last position: the digit patterns less
-    /// one, plus one if a sign is to be written and `pad` is 0.
+    /// The position of the last digit, after which `closing_sign` writes: the number of digit patterns less one,
+    /// plus one if a sign is to be written and `pad` is 0. PostgreSQL's `num_count`.
     count: usize,
     /// The number of digit and point patterns written so far.
     place: usize,
@@ -236,7 +236,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Whether the next digit is the 0 of `0.x` and the template has no `0` for it, so that it is left out.
+    /// Whether the next digit is the 0 of `0.x` and the template has no `0` for it, which makes it optional.
     fn bare_zero(&self) -> bool {
         self.template.zeros_from.is_none()
             && self.next == 0
@@ -418,7 +418,7 @@ fn scientific(value: &Datum, template: &Template) -> Result<String, SqlError> {
         Datum::Float4(_) | Datum::Float8(_) => return Ok(non_finite_placeholder(template)),
         other => {
             let number = std::slice::from_ref(other).numeric(0)?;
-            match significand(&number, decimals) {
+            match scientific_text(&number, decimals) {
                 Some(text) => text,
                 None => return Ok(non_finite_placeholder(template)),
             }
@@ -437,7 +437,7 @@ fn non_finite_placeholder(template: &Template) -> String {
 }
 
 /// A numeric in the form `1.23e4`; `None` if it is not finite or the template has too many digits.
-fn significand(number: &Numeric, decimals: usize) -> Option<String> {
+fn scientific_text(number: &Numeric, decimals: usize) -> Option<String> {
     if !number.is_finite() {
         return None;
     }
