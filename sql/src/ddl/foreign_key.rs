@@ -354,7 +354,8 @@ impl Ddl {
         table: &TableDesc,
         command: &str,
     ) -> Result<(), SqlError> {
-        if self.runner.shared.deferred.is_pending(Some(table.oid)) {
+        let session = &self.runner.shared;
+        if session.deferred.is_pending(Some(table.oid)) {
             let name = &table.name;
             let message =
                 format!("cannot {command} \"{name}\" because it has pending trigger events");

@@ -488,7 +488,7 @@ fn with(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
         cte: *cte,
         query: Box::new(query),
         recursive,
-        order: columns.iter().map(|c| c.id).collect(),
+        cte_columns: columns.iter().map(|c| c.id).collect(),
         body: Box::new(body),
     };
     Plan {

@@ -195,7 +195,7 @@ pub enum Op {
         /// Recursive part, and whether UNION ALL.
         recursive: Option<(Box<Plan>, bool)>,
         /// The CTE's columns, in the order that the `positions` of a `CteRef` refer to.
-        order: Vec<ColId>,
+        cte_columns: Vec<ColId>,
         /// The plan that references the CTE.
         body: Box<Plan>,
     },

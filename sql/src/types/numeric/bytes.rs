@@ -1,5 +1,5 @@
-//! The encoding of numerics in Arrow columns and keys: order-preserving bytes, then two bytes of display
-//! scale.
+//! The encoding of numerics. Keys hold order-preserving bytes. Arrow columns and stored rows hold the *full
+//! form*: those bytes, then two bytes of display scale.
 //!
 //! ```text
 //! class | exponent, 3 bytes biased | two digits a byte, each + 1 | 0 || scale, 2 bytes
