@@ -42,12 +42,12 @@ pub struct Intent {
     /// The new value, `None` to delete.
     pub value: Option<Bytes>,
     /// The commit protocol of its transaction.
-    pub mark: Mark,
+    pub mark: CommitProtocolMark,
 }
 
 /// The variant of two-phase commit that an intent's transaction uses.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum Mark {
+pub enum CommitProtocolMark {
     /// Plain two-phase commit: the transaction may already have its commit timestamp.
     #[default]
     None,
@@ -63,7 +63,7 @@ pub enum Mark {
     },
 }
 
-impl Mark {
+impl CommitProtocolMark {
     /// The mark for the transaction's secondary intents.
     pub(crate) fn for_secondary(&self) -> Self {
         match self {
@@ -162,7 +162,12 @@ fn take_bytes(from: &mut Bytes) -> Option<Bytes> {
 
 impl Intent {
     /// The stored form.
-    pub fn encode(start: Timestamp, primary: &[u8], value: Option<&[u8]>, mark: &Mark) -> Bytes {
+    pub fn encode(
+        start: Timestamp,
+        primary: &[u8],
+        value: Option<&[u8]>,
+        mark: &CommitProtocolMark,
+    ) -> Bytes {
         let bytes = value.unwrap_or_default();
         let mut to = Vec::with_capacity(14 + primary.len() + bytes.len());
         to.push(VERSION);
@@ -186,7 +191,7 @@ impl Intent {
         let start = Timestamp(from.try_get_u64().ok()?);
         let flags = from.try_get_u8().ok()?;
         let primary = take_bytes(&mut from)?;
-        let mark = Mark::take_payload(flags & !TOMBSTONE, &mut from)?;
+        let mark = CommitProtocolMark::take_payload(flags & !TOMBSTONE, &mut from)?;
         Some(Self {
             start,
             primary,
@@ -257,12 +262,12 @@ mod tests {
         prop::collection::vec(any::<u8>(), 0..6).prop_map(Bytes::from)
     }
 
-    fn mark() -> impl Strategy<Value = Mark> {
+    fn mark() -> impl Strategy<Value = CommitProtocolMark> {
         let others = prop::collection::vec(bytes(), 0..4);
         prop_oneof![
-            Just(Mark::None),
-            Just(Mark::Open),
-            (any::<u64>(), others).prop_map(|(from, others)| Mark::Async {
+            Just(CommitProtocolMark::None),
+            Just(CommitProtocolMark::Open),
+            (any::<u64>(), others).prop_map(|(from, others)| CommitProtocolMark::Async {
                 from: Timestamp(from),
                 others: others.into(),
             }),

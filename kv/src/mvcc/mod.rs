@@ -26,7 +26,7 @@
 //! This module knows nothing of ranges, latches or replication.
 //!
 //! * `Record`, `Outcome`: the record of a multi-range transaction, and how the transaction ends.
-//! * `Mark`: the variant of two-phase commit that an intent's transaction uses; not a tombstone mark.
+//! * `CommitProtocolMark`: the variant of two-phase commit that an intent's transaction uses.
 //! * `Changes`: the writes between two timestamps, in commit order.
 //! * `stage`: adds a new version to a batch. `collect`: one step of garbage collection.
 //! * `rows_at`: the rows of a span as of a timestamp, each as the `KeyChange` that last wrote it.
@@ -44,7 +44,7 @@ mod write;
 
 pub use changes::{Changes, KeyChange, rows_at};
 pub use gc::{GcProgress, collect};
-pub use intent::{Intent, Mark, Outcome, Record};
+pub use intent::{CommitProtocolMark, Intent, Outcome, Record};
 pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored};
 pub use scan::VersionScan;
 #[cfg(test)]

@@ -28,7 +28,7 @@ use bytes::{Buf, Bytes};
 use pontoon_raft::LogPosition;
 
 use crate::keys::{ENGINE_KEY_BYTES_MAX, meta};
-use crate::mvcc::{Mark, Replaced, Write};
+use crate::mvcc::{CommitProtocolMark, Replaced, Write};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::timestamp::Timestamp;
 
@@ -89,7 +89,8 @@ pub enum Body {
     SafePoint(Timestamp),
     /// Writes intents.
     Prewrite(Prewrite),
-    /// Clears [`Mark::Open`] ("still writing intents, no commit timestamp yet") from a primary intent.
+    /// Clears [`CommitProtocolMark::Open`] ("still writing intents, no commit timestamp yet") from a primary
+    /// intent.
     ClearOpenMark(ClearOpenMark),
     /// Resolves intents and updates their transaction's record.
     Resolve(Resolve),
@@ -149,7 +150,7 @@ pub struct Prewrite {
     /// Each key with its new value, `None` to delete, in the order of the keys.
     pub intents: Vec<(Bytes, Option<Bytes>)>,
     /// The transaction's commit protocol, as its primary intent stores it.
-    pub mark: Mark,
+    pub mark: CommitProtocolMark,
 }
 
 /// Ends the prewrite phase of a large transaction, which then takes its commit timestamp.
@@ -271,7 +272,7 @@ impl Command {
                 to.extend_from_slice(&at.to_be_bytes());
             }
             Body::Prewrite(prewrite) => {
-                if prewrite.mark != Mark::None {
+                if prewrite.mark != CommitProtocolMark::None {
                     prewrite.mark.put(&mut to);
                 }
                 prewrite.put(&mut to);
@@ -307,7 +308,7 @@ impl Command {
             Body::Window(_) => WINDOW,
             Body::CatalogChange(_) => CATALOG_CHANGE,
             Body::SafePoint(_) => SAFE_POINT,
-            Body::Prewrite(prewrite) if prewrite.mark == Mark::None => PREWRITE,
+            Body::Prewrite(prewrite) if prewrite.mark == CommitProtocolMark::None => PREWRITE,
             Body::Prewrite(_) => MARKED_PREWRITE,
             Body::ClearOpenMark(_) => CLEAR_OPEN_MARK,
             Body::Resolve(_) => RESOLVE,
@@ -331,9 +332,11 @@ impl Command {
             WINDOW if from.len() == 8 => Body::Window(from.get_u64()),
             CATALOG_CHANGE if from.len() == 8 => Body::CatalogChange(Timestamp(from.get_u64())),
             SAFE_POINT if from.len() == 8 => Body::SafePoint(Timestamp(from.get_u64())),
-            PREWRITE => Body::Prewrite(Prewrite::take(&mut from, Mark::None).ok_or(Unreadable)?),
+            PREWRITE => Body::Prewrite(
+                Prewrite::take(&mut from, CommitProtocolMark::None).ok_or(Unreadable)?,
+            ),
             MARKED_PREWRITE => {
-                let mark = Mark::take(&mut from).ok_or(Unreadable)?;
+                let mark = CommitProtocolMark::take(&mut from).ok_or(Unreadable)?;
                 Body::Prewrite(Prewrite::take(&mut from, mark).ok_or(Unreadable)?)
             }
             CLEAR_OPEN_MARK => Body::ClearOpenMark(ClearOpenMark {
@@ -417,7 +420,7 @@ impl Prewrite {
         }
     }
 
-    fn take(from: &mut Bytes, mark: Mark) -> Option<Self> {
+    fn take(from: &mut Bytes, mark: CommitProtocolMark) -> Option<Self> {
         let start = Timestamp(from.try_get_u64().ok()?);
         let primary = take_bytes(from)?;
         let count = from.try_get_u32().ok()? as usize;

@@ -12,7 +12,7 @@ use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Spli
 use super::tests::{entry, open, write};
 use super::{AbortMerge, Body, Command, Descriptor, Frozen, snapshot};
 use crate::keys::{self, Span};
-use crate::mvcc::{Mark, Outcome, Record, Replaced};
+use crate::mvcc::{CommitProtocolMark, Outcome, Record, Replaced};
 use crate::storage::{Engine, MemoryEngine, Space};
 use crate::timestamp::Timestamp;
 
@@ -54,11 +54,11 @@ fn writing_commands() -> Vec<(&'static str, Body)> {
         ("timestamp oracle bound", Body::Window(40)),
         ("catalog change", Body::CatalogChange(Timestamp(6))),
         ("safe point", Body::SafePoint(Timestamp(5))),
-        ("prewrite", prewrite("c", Mark::None)),
-        ("large prewrite", prewrite("d", Mark::Open)),
+        ("prewrite", prewrite("c", CommitProtocolMark::None)),
+        ("large prewrite", prewrite("d", CommitProtocolMark::Open)),
         (
             "async prewrite",
-            prewrite("e", Mark::Async { from, others }),
+            prewrite("e", CommitProtocolMark::Async { from, others }),
         ),
         ("commit", resolve("f", Outcome::Committed(Timestamp(35)))),
         ("rollback", resolve("g", Outcome::RolledBack)),

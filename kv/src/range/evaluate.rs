@@ -146,7 +146,7 @@ fn commit_ceiling(
     if !request.writes.values().any(|write| write.is_new_key) {
         return None;
     }
-    let mut recent = state.recent.lock();
+    let mut recent = state.recent_writes.lock();
     // Under the lock, so that every commit applied so far is below this timestamp.
     if recent.commit_ceiling().is_none()
         && let Some(now) = timestamps.try_now()
@@ -169,7 +169,7 @@ pub(super) fn validate(
     };
     let mut uncached = Vec::new();
     {
-        let mut recent = state.recent.lock();
+        let mut recent = state.recent_writes.lock();
         for read in reads {
             match recent.written_after(&read.span, read.at) {
                 Some(true) => return Err(conflict()),

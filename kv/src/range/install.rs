@@ -328,7 +328,7 @@ fn reload_state(
         .store(catalog_changed_at, Ordering::Release);
     state.safe_point.store(safe_point, Ordering::Release);
     state.measured.store(false, Ordering::Relaxed);
-    state.recent.lock().forget();
+    state.recent_writes.lock().forget();
     state.watches.forget();
     let loaded = state.intents.load(&descriptor.span);
     loaded.map_err(storage_error)?;

@@ -598,7 +598,7 @@ impl Intents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mvcc::Mark;
+    use crate::mvcc::CommitProtocolMark;
     use crate::storage::{MemoryEngine, WriteBatch};
 
     #[test]
@@ -612,7 +612,7 @@ mod tests {
                 batch.put(
                     Space::Meta,
                     meta::intent(key),
-                    Intent::encode(start, &a, None, &Mark::None),
+                    Intent::encode(start, &a, None, &CommitProtocolMark::None),
                 );
             }
             engine.write(batch).unwrap();

@@ -391,7 +391,7 @@ impl RangeMachine {
             };
             if let Some(commit) = commit {
                 let keys = writes.iter().map(|write| &write.key);
-                state.recent.lock().note(*commit, keys.clone());
+                state.recent_writes.lock().note(*commit, keys.clone());
                 if notifies_watches {
                     state.watches.note(*commit, keys.clone());
                 }

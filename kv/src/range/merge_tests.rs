@@ -8,7 +8,7 @@ use pontoon_raft::{Entry, EntryPayload, LogPosition, Membership, Place, ReplicaI
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::keys::{Span, meta};
-use crate::mvcc::{self, Mark, Replaced, Write, encode_version};
+use crate::mvcc::{self, CommitProtocolMark, Replaced, Write, encode_version};
 use crate::range::command::{Body, Command, Merge, Outcome, Prewrite};
 use crate::range::descriptor::{Descriptor, Frozen};
 use crate::range::tests::pieces;
@@ -144,7 +144,7 @@ pub(super) fn mergeable_pair(engine: &Arc<MemoryEngine>) -> (TestReplica, TestRe
         start: Timestamp(20),
         primary: Bytes::from_static(b"q"),
         intents: vec![(Bytes::from_static(b"q"), None)],
-        mark: Mark::None,
+        mark: CommitProtocolMark::None,
     });
     right.apply(vec![
         (1, put("n", "right", 10)),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::meta;
-use crate::mvcc::{self, Intent, Mark, Outcome, Record};
+use crate::mvcc::{self, CommitProtocolMark, Intent, Outcome, Record};
 use crate::range::command::{Body, ClearOpenMark, RecordChange, Resolve};
 use crate::range::intents::ForeignIntent;
 use crate::range::replica::{Refusal, Replica};
@@ -162,9 +162,11 @@ impl Replica {
         let mark = intent.map(|intent| intent.mark);
         let spares_open = !may_roll_back || push == Push::EndUnlessOpen;
         match mark {
-            Some(Mark::Open) if spares_open => return Ok(Evaluated::Done(Status::Open)),
+            Some(CommitProtocolMark::Open) if spares_open => {
+                return Ok(Evaluated::Done(Status::Open));
+            }
             _ if !may_roll_back => return Ok(Evaluated::Done(Status::Pending)),
-            Some(Mark::Async { from, others }) if push != Push::EndFenced => {
+            Some(CommitProtocolMark::Async { from, others }) if push != Push::EndFenced => {
                 return Ok(Evaluated::Done(Status::AsyncUndecided { from, others }));
             }
             _ => {}
@@ -193,8 +195,8 @@ impl Replica {
             self.holds_all(Some(key), None)?;
             if let Some(intent) = self.state().intents.get(key, start)? {
                 let from = match intent.mark {
-                    Mark::Async { from, .. } => from,
-                    Mark::None | Mark::Open => Timestamp::ZERO,
+                    CommitProtocolMark::Async { from, .. } => from,
+                    CommitProtocolMark::None | CommitProtocolMark::Open => Timestamp::ZERO,
                 };
                 return Ok(Evaluated::Done(Probe::Intent(from)));
             }
@@ -212,7 +214,8 @@ impl Replica {
         self.under_latches(&keys, evaluate).await
     }
 
-    /// Clears [`Mark::Open`] from a primary intent, after which the transaction takes its commit timestamp.
+    /// Clears [`CommitProtocolMark::Open`] from a primary intent, after which the transaction takes its
+    /// commit timestamp.
     ///
     /// # Errors
     /// [`Error::Conflict`] when it was rolled back.
@@ -223,13 +226,13 @@ impl Replica {
                 let reason = ConflictReason::ConcurrentUpdate;
                 return Err(Error::Conflict { reason }.into());
             };
-            if intent.mark == Mark::None {
+            if intent.mark == CommitProtocolMark::None {
                 return Ok(Evaluated::Done(()));
             }
             let value = intent.value.as_deref();
             let clear = ClearOpenMark {
                 primary: primary.clone(),
-                intent: Intent::encode(start, primary, value, &Mark::None),
+                intent: Intent::encode(start, primary, value, &CommitProtocolMark::None),
             };
             Ok(Evaluated::Replicate(Body::ClearOpenMark(clear), start, ()))
         };

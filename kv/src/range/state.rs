@@ -34,7 +34,7 @@ pub struct RangeState {
     /// Locks handed over by the previous leader or by a split, for this replica's next term as leader.
     inherited: Mutex<MovedLocks>,
     /// Recently written keys, so that read validation can avoid the engine.
-    pub(crate) recent: Mutex<RecentWrites>,
+    pub(crate) recent_writes: Mutex<RecentWrites>,
     /// Track the keys written to spans, for cache invalidation.
     pub(crate) watches: Arc<Watches>,
     pub(crate) intents: Intents,
@@ -164,7 +164,7 @@ impl RangeState {
             locks: Arc::default(),
             locks_term: AtomicU64::new(0),
             inherited: Mutex::default(),
-            recent: Mutex::default(),
+            recent_writes: Mutex::default(),
             watches: Arc::default(),
             intents,
             records: AtomicUsize::new(records),
@@ -239,7 +239,7 @@ impl RangeState {
         };
         self.intents.load(&all)?;
         // The cache lacks earlier writes to the merged keys, which validation must not miss.
-        self.recent.lock().forget();
+        self.recent_writes.lock().forget();
         {
             let mut bounds = self.descriptor.write();
             // The closed timestamp does not hold for the merged keys.

@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use super::command::{ClearOpenMark, Merge, Prewrite, RecordChange, Resolve, Split};
 use super::*;
 use crate::keys::Span;
-use crate::mvcc::{self, Mark, Record, Replaced, Write, encode_version};
+use crate::mvcc::{self, CommitProtocolMark, Record, Replaced, Write, encode_version};
 use crate::storage::{Engine, MemoryEngine, Space};
 use crate::timestamp::Timestamp;
 
@@ -108,7 +108,7 @@ fn an_entry_with_an_overlong_key_is_refused_as_a_whole() {
     };
     let prewrite = |key: String| {
         let intents = vec![(bytes(key.clone()), None), ("c".into(), None)];
-        let (start, primary, mark) = (Timestamp(5), bytes(key), Mark::None);
+        let (start, primary, mark) = (Timestamp(5), bytes(key), CommitProtocolMark::None);
         command(Body::Prewrite(Prewrite {
             start,
             primary,
@@ -345,7 +345,7 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
         intents: intents
             .map(|(key, value)| (Bytes::from(key), value.map(Bytes::from)))
             .to_vec(),
-        mark: Mark::None,
+        mark: CommitProtocolMark::None,
     };
     let record = Record {
         outcome: mvcc::Outcome::Committed(Timestamp(20)),
@@ -524,9 +524,9 @@ proptest! {
                     (key.into(), (!deleted).then(|| value.into()))
                 }).collect(),
                 mark: match variant {
-                    0 => Mark::None,
-                    1 => Mark::Open,
-                    _ => Mark::Async { from: Timestamp(numbers.1), others: keys.into() },
+                    0 => CommitProtocolMark::None,
+                    1 => CommitProtocolMark::Open,
+                    _ => CommitProtocolMark::Async { from: Timestamp(numbers.1), others: keys.into() },
                 },
             }),
             12 => Body::ClearOpenMark(ClearOpenMark {

@@ -25,7 +25,7 @@ use crate::concurrency::{LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{Span, after, meta};
-use crate::mvcc::{self, Mark, Outcome, Record, Replaced, Write, encode_version};
+use crate::mvcc::{self, CommitProtocolMark, Outcome, Record, Replaced, Write, encode_version};
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
 use crate::range::evaluate::{WriteEntry, Writes};
@@ -57,9 +57,9 @@ pub struct PrewriteRequest {
 pub enum DecidedBy {
     /// Its record, which may be written at any time.
     Record,
-    /// Its record, for a large transaction. While it writes intents, its primary intent has [`Mark::Open`].
-    /// It takes its commit timestamp only after clearing that mark, so readers that see the mark need not
-    /// wait.
+    /// Its record, for a large transaction. While it writes intents, its primary intent has
+    /// [`CommitProtocolMark::Open`]. It takes its commit timestamp only after clearing that mark, so readers
+    /// that see the mark need not wait.
     RecordLater,
     /// The presence of all its intents (async commit).
     AllIntents {
@@ -90,11 +90,11 @@ impl PrewriteRequest {
     }
 
     /// The commit protocol as the primary intent stores it, for a prewrite at `now`.
-    fn mark(&self, now: Timestamp) -> Mark {
+    fn mark(&self, now: Timestamp) -> CommitProtocolMark {
         match &self.by {
-            DecidedBy::Record => Mark::None,
-            DecidedBy::RecordLater => Mark::Open,
-            DecidedBy::AllIntents { others, .. } => Mark::Async {
+            DecidedBy::Record => CommitProtocolMark::None,
+            DecidedBy::RecordLater => CommitProtocolMark::Open,
+            DecidedBy::AllIntents { others, .. } => CommitProtocolMark::Async {
                 from: now,
                 others: Arc::clone(others),
             },
@@ -242,7 +242,7 @@ impl Replica {
         let mut versions = Lookup::new(&*state.engine, Space::Kv, writes.len(), last);
         for (key, write) in request.writes.iter() {
             if let Some(intent) = state.intents.get(key, start)? {
-                if let Mark::Async { from, .. } = intent.mark {
+                if let CommitProtocolMark::Async { from, .. } = intent.mark {
                     min_commit = min_commit.max(from);
                 }
                 continue;

@@ -13,7 +13,7 @@ use crate::range::{Descriptor, Replica};
 use crate::sim::cluster::Cluster;
 use crate::storage::{Engine, Space};
 
-/// A [`Violation`] names the invariant that does not hold.
+/// An error while reading or decoding the store counts as a violated invariant.
 impl From<Error> for Violation {
     fn from(_: Error) -> Self {
         Self("the store is readable")
@@ -43,7 +43,7 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
     replica.group().check()?;
     state.latches.check()?;
     state.locks.check()?;
-    state.recent.lock().check()?;
+    state.recent_writes.lock().check()?;
     let descriptor = state.descriptor();
     // Generation 0 means that the bounds are unknown. The keys of a range that is frozen for a merge may
     // already belong to its left neighbour.
@@ -105,7 +105,12 @@ fn a_stored_intent_that_is_not_indexed_is_found() {
             super::locks::keys_in_two_ranges().0,
             crate::storage::WriteBatch::default(),
         );
-        let intent = mvcc::Intent::encode(crate::Timestamp(7), &key, None, &mvcc::Mark::None);
+        let intent = mvcc::Intent::encode(
+            crate::Timestamp(7),
+            &key,
+            None,
+            &mvcc::CommitProtocolMark::None,
+        );
         batch.put(Space::Meta, meta::intent(&key), intent);
         cluster
             .db(0)

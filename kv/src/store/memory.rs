@@ -24,7 +24,7 @@ impl Store {
         let replicas = self.router.ranges.all();
         let release = move || {
             for replica in replicas {
-                replica.state().recent.lock().clear();
+                replica.state().recent_writes.lock().clear();
             }
             engine.clear_caches();
             if has_space {

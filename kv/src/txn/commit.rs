@@ -167,7 +167,7 @@ impl Txn {
         };
         is_large
             && self.inner.gateway.router.replicas().iter().any(|replica| {
-                let recent = replica.state().recent.lock();
+                let recent = replica.state().recent_writes.lock();
                 recent.has_small_commit_after(self.inner.start)
             })
     }

@@ -242,6 +242,7 @@ impl Drop for Inner {
         if self.holder != self.start {
             self.gateway.lock_only_txns.leave(self.holder);
         }
+        // Lock-only transactions have their own registry, which does not hold back garbage collection.
         let open = self.gateway.registry_for(&self.options);
         open.leave(self.registered_at);
         if let Some(snapshot) = self.options.snapshot {

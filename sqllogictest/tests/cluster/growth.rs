@@ -1,8 +1,8 @@
 //! Rebalancing as a cluster grows and shrinks. After a large table is loaded, a fourth node joins and the
 //! first is decommissioned while pgbench runs without an error. Then an empty node replaces a dead one.
 //!
-//! `PONTOON_GROWTH_ROWS=n` sets how many rows are loaded (5 million trigger automatic splits; with fewer,
-//! the test uses `SPLIT AT`).
+//! `PONTOON_GROWTH_ROWS=n` sets how many rows are loaded (from [`AUTO_SPLIT_ROWS`] on, the table splits
+//! automatically; with fewer, the test uses `SPLIT AT`).
 
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
