@@ -95,7 +95,8 @@ fn marker(prefix: &[u8], key: &[u8]) -> Vec<u8> {
 }
 
 impl Txn {
-    /// A handle whose reads are not validated, for reads that a [`SpanGuard`] covers.
+    /// A handle whose reads are not validated. The caller must detect or exclude conflicts by other means,
+    /// such as a [`SpanGuard`].
     #[must_use]
     pub fn unvalidated(&self) -> Self {
         Self {

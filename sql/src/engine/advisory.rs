@@ -251,13 +251,14 @@ impl AdvisoryLocks {
             .map_or_else(Vec::new, |mut state| state.drop_holds_from(count))
     }
 
-    /// Number of calls the transaction has made, for [`Self::begin_retry`].
+    /// Number of calls the transaction has made, for [`Self::replay_calls_from`].
     pub(crate) fn call_count(&self) -> usize {
         self.state().map_or(0, |state| state.calls.len())
     }
 
-    /// Prepares to replay the transaction's calls from index `from` on.
-    pub(crate) fn begin_retry(&self, from: usize) {
+    /// Prepares to replay the transaction's calls from index `from` on: a repeated call returns its recorded
+    /// result instead of locking or unlocking again.
+    pub(crate) fn replay_calls_from(&self, from: usize) {
         if let Some(mut state) = self.state() {
             let from = from.min(state.calls.len());
             let repeated_calls = state.calls.split_off(from);

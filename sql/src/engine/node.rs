@@ -127,7 +127,7 @@ impl Engine {
         Ok(self.db.begin(options).await?)
     }
 
-    /// Wakes the job that removes dropped storage; called after a commit that dropped some.
+    /// Wakes the job that removes dropped storage; called after every commit that changed the catalog.
     pub(crate) fn wake_dropped_storage_removal(&self) {
         self.removal.notify_one();
     }

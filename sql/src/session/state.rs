@@ -112,7 +112,7 @@ pub struct Session {
     /// The query id and the text under which the running statement counts in `pg_stat_statements`.
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
-    pub(super) pipelined: VecDeque<PipelinedStatement>,
+    pub(super) prefetch_queue: VecDeque<PipelinedStatement>,
     /// Keeps the session in this node's list of open sessions.
     _registration: Registration,
 }
@@ -136,7 +136,7 @@ impl Session {
             deadline: None,
             duration_log: None,
             statistics_key: None,
-            pipelined: VecDeque::new(),
+            prefetch_queue: VecDeque::new(),
         }
     }
 
@@ -459,7 +459,7 @@ impl Session {
                 .await
             {
                 Err(error) if exec::is_rerun(&error) => {
-                    self.shared.advisory.begin_retry(advisory_calls);
+                    self.shared.advisory.replay_calls_from(advisory_calls);
                     self.interrupts().check()?;
                 }
                 other => return other,

@@ -231,12 +231,12 @@ impl Session {
         Ok((txn, catalog))
     }
 
-    /// Sets the KV transaction aside after a conflict, before a restart or a replay. The new transaction inherits
-    /// its locks, to avoid queueing again on contended rows. After a deadlock they are released instead, because
-    /// other transactions wait for them.
+    /// Sets the KV transaction aside after a conflict, before a restart or a replay. The new transaction
+    /// inherits its locks, to avoid queueing again on contended rows. After a deadlock they are released
+    /// instead, because other transactions wait for them.
     pub(crate) fn prepare_retry(&mut self, conflict: &SqlError) {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
-        self.shared.advisory.begin_retry(0);
+        self.shared.advisory.replay_calls_from(0);
         self.shared.deferred.forget_events();
         if let Some(tx) = &mut self.transaction {
             tx.catalog = None;
@@ -332,7 +332,7 @@ impl Session {
 
     /// Handles an error: rolls back an implicit transaction, or marks a block as failed.
     pub(crate) fn abort(&mut self) {
-        self.pipelined.clear();
+        self.prefetch_queue.clear();
         let Some(tx) = &mut self.transaction else {
             return;
         };

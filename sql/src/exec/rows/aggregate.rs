@@ -291,6 +291,7 @@ fn accumulate(
 impl Running {
     /// Buffers an input for sorting.
     fn keep(&mut self, order: Vec<u8>, args: &[Datum]) -> Result<(), SqlError> {
+        // Unlike `track_allocation`, this counts small sizes too: they add up over the input rows.
         memory_limit::track_retained(order.len() + size_of_val(args))?;
         memory_limit::push(
             &mut self.unsorted,
