@@ -472,8 +472,8 @@ fn with(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
         cte,
         query,
         recursive,
-        columns,
         body,
+        ..
     } = rel
     else {
         return build(rel, conditions, sizes);
@@ -488,7 +488,6 @@ fn with(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
         cte: *cte,
         query: Box::new(query),
         recursive,
-        cte_columns: columns.iter().map(|c| c.id).collect(),
         body: Box::new(body),
     };
     Plan {

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use pontoon_kv::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::bind::tree::{AggCall, ColId, Column, Expr, RowLock, SetOp, SortKey, WindowCall};
+use crate::bind::tree::{AggCall, Column, Expr, RowLock, SetOp, SortKey, WindowCall};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::types::registry::Function;
@@ -194,8 +194,6 @@ pub enum Op {
         query: Box<Plan>,
         /// Recursive part, and whether UNION ALL.
         recursive: Option<(Box<Plan>, bool)>,
-        /// The CTE's columns, in the order that the `positions` of a `CteRef` refer to.
-        cte_columns: Vec<ColId>,
         /// The plan that references the CTE.
         body: Box<Plan>,
     },
