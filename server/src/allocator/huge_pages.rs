@@ -41,7 +41,7 @@ pub(super) fn sample(used_bytes: usize, processor_time: Duration) {
 
 /// Pauses huge pages before a replica opens. openraft allocates 1.5 MB of queues for a replica and touches
 /// little of them; huge pages would make all of it resident.
-pub(crate) fn before_replica() {
+pub(crate) fn pause_huge_pages() {
     update(Policy::note_replica);
 }
 

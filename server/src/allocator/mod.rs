@@ -7,7 +7,7 @@
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
 //! each then gets a new address, and mimalloc's map of all addresses ever used grows to gigabytes.
 //!
-//! `before_replica` pauses huge pages before a replica opens, so its unused queues do not become resident.
+//! `pause_huge_pages` runs before a replica opens, so that its unused queues do not become resident.
 
 mod huge_pages;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use pontoon_sql::memory_limit;
 
-pub(crate) use huge_pages::before_replica;
+pub(crate) use huge_pages::pause_huge_pages;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -27,7 +27,7 @@ pub(super) fn default_limit(engine: &EngineConfig) -> usize {
 
 /// Frees the store's memtables and caches each time the node becomes idle. Runs until the node is dropped,
 /// unless the system does not report the processor time of the process.
-pub(super) async fn release_when_idle(node: Weak<Node>) {
+pub(super) async fn free_caches_when_idle(node: Weak<Node>) {
     const SAMPLE_EVERY: Duration = Duration::from_secs(10);
     /// Processor time between two samples at or above which the node is busy.
     const BUSY: Duration = Duration::from_millis(500);

@@ -213,7 +213,7 @@ async fn open(
         Err(pontoon_kv::Error::NotAdmitted { message }) => return Err(Failure::Join(message)),
         Err(source) => return Err(Failure::Store { path, source }),
     };
-    tokio::spawn(memory::release_when_idle(Arc::downgrade(db.node())));
+    tokio::spawn(memory::free_caches_when_idle(Arc::downgrade(db.node())));
     if let Some(peers) = &peers {
         peers.ensure_certificate(&db, shutdown.clone()).await?;
         peers.check_cluster(data_dir).await?;
@@ -250,7 +250,7 @@ async fn open_store(
             files_max: config.files.store,
             ..FjallConfig::default()
         },
-        before_replica: allocator::before_replica,
+        before_replica: allocator::pause_huge_pages,
         ..DbConfig::default()
     };
     let path = data_dir.join("store");

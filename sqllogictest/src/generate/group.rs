@@ -377,7 +377,7 @@ impl Generator<'_> {
         Tree::optional(&format!("ORDER BY {key}{direction}{{}}"), vec![frame])
     }
 
-    /// A column to order or partition by; it does not shrink.
+    /// A leaf (a column in scope, or a constant) to order or partition by; it does not shrink.
     fn window_key(&mut self) -> Tree {
         let ty = self.type_in_scope(true);
         self.leaf(ty).tree.frozen()
