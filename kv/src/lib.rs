@@ -12,7 +12,8 @@
 //! * `Watch`: records the keys written in a span, for cache invalidation.
 //! * `LeaderSpan`: the part of a span that lies in one range.
 //! * `PrivateRows`: the rows of temporary tables. `RowNumbers`: row ids for tables without a primary key.
-//! * `Relationship`, `ParentLookup`, `SpanGuard`: enforce foreign keys between concurrent transactions.
+//! * `Relationship`, `ParentLookup`: enforce foreign keys between concurrent transactions.
+//! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock. `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `counter`: counters for monitoring. `DataStats`: a node's metrics. `StoredBytes`: a span's estimated size.
 //! * `PrefetchRow`, `PrefetchLock`: a row to read ahead of its statement, and the lock to take on it.

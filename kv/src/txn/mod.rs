@@ -15,7 +15,8 @@
 //! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
 //! * `private`: the rows of temporary tables. `numbers`: row ids for tables without a primary key.
-//! * `Relationship`, `ParentLookup`, `SpanGuard`: enforce foreign keys between concurrent transactions.
+//! * `Relationship`, `ParentLookup`: enforce foreign keys between concurrent transactions.
+//! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `LeaderSpan`: the part of a span that lies in one range.

@@ -1,5 +1,7 @@
 //! [`Core`]: proposals, read barriers, membership changes, leadership transfer, status and failure detection
 //! of a replica that runs under openraft.
+//!
+//! openraft's "node id" is a [`ReplicaId`], and its "node" is the replica's `place`: its node and store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -90,7 +92,7 @@ impl Core {
         if let Some(reason) = self.log_loss.get() {
             return Some(CoreFailure::Storage(reason.clone()));
         }
-        // Checked first: an error caused by a panic looks like a storage error.
+        // Checked before the metrics, in which an error caused by a panic looks like a storage error.
         if self.panicked.is_set() {
             return Some(CoreFailure::Panic(
                 "a task of openraft has panicked".to_owned(),

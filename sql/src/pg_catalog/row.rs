@@ -23,7 +23,7 @@ pub(super) fn fixed_oid(oid: u32) -> Datum {
 /// OID 0, PostgreSQL's `InvalidOid`: no object.
 pub(super) const INVALID_OID: Datum = Datum::Oid(Oid::INVALID);
 
-/// A count as int8.
+/// A count, size or id as int8.
 pub(super) fn number(value: u64) -> Datum {
     Datum::Int8(i64::try_from(value).unwrap_or(i64::MAX))
 }
