@@ -275,6 +275,7 @@ impl Session {
 
     /// Commits a transaction of one write or schema change, which a conflict restarts instead of replaying:
     /// the client has seen no result, so none needs to be compared.
+    ///
     /// After an error the transaction stays open without its writes and locks, so that the restart keeps what
     /// SET has changed earlier in the same query string.
     pub(super) async fn commit_sole_statement(&mut self) -> Result<(), SqlError> {
@@ -420,8 +421,13 @@ impl Session {
         if failed {
             self.rollback_work().await;
         } else {
-            self.prepare_held_cursors().await?;
-            let done = self.commit_work().await;
+            let done = match self.prepare_held_cursors().await {
+                Ok(()) => self.commit_work().await,
+                Err(error) => {
+                    self.rollback_work().await;
+                    Err(error)
+                }
+            };
             self.drop_portals();
             done?;
         }
