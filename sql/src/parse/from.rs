@@ -207,7 +207,8 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
 fn starts_special_call(word: &str, paren: bool) -> bool {
     match word {
         "current_date" | "current_user" | "session_user" | "user" | "current_role"
-        | "current_catalog" | "current_timestamp" | "localtimestamp" => true,
+        | "current_catalog" | "current_time" | "current_timestamp" | "localtime"
+        | "localtimestamp" => true,
         "current_schema" => !paren,
         "coalesce" | "nullif" | "greatest" | "least" | "extract" | "position" | "substring"
         | "overlay" | "trim" | "cast" => paren,
