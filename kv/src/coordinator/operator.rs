@@ -115,6 +115,7 @@ impl Coordinator {
     ) -> Result<(), Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let (number, now) = (operator_request.range, self.runtime.monotonic());
+        self.coordinator_state.enter_term(leadership.term, now);
         // Refresh the local report without waiting for a heartbeat.
         self.coordinator_state.note(self.store.report(), now);
         let mut planner_input = self.planner_input(now);
