@@ -7,7 +7,7 @@
 //! m ‖ encoded key ‖ range (8) ‖ generation (8)   merge record: whether the range, frozen for a merge at that
 //!                       generation, was merged into the range that starts at the key
 //! s                     identity of the store
-//! n                     cached cluster view
+//! n                     cached cluster view: the nodes, and the members of the system range (range 1)
 //! o                     the node's own row (addresses, locality, roles) at its last start
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
@@ -104,7 +104,7 @@ pub fn decode_record(meta: &[u8]) -> Result<(Bytes, Timestamp), Malformed> {
 /// Identity of the store.
 pub const STORE: &[u8] = b"s";
 
-/// The node's cached cluster view.
+/// The node's cached cluster view: the nodes, and the members of the system range.
 pub const VIEW_CACHE: &[u8] = b"n";
 
 /// The node's own row at its last start. Directories of format 1 may lack it.

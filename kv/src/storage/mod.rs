@@ -15,6 +15,7 @@
 //! * `Space`: a keyspace. `Lookup`: reads nearby sorted keys with one scan.
 //! * `Reserve`: the disk space that commits leave free; part of it is the *ballast*, a preallocated file.
 //! * `Sample`: one measurement of the disk. `DiskNeeds`: the space that accepted writes may still need.
+//! * `DiskStats`: the free space and the state of the `DiskBudget`, for metrics and other users of the disk.
 //! * `shadowed`: counts the overwritten memtable entries that scans skip.
 //! * `estimate`: the approximate size of a span. `scratch`: in-memory temporary files.
 //! * `block_cache`: empties the block cache of fjall, the LSM tree library behind `FjallEngine`.

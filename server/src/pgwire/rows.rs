@@ -108,7 +108,7 @@ impl RowEncoder {
         Self { columns, context }
     }
 
-    /// Writes the rows `range` of a batch; stops early, after a whole row, when `out` exceeds
+    /// Writes the rows `range` of a batch; stops early, after a whole row, when `out` reaches
     /// `bytes_max`. Gives the number of rows written.
     pub(crate) fn write(
         &mut self,
