@@ -39,7 +39,8 @@ impl Coordinator {
         txn.commit().await.map(|_| ())
     }
 
-    /// Stores what a node has reported of itself, but keeps its stored state, which an operator may just have set.
+    /// Stores what a node has reported of itself, but keeps its stored state, which an operator may just
+    /// have set.
     pub(super) async fn write_reported_row(&self, mut row: NodeRow) -> Result<(), Error> {
         let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
@@ -53,6 +54,8 @@ impl Coordinator {
 
     /// Admits a new node, or returns the existing id for a repeated request. A join token, if
     /// required, is consumed by the transaction that writes the node's row.
+    ///
+    /// [`Answer`] is the response type of all RPCs to a node; the result here is `Joined` or `Denied`.
     pub(crate) async fn admit(
         &self,
         candidate: JoinRequest,
@@ -111,7 +114,7 @@ impl Coordinator {
         Err(Error::Unavailable { message }.into())
     }
 
-    /// Allocates a node id.
+    /// Allocates a node id from a stored counter. `known` only sets the initial value of a missing counter.
     async fn allocate_node_id(&self, known: &[NodeRow]) -> Result<u64, Error> {
         let highest = known.iter().map(|row| row.place.node.0).max();
         let first = highest.unwrap_or_default().max(self.router.me.place.node.0) + 1;

@@ -131,7 +131,7 @@ pub struct DiskStats {
     /// Commits are refused.
     pub refuses: bool,
     /// Commits are rejected, or a rejected one does not fit with a margin yet.
-    pub is_low_on_space: bool,
+    pub is_nearly_full: bool,
     /// The reserve is used up too, or space is short because another process has filled the disk. Ranges then
     /// continue without this node's replicas if the others are a majority, instead of refusing writes.
     pub is_exhausted: bool,
@@ -434,7 +434,7 @@ impl DiskBudget {
             refuses,
             is_exhausted: (is_short && self.overrun.load(Ordering::Relaxed))
                 || self.used_up_for.load(Ordering::Relaxed) >= USED_UP_SAMPLES,
-            is_low_on_space: is_short,
+            is_nearly_full: is_short,
         }
     }
 }
@@ -597,12 +597,12 @@ mod tests {
     fn space_is_low_until_a_rejected_commit_fits_with_a_margin() {
         let disk_budget = disk_budget();
         disk_budget.observe(sample(40 * MIB));
-        assert!(!disk_budget.stats().is_low_on_space);
+        assert!(!disk_budget.stats().is_nearly_full);
         assert!(disk_budget.admit(3 * MIB).is_err());
         disk_budget.observe(sample(59 * MIB));
-        assert!(disk_budget.stats().is_low_on_space && !disk_budget.stats().refuses);
+        assert!(disk_budget.stats().is_nearly_full && !disk_budget.stats().refuses);
         disk_budget.observe(sample(60 * MIB));
-        assert!(!disk_budget.stats().is_low_on_space);
+        assert!(!disk_budget.stats().is_nearly_full);
     }
 
     #[test]

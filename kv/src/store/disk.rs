@@ -66,7 +66,7 @@ impl Store {
         // Returns `None` only when the runtime is shutting down.
         let _ = self.runtime.blocking(take_sample).await;
         self.host
-            .keep_logs_short(self.disk_budget.stats().is_low_on_space);
+            .keep_logs_short(self.disk_budget.stats().is_nearly_full);
         if self.disk_budget.is_low() {
             self.reclaim.request_trim();
         }

@@ -95,8 +95,7 @@ impl Store {
     /// not move to a node with space.
     fn is_full(&self) -> bool {
         let disk_stats = self.disk_budget.stats();
-        disk_stats.refuses
-            || (disk_stats.is_low_on_space && self.router.view_cache.data_nodes() > 1)
+        disk_stats.refuses || (disk_stats.is_nearly_full && self.router.view_cache.data_nodes() > 1)
     }
 
     fn full_disks(&self) -> FullDisks {

@@ -98,11 +98,12 @@ pub(super) async fn reclaim_on_low_space(store: Weak<Store>) {
         runtime.sleep(pause).await;
         let Some(store) = store.upgrade() else { return };
         let began = runtime.monotonic();
-        // No collection while another process has taken the space that commits leave free: the job would
-        // release the ballast, and that process would take its space too.
+        // Nearly full: commits are rejected, or one was and does not fit with a margin yet. Exhausted: the
+        // reserve that commits leave free is used up too, or another process has filled the disk. No
+        // collection if its writes do not fit then: the job would release the ballast, and such a process
+        // would take that space too.
         let disk_stats = store.disk_budget.stats();
-        if disk_stats.is_low_on_space && !(disk_stats.is_exhausted && store.disk_budget.is_tight())
-        {
+        if disk_stats.is_nearly_full && !(disk_stats.is_exhausted && store.disk_budget.is_tight()) {
             match store.with_space(Box::pin(store.free_expired())).await {
                 // The full disk is logged already.
                 Ok(()) | Err(Error::DiskFull) => {}

@@ -470,7 +470,7 @@ impl Store {
         if let Some(stored) = stored {
             let span = Descriptor::decode(&stored)?.span;
             let engine = Arc::clone(&self.engine);
-            let remove_span = match self.disk_budget.stats().is_low_on_space {
+            let remove_span = match self.disk_budget.stats().is_nearly_full {
                 true => remove_with_files,
                 false => remove_rows,
             };

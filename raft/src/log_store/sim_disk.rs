@@ -1,9 +1,9 @@
 //! An in-memory disk that loses unsynced writes in a crash. It also simulates process kills, a full disk,
 //! write errors and corruption.
 //!
-//! Writes stay pending until a sync. In a crash each sector of each pending write survives with a seeded
-//! probability, as in a real power failure: unsynced writes may be lost, torn and reordered; synced data is
-//! safe.
+//! Writes stay pending until a sync. In a crash each sector of each pending write survives with
+//! probability 1/2, drawn from a seeded generator. As in a real power failure, unsynced writes may be lost,
+//! torn and reordered; synced data is safe.
 
 use std::collections::BTreeMap;
 use std::io;

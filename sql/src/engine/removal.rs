@@ -41,7 +41,7 @@ pub(crate) async fn run(engine: Weak<Engine>, wake: Arc<Notify>) {
     let mut has_work = true;
     while let Some(engine) = engine.upgrade() {
         let mut done = Ok(());
-        if engine.db.disk_stats().is_low_on_space {
+        if engine.db.disk_stats().is_nearly_full {
             done = engine.discard_dropped().await;
         }
         if has_work {
@@ -206,7 +206,7 @@ impl Engine {
     }
 
     async fn is_worth_discarding(&self, mark: &RemovalMarker) -> Result<bool, SqlError> {
-        Ok(self.db.disk_stats().is_low_on_space
+        Ok(self.db.disk_stats().is_nearly_full
             && self
                 .db
                 .holds_bytes(&mark.span(), DISCARDED_BYTES_MIN)
