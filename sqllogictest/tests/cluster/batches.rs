@@ -1,4 +1,4 @@
-//! Pipelined statements, sent to nodes that do not lead the written ranges.
+//! Pipelined statements, sent to each node in turn, so also to nodes that do not lead the written ranges.
 
 use pontoon_sqllogictest::wire::{Client, Outcome, WireError, bind_body, message};
 

@@ -5,7 +5,8 @@
 //! `statement_timeout`. All work again within [`HEALS_WITHIN`] of the end of the fault. Every acknowledged
 //! write is complete and visible, and leadership settles.
 //!
-//! `PONTOON_FAULT_ROUNDS=n` injects every fault n times, each time at the current coordinator.
+//! `PONTOON_FAULT_ROUNDS=n` injects every fault n times. Each fault targets the current *coordinator* (the
+//! node that leads range 1), one of its followers, or the link between the two.
 //! `PONTOON_FAULT_VERIFY=1` adds the isolation checkers; they overload two processors, so times and elections
 //! are then not checked. Without namespaces the test prints the reason and is skipped.
 
@@ -35,7 +36,7 @@ const FAULT_DURATION: Duration = Duration::from_secs(9);
 const FAULT_INTERVAL: Duration = Duration::from_secs(2);
 /// The duration of the final phase without faults.
 const STEADY_TIME: Duration = Duration::from_secs(20);
-/// The maximum number of elections per range and minute.
+/// The maximum number of elections: per range for each fault, and per minute for all ranges without faults.
 const ELECTION_RATE_MAX: u64 = 3;
 
 /// A cluster in network namespaces, with the failures found so far.
