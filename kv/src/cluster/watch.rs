@@ -242,6 +242,7 @@ fn node_json(row: &NodeRow) -> serde_json::Value {
     let roles = roles.into_iter().filter(|(has, _)| *has);
     let locality = row.locality.iter().map(|(k, v)| format!("{k}={v}"));
     serde_json::json!({
+        // A `place` is a node id and a store id; only the node id is shown.
         "node_id": row.place.node.0,
         "state": match row.state {
             NodeState::Active => "active",
@@ -303,10 +304,11 @@ mod tests {
             assert_eq!(Topic::of(&first), Some(topic));
             assert!(keys::is_watched(&first), "{topic}");
         }
+        let store_nonce = 3;
         let secrets = [
             keys::authority_key(),
             keys::join_token_key(&[7; 32]),
-            keys::used_token_key(3),
+            keys::used_token_key(store_nonce),
         ];
         for key in secrets.iter().chain([&keys::next_node_key()]) {
             assert_eq!(Topic::of(key), None);

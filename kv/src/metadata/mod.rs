@@ -3,6 +3,7 @@
 //! The leader of range 1 serves watches (`serve`). Every node keeps a copy that a watch updates (`cache`).
 //!
 //! * A *watch* delivers the changes since a timestamp; each request waits up to `WAIT_MAX` for one.
+//! * [`MetadataWatch`]: the per-node component that serves watches and holds the copy.
 //! * `follow`: the task that updates the node's copy.
 //! * A *pinned split* is a range boundary that automatic merging keeps.
 
