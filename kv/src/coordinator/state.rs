@@ -16,6 +16,7 @@ pub struct Coordinator {
     pub(crate) weak_self: Weak<Self>,
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
+    /// The state that this node's transactions share.
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) metadata: Arc<MetadataWatch>,
     pub(crate) store: Arc<Store>,

@@ -61,7 +61,7 @@ fn is_vacating(status: &NodeStatus) -> bool {
 }
 
 /// The remaining replica count of each node that has lost the data role, one line each.
-pub(crate) fn vacating_nodes(view: &View) -> String {
+pub(crate) fn non_data_nodes_with_replicas(view: &View) -> String {
     let nodes = view.nodes.iter().filter(|status| is_vacating(status));
     let lines = nodes.map(|status| {
         let (node, left) = (status.row.place.node, status.replicas);

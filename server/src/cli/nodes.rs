@@ -2,6 +2,8 @@
 //!
 //! The *overview* of nodes and ranges comes from the *coordinator*, the node that leads the range with the
 //! cluster metadata. A *diagnosis* is the contacted node's own view, available without a quorum.
+//!
+//! A node's `row` is its record in the cluster metadata, and its `place` is its node id and store id.
 
 use std::time::Duration;
 
@@ -81,9 +83,9 @@ impl Contact {
             .ranges
             .iter()
             .map(|range| range.descriptor.span.clone());
-        let (names, _) = self.names(spans.collect()).await;
+        let (names, _naming_error) = self.names(spans.collect()).await;
         print_flushed(&format!("\n{}", cluster::ranges(&overview.ranges, &names)));
-        print_flushed(&cluster::vacating_nodes(&view));
+        print_flushed(&cluster::non_data_nodes_with_replicas(&view));
         if !overview.stuck.is_empty() {
             print_flushed(&format!("\n{}", cluster::stuck(&overview.stuck)));
         }
@@ -135,8 +137,8 @@ impl Contact {
         loop {
             let overview = self.fetch_full_overview().await?;
             let is_target = |status: &&NodeStatus| status.row.place.node == node;
-            // A new coordinator's overview is incomplete at first. Until it is complete, the node must not be
-            // assumed empty.
+            // A new coordinator's overview has gaps at first: key spans that no leader has reported. Until
+            // it is complete, the node must not be assumed empty.
             let is_complete = overview.gaps().is_empty();
             let status = overview.view.nodes.iter().find(is_target);
             let Some(status) = status.filter(|_| is_complete) else {

@@ -16,12 +16,12 @@ use super::{Cluster, WAIT_MAX, retry};
 
 /// Every node serves a read and a write within this time after the restart.
 const RECOVERY_MAX: Duration = Duration::from_secs(15);
-/// The size of a row's text column, in bytes.
+/// The size of a row's text column, in bytes, before it is rounded down to a multiple of 16.
 const WIDTH: u64 = 1_000;
 /// How long the writer runs before the nodes are killed.
 const WRITE_DURATION: Duration = Duration::from_secs(2);
 
-/// A row of distinct hexadecimal digits, which compress poorly.
+/// Row `n` as a COPY line: its id, then pseudo-random hexadecimal digits, which compress poorly.
 fn line(n: u64) -> String {
     let mut mixed = n + 1;
     let words = (0..WIDTH / 16).map(|_| {

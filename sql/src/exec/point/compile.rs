@@ -207,7 +207,7 @@ fn rows_of(rel: &Rel, insert: &BoundInsert) -> Option<Vec<Vec<Expr>>> {
                 below
                     .into_iter()
                     .map(|known| {
-                        // A volatile expression (nextval, random) must be evaluated only once.
+                        // A volatile expression (nextval, random) must be evaluated exactly once.
                         let mut uses: BTreeMap<ColId, usize> = BTreeMap::new();
                         for (e, _) in exprs {
                             count(e, &mut uses);

@@ -1,10 +1,11 @@
-//! Writes: turns a statement's source rows into [`change::RowChange`]s and applies them in batches of thousands
-//! ([`batches`]). Each batch locks its keys, checks constraints, and is then buffered in the transaction. A
-//! statement that must be retried leaves no writes behind.
+//! Writes: turns a statement's source rows into [`change::RowChange`]s and applies them in batches of
+//! thousands ([`batches`]). Each batch locks its keys, checks constraints, and is then buffered in the
+//! transaction. A statement that must be retried leaves no writes behind.
 //!
-//! * `storage`: bulk writes for COPY and schema changes.
-//! * `ByPosition`: a row as the input of a stored expression, such as a check, which identifies each column by
-//!   its position in the table. `position_columns`: the columns against which such an expression is bound.
+//! * `storage`: bulk writes for COPY and schema changes. `insert_rows` writes one batch; `insert_in_batches`
+//!   splits a list of rows into several.
+//! * `ByPosition`: a row as the input of a stored expression, such as a check, which identifies each column
+//!   by its position in the table. `position_columns`: the columns against which such an expression is bound.
 //! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
