@@ -152,12 +152,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let begun = Instant::now();
     let log = RaftLog::open(&log_directory, options, Box::new(|error| panic!("{error}")))?;
     println!("log created in {:?}", begun.elapsed());
-    let place = Place {
+    let node_store = Place {
         store: StoreId(1),
         ..Place::default()
     };
     let host = Host::open(
-        HostConfig::new(place),
+        HostConfig::new(node_store),
         Arc::clone(&log) as Arc<dyn LogEngine>,
         Arc::new(MemorySpool::default()),
         MemoryNetwork::new(1),
@@ -169,7 +169,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let group = host
         .open_group(GroupId(1), replica, || Ok(Box::<Count>::default()))
         .await?;
-    group.initialize(vec![Peer { replica, place }]).await?;
+    group
+        .initialize(vec![Peer {
+            replica,
+            node_store,
+        }])
+        .await?;
     let waiting = tokio::time::timeout(Duration::from_secs(3), group.wait_leadership()).await;
     waiting.map_err(|_| format!("no leader: {:?}", group.status()))??;
     println!("leader after {:?}", begun.elapsed());

@@ -67,7 +67,7 @@ impl Timing {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostConfig {
     /// This node and store.
-    pub place: Place,
+    pub node_store: Place,
     /// Timers.
     pub timing: Timing,
     /// The longest command that may be proposed.
@@ -87,9 +87,9 @@ pub struct HostConfig {
 
 impl HostConfig {
     /// The defaults for a store.
-    pub fn new(place: Place) -> Self {
+    pub fn new(node_store: Place) -> Self {
         Self {
-            place,
+            node_store,
             timing: Timing::default(),
             command_bytes_max: 64 << 20,
             log_entries_kept: 10_000,

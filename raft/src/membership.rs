@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{Malformed, Reader, put_count};
 use crate::ids::{LogPosition, NodeId, ReplicaId, StoreId};
 
-/// Where a replica lives.
+/// Where a replica lives: a node, and a store on it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
@@ -37,12 +37,12 @@ pub struct Peer {
     /// The replica.
     pub replica: ReplicaId,
     /// Its node and store.
-    pub place: Place,
+    pub node_store: Place,
 }
 
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.replica, self.place)
+        write!(f, "{}@{}", self.replica, self.node_store)
     }
 }
 
@@ -76,11 +76,11 @@ impl Membership {
             .collect()
     }
 
-    /// A member with its place.
+    /// A member with its node and store.
     pub fn peer(&self, replica: ReplicaId) -> Option<Peer> {
-        self.members.get(&replica).map(|place| Peer {
+        self.members.get(&replica).map(|node_store| Peer {
             replica,
-            place: *place,
+            node_store: *node_store,
         })
     }
 
@@ -111,10 +111,10 @@ impl Membership {
             config.iter().for_each(|replica| buffer.put_u64(replica.0));
         }
         put_count(&mut buffer, self.members.len());
-        for (replica, place) in &self.members {
+        for (replica, node_store) in &self.members {
             buffer.put_u64(replica.0);
-            buffer.put_u64(place.node.0);
-            buffer.put_u64(place.store.0);
+            buffer.put_u64(node_store.node.0);
+            buffer.put_u64(node_store.store.0);
         }
         buffer.freeze()
     }
@@ -150,11 +150,11 @@ impl Membership {
         }
         for _ in 0..reader.count(24)? {
             let replica = ReplicaId(reader.u64()?);
-            let place = Place {
+            let node_store = Place {
                 node: NodeId(reader.u64()?),
                 store: StoreId(reader.u64()?),
             };
-            membership.members.insert(replica, place);
+            membership.members.insert(replica, node_store);
         }
         reader.end()?;
         Ok(membership)
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     fn sample() -> Membership {
-        let place = |n| Place {
+        let node_store = |n| Place {
             node: NodeId(n),
             store: StoreId(n * 10),
         };
@@ -176,7 +176,7 @@ mod tests {
                 BTreeSet::from([ReplicaId(1), ReplicaId(2)]),
                 BTreeSet::from([ReplicaId(2)]),
             ],
-            members: (1..=4).map(|n| (ReplicaId(n), place(n))).collect(),
+            members: (1..=4).map(|n| (ReplicaId(n), node_store(n))).collect(),
         }
     }
 

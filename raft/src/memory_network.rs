@@ -138,7 +138,7 @@ impl MemoryNetwork {
     fn plan_delivery(&self, envelope: &Envelope) -> Delivery {
         let mut state = self.state.lock();
         state.sent += 1;
-        let (from, to) = (envelope.from.place.node, envelope.to.place.node);
+        let (from, to) = (envelope.from.node_store.node, envelope.to.node_store.node);
         let outbound = state
             .links
             .get(&(from, to))

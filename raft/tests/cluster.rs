@@ -131,7 +131,7 @@ fn a_partitioned_leader_stops_serving_before_its_successor_starts() {
             let old = cluster.leader(GROUP).await;
             pause(seed * 17).await;
             assert!(cluster.group(old, GROUP).leadership().is_some());
-            cluster.network.isolate(peer(old).place.node);
+            cluster.network.isolate(peer(old).node_store.node);
             let mut new = None;
             for _ in 0..3_000 {
                 let leaders: Vec<_> = (1..=3)
@@ -179,7 +179,7 @@ fn a_leader_that_was_suspended_serves_no_reads_from_its_lease() {
         let group = cluster.group(1, GROUP);
         group.propose(command("old")).await.unwrap();
         let suspended = Duration::from_secs(3);
-        cluster.network.isolate(peer(1).place.node);
+        cluster.network.isolate(peer(1).node_store.node);
         pause(3_000).await;
         let new = (2..=3).find(|n| leads(&cluster, *n)).expect("a new leader");
         cluster
@@ -219,7 +219,7 @@ fn a_follower_does_not_campaign_during_the_leader_lease() {
         let term = cluster.group(leader, GROUP).term();
         // The other follower hears no leader and would vote for any candidate.
         for (from, to) in [(leader, other), (other, leader)] {
-            let (from, to) = (peer(from).place.node, peer(to).place.node);
+            let (from, to) = (peer(from).node_store.node, peer(to).node_store.node);
             let down = true;
             let link = Link {
                 down,
@@ -339,7 +339,7 @@ fn leadership_is_not_transferred_to_a_silent_replica() {
         let lost = old % 3 + 1;
         let group = cluster.group(old, GROUP);
         group.propose(command("a")).await.unwrap();
-        cluster.network.isolate(peer(lost).place.node);
+        cluster.network.isolate(peer(lost).node_store.node);
         let handing = tokio::spawn({
             let group = group.clone();
             async move { group.transfer_leader(ReplicaId(lost)).await }
@@ -481,7 +481,7 @@ async fn random_run(seed: u64, bug: PlantedBug) -> Result<u64, String> {
                     acknowledged.insert(name);
                 }
             }
-            70..74 => cluster.network.isolate(peer(n).place.node),
+            70..74 => cluster.network.isolate(peer(n).node_store.node),
             74..84 => cluster.network.heal(),
             84..88 if is_up(&cluster, n) => cluster.power_off(n).await,
             88..96 => {

@@ -150,7 +150,7 @@ fn a_failed_quiescent_leader_is_replaced_on_the_next_proposal() {
             if seed % 2 == 0 {
                 cluster.power_off(leader).await;
             } else {
-                cluster.network.isolate(peer(leader).place.node);
+                cluster.network.isolate(peer(leader).node_store.node);
             }
             pause(5_000).await;
             let follower = leader % 3 + 1;
@@ -236,7 +236,7 @@ fn torment(seed: u64) {
                 let n = rng.random_range(1..=3);
                 let what = rng.random_range(0..10);
                 match what {
-                    0 => cluster.network.isolate(peer(n).place.node),
+                    0 => cluster.network.isolate(peer(n).node_store.node),
                     1 => cluster.network.heal(),
                     2 => cluster.network.set_default_link(Link {
                         loss: rng.random_range(0.0..0.3),

@@ -21,7 +21,7 @@ async fn open(directory: &std::path::Path, data: &Data) -> (Host, Arc<RaftLog>) 
     support::trace();
     let log = RaftLog::open(directory, LogOptions::new(StoreId(1)), Box::new(|_| {})).unwrap();
     let host = Host::open(
-        HostConfig::new(peer(1).place),
+        HostConfig::new(peer(1).node_store),
         Arc::clone(&log) as Arc<dyn LogEngine>,
         Arc::new(MemorySpool::default()),
         MemoryNetwork::new(1),

@@ -40,7 +40,7 @@ impl Diagnosis {
     /// Marks the silent nodes in the view, and finds which of `ranges` are unavailable or degraded.
     pub(crate) fn derive_availability(&mut self, ranges: &[RangeVoters]) {
         for status in &mut self.view.nodes {
-            let is_silent = self.silent.contains_key(&status.row.place.node);
+            let is_silent = self.silent.contains_key(&status.row.node_store.node);
             status.alive = !is_silent && status.row.state != NodeState::Gone;
         }
         if !self.has_coordinator {
@@ -142,7 +142,7 @@ impl Diagnosis {
         let nodes = self.silent_nodes();
         let mut rows = self.view.nodes.iter().map(|status| &status.row);
         let all_leave = rows.all(|row| {
-            row.state == NodeState::Leaving || !self.silent.contains_key(&row.place.node)
+            row.state == NodeState::Leaving || !self.silent.contains_key(&row.node_store.node)
         });
         Some(match (self.unavailable.len(), self.degraded) {
             (0, _) if all_leave => format!(
@@ -220,7 +220,7 @@ pub(crate) mod tests {
     pub(crate) fn view(revision: (u64, u64), alive: &[bool]) -> View {
         let status = |(number, alive): (u64, &bool)| {
             let mut row = NodeRow::default();
-            row.place.node = NodeId(number);
+            row.node_store.node = NodeId(number);
             NodeStatus {
                 row,
                 alive: *alive,

@@ -52,7 +52,7 @@ impl CoordinatorHint {
         }
         let is_untried = |node: &NodeId| Some(*node) != excluded;
         let members = view_cache.system_members();
-        let members = members.iter().map(|member| member.place.node);
+        let members = members.iter().map(|member| member.node_store.node);
         let others = members.clone().filter(|node| Some(*node) != hint);
         let nodes = hint.into_iter().chain(others).filter(is_untried);
         let seeds = view_cache.seeds().into_iter().map(Recipient::Address);
@@ -99,7 +99,7 @@ mod tests {
     fn view_cache(members: &[u64], seeds: &[&str]) -> ViewCache {
         let view_cache = ViewCache::default();
         let member = |node: &u64| Peer {
-            place: Place {
+            node_store: Place {
                 node: NodeId(*node),
                 ..Place::default()
             },

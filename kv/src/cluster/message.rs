@@ -196,7 +196,7 @@ impl Overview {
     pub fn memberships_of(&self, node: NodeId) -> usize {
         let is_member = |range: &&RangeReport| {
             let mut places = range.membership.members.values();
-            places.any(|place| place.node == node)
+            places.any(|node_store| node_store.node == node)
         };
         self.ranges.iter().filter(is_member).count()
     }
@@ -261,8 +261,8 @@ impl ChangeKind {
     /// Describes the change for humans; `membership` maps replicas to nodes.
     pub fn describe(&self, membership: &Membership) -> String {
         let node = |replica: &ReplicaId| {
-            let place = membership.members.get(replica);
-            place.map_or_else(
+            let node_store = membership.members.get(replica);
+            node_store.map_or_else(
                 || "a former member".to_owned(),
                 |member| member.node.to_string(),
             )

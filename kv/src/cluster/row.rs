@@ -62,7 +62,7 @@ pub struct NodeRow {
     /// A random id drawn when the store is created; it makes join requests idempotent.
     pub store_nonce: u64,
     /// Its node id and store id.
-    pub place: Place,
+    pub node_store: Place,
     /// Its RPC address, `host:port`.
     pub rpc: String,
     /// Its SQL address; empty if it serves no SQL clients.
@@ -221,7 +221,7 @@ mod tests {
     fn the_node_row_encoding_is_pinned() {
         let row = NodeRow {
             store_nonce: 7,
-            place: Place {
+            node_store: Place {
                 node: NodeId(2),
                 store: StoreId(2),
             },

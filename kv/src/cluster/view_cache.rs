@@ -34,10 +34,10 @@ impl ViewCache {
         let has_new_address = |node: &&NodeStatus| {
             let row = &node.row;
             let known = known.nodes.iter().map(|known| &known.row);
-            let mut known = known.filter(|known| known.place.node == row.place.node);
+            let mut known = known.filter(|known| known.node_store.node == row.node_store.node);
             known.next().is_none_or(|known| known.rpc != row.rpc)
         };
-        let address = |node: &NodeStatus| (node.row.place.node, node.row.rpc.clone());
+        let address = |node: &NodeStatus| (node.row.node_store.node, node.row.rpc.clone());
         self.addresses
             .write()
             .extend(view.nodes.iter().filter(has_new_address).map(address));
@@ -61,16 +61,16 @@ impl ViewCache {
     }
 
     /// The node id and store id of a node.
-    pub fn place(&self, node: NodeId) -> Option<Place> {
+    pub fn node_store(&self, node: NodeId) -> Option<Place> {
         let view = self.view.read();
-        let mut places = view.nodes.iter().map(|known| known.row.place);
-        places.find(|place| place.node == node)
+        let mut places = view.nodes.iter().map(|known| known.row.node_store);
+        places.find(|node_store| node_store.node == node)
     }
 
     /// The highest node id.
     pub fn highest_node(&self) -> NodeId {
         let view = self.view.read();
-        let ids = view.nodes.iter().map(|known| known.row.place.node);
+        let ids = view.nodes.iter().map(|known| known.row.node_store.node);
         ids.max().unwrap_or_default()
     }
 
@@ -112,7 +112,7 @@ impl ViewCache {
     pub fn holds_data(&self, node: NodeId) -> bool {
         let view = self.view.read();
         let mut rows = view.nodes.iter().map(|known| &known.row);
-        let row = rows.find(|row| row.place.node == node);
+        let row = rows.find(|row| row.node_store.node == node);
         row.is_none_or(|row| row.roles.data)
     }
 
@@ -136,14 +136,14 @@ impl ViewCache {
     pub fn is_gone(&self, node: NodeId) -> bool {
         let view = self.view.read();
         let mut rows = view.nodes.iter().map(|known| &known.row);
-        rows.any(|row| row.place.node == node && row.state == NodeState::Gone)
+        rows.any(|row| row.node_store.node == node && row.state == NodeState::Gone)
     }
 
     /// The nodes with a recent heartbeat.
     pub fn alive(&self) -> Vec<NodeId> {
         let view = self.view.read();
         let alive = view.nodes.iter().filter(|known| known.alive);
-        alive.map(|known| known.row.place.node).collect()
+        alive.map(|known| known.row.node_store.node).collect()
     }
 
     /// Whether the node has a recent heartbeat; false for an unknown node.
@@ -151,6 +151,6 @@ impl ViewCache {
         let view = self.view.read();
         view.nodes
             .iter()
-            .any(|known| known.row.place.node == node && known.alive)
+            .any(|known| known.row.node_store.node == node && known.alive)
     }
 }

@@ -242,8 +242,7 @@ fn node_json(row: &NodeRow) -> serde_json::Value {
     let roles = roles.into_iter().filter(|(has, _)| *has);
     let locality = row.locality.iter().map(|(k, v)| format!("{k}={v}"));
     serde_json::json!({
-        // A `place` is a node id and a store id; only the node id is shown.
-        "node_id": row.place.node.0,
+        "node_id": row.node_store.node.0,
         "state": match row.state {
             NodeState::Active => "active",
             NodeState::Leaving => "leaving",
@@ -259,11 +258,11 @@ fn node_json(row: &NodeRow) -> serde_json::Value {
 }
 
 fn rule_json(rule: &Rule) -> serde_json::Value {
-    let place = |place: &Option<Constraint>| place.as_ref().map(Constraint::to_string);
+    let text = |constraint: &Option<Constraint>| constraint.as_ref().map(Constraint::to_string);
     serde_json::json!({
         "replicas": rule.replicas,
-        "placement": place(&rule.constraint),
-        "leaders": place(&rule.leaders),
+        "placement": text(&rule.constraint),
+        "leaders": text(&rule.leaders),
         "retention_ms": rule.retention_ms,
     })
 }
@@ -273,7 +272,7 @@ fn range_json(address: &Address) -> serde_json::Value {
     let members = address.members.iter().map(|member| {
         serde_json::json!({
             "replica_id": member.replica.0,
-            "node_id": member.place.node.0,
+            "node_id": member.node_store.node.0,
         })
     });
     serde_json::json!({
@@ -324,7 +323,7 @@ mod tests {
             locality: vec![("zone".into(), "a".into())],
             ..NodeRow::default()
         };
-        row.place.node.0 = 3;
+        row.node_store.node.0 = 3;
         let event = WatchEvent {
             revision: Timestamp(9),
             topic: Topic::Nodes,

@@ -87,9 +87,9 @@ impl Coordinator {
         for (report, _) in &changed {
             let key = keys::address_key(&report.descriptor.span.start);
             let members = report.membership.members.iter();
-            let members = members.map(|(replica, place)| pontoon_raft::Peer {
+            let members = members.map(|(replica, node_store)| pontoon_raft::Peer {
                 replica: *replica,
-                place: *place,
+                node_store: *node_store,
             });
             let address = Address {
                 descriptor: report.descriptor.clone(),
@@ -138,7 +138,7 @@ impl Coordinator {
                         Ok(view)
                     }
                     Some(Err(PeerError::Refused(Refusal::NotLeader(leader)))) => {
-                        let redirect = leader.map(|leader| leader.place.node);
+                        let redirect = leader.map(|leader| leader.node_store.node);
                         self.router
                             .coordinator_hint
                             .redirected(&recipient, redirect);
@@ -166,16 +166,16 @@ impl Coordinator {
     /// Records another node's heartbeat, or forwards it to the coordinator: the sender and the coordinator
     /// may not know each other's current address.
     pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<Answer, Refusal> {
-        let from = report.row.place.node;
+        let from = report.row.node_store.node;
         let leader_hint = match self.receive_report(report.clone()) {
-            Err(Refusal::NotLeader(Some(leader))) if leader.place.node != from => leader,
+            Err(Refusal::NotLeader(Some(leader))) if leader.node_store.node != from => leader,
             response => return response.map(Answer::View),
         };
         let not_leader = Err(Refusal::NotLeader(Some(leader_hint)));
         let Some(peers) = &self.router.peers else {
             return not_leader;
         };
-        let recipient = Recipient::Node(leader_hint.place.node);
+        let recipient = Recipient::Node(leader_hint.node_store.node);
         let called = peers.call(recipient, Call::RelayedHeartbeat(report));
         match self.runtime.timeout(RELAY_TIMEOUT, called).await {
             Some(Ok(view @ Answer::View(_))) => Ok(view),
@@ -207,9 +207,9 @@ impl Coordinator {
             if !group.is_quiescent() {
                 continue;
             }
-            let leader = group.leader_hint().map(|leader| leader.place.node);
+            let leader = group.leader_hint().map(|leader| leader.node_store.node);
             if leader.is_some_and(|node| {
-                node != self.router.me.place.node && !self.router.view_cache.is_alive(node)
+                node != self.router.me.node_store.node && !self.router.view_cache.is_alive(node)
             }) {
                 group.wake();
             }

@@ -33,7 +33,7 @@ impl Coordinator {
         let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
         for row in rows {
-            let key = keys::node_key(row.place.node.0);
+            let key = keys::node_key(row.node_store.node.0);
             txn.put(key.into(), encode_row(row)?)?;
         }
         txn.commit().await.map(|_| ())
@@ -44,7 +44,7 @@ impl Coordinator {
     pub(super) async fn write_reported_row(&self, mut row: NodeRow) -> Result<(), Error> {
         let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
-        let key = keys::node_key(row.place.node.0);
+        let key = keys::node_key(row.node_store.node.0);
         if let Some(stored) = txn.get(&key).await? {
             row.state = decode_row::<NodeRow>(&stored)?.state;
         }
@@ -79,21 +79,21 @@ impl Coordinator {
                         Some(node_id) => node_id,
                         None => *node_id.insert(self.allocate_node_id(&known).await?),
                     };
-                    let place = Place {
+                    let node_store = Place {
                         node: NodeId(node_id),
                         store: StoreId(node_id),
                     };
                     let row = candidate.row.clone();
-                    NodeRow { place, ..row }
+                    NodeRow { node_store, ..row }
                 }
                 Err(denial) => {
                     txn.rollback();
                     return Ok(Answer::Denied(denial));
                 }
             };
-            let is_new = known.iter().all(|known| known.place != row.place);
+            let is_new = known.iter().all(|known| known.node_store != row.node_store);
             if is_new {
-                let key = keys::node_key(row.place.node.0);
+                let key = keys::node_key(row.node_store.node.0);
                 txn.put(key.into(), encode_row(&row)?)?;
             }
             if txn.has_writes() {
@@ -106,7 +106,11 @@ impl Coordinator {
                 txn.rollback();
             }
             if is_new {
-                tracing::info!("{} at {} has joined the cluster", row.place.node, row.rpc);
+                tracing::info!(
+                    "{} at {} has joined the cluster",
+                    row.node_store.node,
+                    row.rpc
+                );
             }
             return self.join_response(row).map(Answer::Joined);
         }
@@ -116,14 +120,17 @@ impl Coordinator {
 
     /// Allocates a node id from a stored counter. `known` only sets the initial value of a missing counter.
     async fn allocate_node_id(&self, known: &[NodeRow]) -> Result<u64, Error> {
-        let highest = known.iter().map(|row| row.place.node.0).max();
-        let first = highest.unwrap_or_default().max(self.router.me.place.node.0) + 1;
+        let highest = known.iter().map(|row| row.node_store.node.0).max();
+        let first = highest
+            .unwrap_or_default()
+            .max(self.router.me.node_store.node.0)
+            + 1;
         self.gateway.next_number(keys::next_node_key(), first).await
     }
 
     /// Builds the response to a successful join.
     fn join_response(&self, row: NodeRow) -> Result<Joined, Refusal> {
-        let node = row.place.node;
+        let node = row.node_store.node;
         let mut view = self.router.view_cache.view();
         if view.system.is_empty() {
             let system = self
@@ -137,8 +144,8 @@ impl Coordinator {
         // The new node needs at least one peer address, even if the view is still incomplete.
         let own = self.router.row.lock().clone();
         for row in [own, row] {
-            let known = view.nodes.iter().map(|known| known.row.place.node);
-            if !known.into_iter().any(|known| known == row.place.node) {
+            let known = view.nodes.iter().map(|known| known.row.node_store.node);
+            if !known.into_iter().any(|known| known == row.node_store.node) {
                 view.nodes.push(NodeStatus {
                     row,
                     alive: true,
@@ -162,14 +169,14 @@ impl Coordinator {
         let members = membership
             .members
             .iter()
-            .map(|(replica, place)| pontoon_raft::Peer {
+            .map(|(replica, node_store)| pontoon_raft::Peer {
                 replica: *replica,
-                place: *place,
+                node_store: *node_store,
             });
         let now = self.runtime.monotonic();
         let view = self
-            .coordinator_state
-            .view(self.router.me.place.node, members.collect(), now);
+            .term_state
+            .view(self.router.me.node_store.node, members.collect(), now);
         View {
             system_position: membership.position,
             ..view
@@ -182,9 +189,9 @@ impl Coordinator {
 fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option<NodeRow>, Denial> {
     let mut candidates = known.iter();
     match candidates.find(|row| row.store_nonce == candidate.row.store_nonce) {
-        Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.place.node)),
+        Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.node_store.node)),
         Some(row) => Ok(Some(row.clone())),
-        None if candidate.row.place == Place::default() => Ok(None),
+        None if candidate.row.node_store == Place::default() => Ok(None),
         None => Err(Denial::OtherCluster),
     }
 }

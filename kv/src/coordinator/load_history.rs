@@ -37,7 +37,7 @@ impl LoadHistory {
     pub(super) fn carry_over(&mut self, ranges: &mut BTreeMap<u64, RangeReport>, now: Duration) {
         self.0.retain(|range, _| ranges.contains_key(range));
         for (range_id, range) in ranges {
-            let leader = range.leader.place.node;
+            let leader = range.leader.node_store.node;
             let sample = self.0.entry(*range_id).or_insert(LoadSample {
                 leader,
                 since: now,
@@ -87,7 +87,7 @@ pub(super) mod tests {
             is_membership_stable: true,
             leader: Peer {
                 replica: ReplicaId(leader),
-                place: Place {
+                node_store: Place {
                     node: NodeId(leader),
                     ..Place::default()
                 },

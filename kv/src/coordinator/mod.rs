@@ -17,6 +17,6 @@ mod state;
 mod token;
 
 pub(crate) use heartbeat::send_heartbeats;
-pub(crate) use reports::CoordinatorState;
+pub(crate) use reports::TermState;
 pub(crate) use rounds::coordinate;
 pub use state::Coordinator;

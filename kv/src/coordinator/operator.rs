@@ -100,10 +100,9 @@ impl Coordinator {
     /// Adds operator requests to the planner's input.
     pub(super) fn apply_operator_requests(&self, planner_input: &mut PlannerInput, now: Duration) {
         let placement_config = &self.router.config.placement;
-        self.coordinator_state
-            .operator_requests(|operator_requests| {
-                operator_requests.apply_to(planner_input, placement_config, now)
-            });
+        self.term_state.operator_requests(|operator_requests| {
+            operator_requests.apply_to(planner_input, placement_config, now)
+        });
     }
 
     /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
@@ -115,9 +114,9 @@ impl Coordinator {
     ) -> Result<(), Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let (number, now) = (operator_request.range, self.runtime.monotonic());
-        self.coordinator_state.enter_term(leadership.term, now);
+        self.term_state.enter_term(leadership.term, now);
         // Refresh the local report without waiting for a heartbeat.
-        self.coordinator_state.note(self.store.report(), now);
+        self.term_state.note(self.store.report(), now);
         let mut planner_input = self.planner_input(now);
         let metadata = self.metadata.metadata(&system, leadership.term).await?;
         (_, planner_input.manual_splits, planner_input.rules) = metadata;
@@ -145,34 +144,32 @@ impl Coordinator {
         }
         tracing::debug!(range = number, what = ?operator_request.what, "operator requested a range change");
         let earlier_pin = self
-            .coordinator_state
+            .term_state
             .operator_requests(|requests| requests.pinned_ranges.get(&number).copied());
         let what = match operator_request.what {
             OperatorAction::Move { from, to } => {
                 // Begins with the next plan, which is made within seconds.
                 let wanted = (from, to, now);
-                self.coordinator_state
-                    .operator_requests(|operator_requests| {
-                        operator_requests.moves.insert(number, wanted)
-                    });
+                self.term_state.operator_requests(|operator_requests| {
+                    operator_requests.moves.insert(number, wanted)
+                });
                 return Ok(());
             }
             OperatorAction::Lead(node) => {
                 let members = range.membership.members.iter();
-                let mut on_node = members.filter(|(_, place)| place.node == node);
+                let mut on_node = members.filter(|(_, node_store)| node_store.node == node);
                 // Validation has already refused a node without a replica.
                 let (replica, _) = on_node.next().ok_or(Refusal::Moved)?;
-                self.coordinator_state
-                    .operator_requests(|operator_requests| {
-                        operator_requests.pinned_ranges.insert(number, now)
-                    });
+                self.term_state.operator_requests(|operator_requests| {
+                    operator_requests.pinned_ranges.insert(number, now)
+                });
                 ChangeKind::Lead(*replica)
             }
             OperatorAction::Merge(right) => ChangeKind::Merge(right),
         };
         let done = self.change_for_operator(range, what, now).await;
         if done.is_err() {
-            self.coordinator_state
+            self.term_state
                 .operator_requests(|requests| match earlier_pin {
                     Some(since) => requests.pinned_ranges.insert(number, since),
                     None => requests.pinned_ranges.remove(&number),
@@ -191,7 +188,7 @@ impl Coordinator {
         let Some(strong) = self.weak_self.upgrade() else {
             return future::ready(Err(refuse("the node is shutting down"))).boxed();
         };
-        let (number, leader) = (range.descriptor.range, range.leader.place.node);
+        let (number, leader) = (range.descriptor.range, range.leader.node_store.node);
         let begun = RunningChange {
             range: number,
             what: what.clone(),
@@ -202,10 +199,10 @@ impl Coordinator {
             membership: range.membership.position,
             what,
         };
-        self.coordinator_state.begin_change(begun, now);
+        self.term_state.begin_change(begun, now);
         async move {
             let done = strong.router.call_node(leader, Call::Change(change)).await;
-            strong.coordinator_state.end_change(number);
+            strong.term_state.end_change(number);
             done.map(|_| ())
         }
         .boxed()

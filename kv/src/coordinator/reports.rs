@@ -1,4 +1,4 @@
-//! [`CoordinatorState`]: the coordinator's in-memory state, built from node heartbeats (reports).
+//! [`TermState`]: what the coordinator keeps in memory during one term, built from node heartbeats (reports).
 //!
 //! It yields the cluster view and the input of the placement planner, tracks range changes in progress, and
 //! finds replicas that are orphaned or missing.
@@ -33,7 +33,7 @@ struct Transfer {
 
 /// The node reports and range changes of one Raft term of range 1, whose leader is the coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct CoordinatorState {
+pub(crate) struct TermState {
     inner: Mutex<ReportState>,
 }
 
@@ -71,7 +71,7 @@ struct ReportState {
     operator_requests: OperatorRequests,
 }
 
-impl CoordinatorState {
+impl TermState {
     /// Resets the state if `term` has changed.
     pub(super) fn enter_term(&self, term: u64, now: Duration) {
         let mut inner = self.inner.lock();
@@ -88,7 +88,7 @@ impl CoordinatorState {
     pub(super) fn note(&self, report: Report, now: Duration) {
         let mut inner = self.inner.lock();
         inner.changes += 1;
-        let node = report.row.place.node;
+        let node = report.row.node_store.node;
         let known = inner.reports.get(&node);
         let is_unchanged = known.is_some_and(|(known, _)| known.equals_except_usage(&report));
         inner.report_changes += u64::from(!is_unchanged);
@@ -121,7 +121,10 @@ impl CoordinatorState {
     /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
     pub(super) fn install_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
         let mut inner = self.inner.lock();
-        inner.rows = rows.into_iter().map(|row| (row.place.node, row)).collect();
+        inner.rows = rows
+            .into_iter()
+            .map(|row| (row.node_store.node, row))
+            .collect();
         inner.changes += 1;
         let differs = |(node, row): (&NodeId, &NodeRow)| {
             let (report, _) = inner.reports.get(node)?;
@@ -150,7 +153,7 @@ impl CoordinatorState {
             leads: 0,
         });
         let mut nodes: Vec<_> = statuses.chain(gone).collect();
-        nodes.sort_by_key(|status| status.row.place.node);
+        nodes.sort_by_key(|status| status.row.node_store.node);
         View {
             coordinator: me,
             revision: (inner.term, inner.changes),
@@ -234,9 +237,9 @@ impl CoordinatorState {
     /// Records the start of a leadership transfer, so that the planner knows the new leader before that
     /// node's next heartbeat reports it.
     pub(super) fn begin_transfer(&self, range: &RangeReport, to: ReplicaId, now: Duration) {
-        if let Some(place) = range.membership.members.get(&to) {
+        if let Some(node_store) = range.membership.members.get(&to) {
             let transfer = Transfer {
-                to: place.node,
+                to: node_store.node,
                 term: range.term,
                 began: now,
             };
@@ -326,7 +329,7 @@ impl CoordinatorState {
     }
 }
 
-impl CoordinatorState {
+impl TermState {
     /// Members that have been missing from their live nodes for a grace period. This happens when a
     /// replica catches up by snapshot and so skips the split that would have created the new range's replica.
     pub(super) fn missing(
@@ -342,8 +345,8 @@ impl CoordinatorState {
             .filter(|range| range.is_membership_stable)
         {
             let range_id = range.descriptor.range;
-            for (replica, place) in &range.membership.members {
-                let Some((report, at)) = inner.reports.get(&place.node) else {
+            for (replica, node_store) in &range.membership.members {
+                let Some((report, at)) = inner.reports.get(&node_store.node) else {
                     continue;
                 };
                 let is_down = now.saturating_sub(*at) > HEARTBEAT_TIMEOUT;
@@ -352,7 +355,7 @@ impl CoordinatorState {
                         descriptor: range.descriptor.clone(),
                         replica: *replica,
                     };
-                    missing.insert((place.node, range_id, *replica), opening);
+                    missing.insert((node_store.node, range_id, *replica), opening);
                 }
             }
         }
@@ -408,7 +411,7 @@ impl ReportState {
     /// Each node's status and the time since its last heartbeat.
     fn statuses(&self, now: Duration) -> Vec<(NodeStatus, Duration)> {
         let status = |row: &NodeRow| {
-            let report = self.reports.get(&row.place.node);
+            let report = self.reports.get(&row.node_store.node);
             let last = report.map_or(self.since, |(_, at)| *at);
             let heartbeat_age = now.saturating_sub(last);
             let report = report.map(|(report, _)| report);
@@ -436,9 +439,8 @@ mod tests {
 
     #[test]
     fn a_success_or_a_pause_ends_a_series_of_failures() {
-        let coordinator_state = CoordinatorState::default();
-        let note =
-            |is_done, now| coordinator_state.note_outcome(7, is_done, Duration::from_secs(now));
+        let term_state = TermState::default();
+        let note = |is_done, now| term_state.note_outcome(7, is_done, Duration::from_secs(now));
         assert_eq!(note(false, 10), Duration::ZERO);
         assert_eq!(note(false, 45).as_secs(), 35);
         assert_eq!(note(false, 80).as_secs(), 70);
@@ -451,11 +453,11 @@ mod tests {
     fn the_leader_report_with_the_higher_term_wins() {
         let now = Duration::from_secs(1);
         for (old, new) in [(1, 2), (2, 1)] {
-            let coordinator_state = CoordinatorState::default();
-            coordinator_state.enter_term(1, now);
+            let term_state = TermState::default();
+            term_state.enter_term(1, now);
             for (leader, term) in [(old, 4), (new, 5)] {
                 let mut row = NodeRow::default();
-                row.place.node = NodeId(leader);
+                row.node_store.node = NodeId(leader);
                 let leads = vec![RangeReport {
                     term,
                     ..report(leader, 0)
@@ -467,13 +469,13 @@ mod tests {
                     replicas: Vec::new(),
                     stopping: false,
                 };
-                coordinator_state.note(heartbeat, now);
+                term_state.note(heartbeat, now);
             }
-            let planner_input = coordinator_state.planner_input(now);
+            let planner_input = term_state.planner_input(now);
             let leaders: Vec<u64> = planner_input
                 .ranges
                 .iter()
-                .map(|report| report.leader.place.node.0)
+                .map(|report| report.leader.node_store.node.0)
                 .collect();
             assert_eq!(leaders, [new]);
         }

@@ -79,8 +79,8 @@ impl Coordinator {
     pub(crate) fn receive_report(&self, report: Report) -> Result<View, Refusal> {
         let (system, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.coordinator_state.enter_term(leadership.term, now);
-        self.coordinator_state.note(report, now);
+        self.term_state.enter_term(leadership.term, now);
+        self.term_state.note(report, now);
         Ok(self.view_of(&system))
     }
 
@@ -93,24 +93,27 @@ impl Coordinator {
             return Ok(());
         };
         let now = self.runtime.monotonic();
-        self.coordinator_state.enter_term(leadership.term, now);
+        self.term_state.enter_term(leadership.term, now);
         // Later reports of this node arrive as ordinary heartbeats.
         if !self
-            .coordinator_state
-            .has_report_of(self.router.me.place.node)
+            .term_state
+            .has_report_of(self.router.me.node_store.node)
         {
-            self.coordinator_state.note(self.store.report(), now);
+            self.term_state.note(self.store.report(), now);
         }
         // Sample the counter before reading the metadata, so that no write is missed.
         let metadata_writes = system.state().metadata_writes.count();
         let (mut rows, splits, rules) = self.metadata.metadata(&system, leadership.term).await?;
-        if !rows.iter().any(|row| row.place == self.router.me.place) {
+        if !rows
+            .iter()
+            .any(|row| row.node_store == self.router.me.node_store)
+        {
             // The bootstrap node never joins, so it writes its own row.
             let own = self.router.row.lock().clone();
             self.write_rows(std::slice::from_ref(&own)).await?;
             rows.push(own);
         }
-        for changed in self.coordinator_state.install_rows(rows) {
+        for changed in self.term_state.install_rows(rows) {
             self.write_reported_row(changed).await?;
         }
         let view = self.view_of(&system);
@@ -121,7 +124,7 @@ impl Coordinator {
         let version = PlanVersion {
             term: leadership.term,
             metadata_writes,
-            report_changes: self.coordinator_state.report_changes(),
+            report_changes: self.term_state.report_changes(),
             at: now,
         };
         if last_plan
@@ -141,7 +144,7 @@ impl Coordinator {
 
     /// Closes replicas that are not members of their ranges, and opens members that have no replica.
     fn reconcile_replicas(&self, planner_input: &PlannerInput, now: Duration) {
-        for (node, range, replica) in self.coordinator_state.orphans(planner_input, now) {
+        for (node, range, replica) in self.term_state.orphans(planner_input, now) {
             tracing::debug!(%node, range, %replica, "closing a replica that has left its range");
             let known = planner_input
                 .ranges
@@ -154,7 +157,7 @@ impl Coordinator {
             };
             self.spawn_call(node, call, None);
         }
-        for (node, opening) in self.coordinator_state.missing(planner_input, now) {
+        for (node, opening) in self.term_state.missing(planner_input, now) {
             let (range, replica) = (opening.descriptor.range, opening.replica);
             tracing::debug!(%node, range, %replica, "opening a missing replica");
             self.spawn_open(node, opening);
@@ -178,7 +181,7 @@ impl Coordinator {
                 let what = change.what.describe(&report.membership);
                 tracing::debug!("range {range} {what}: {why}");
                 if let ChangeKind::Lead(to) = change.what {
-                    self.coordinator_state.begin_transfer(report, to, now);
+                    self.term_state.begin_transfer(report, to, now);
                 }
             }
             let begun = RunningChange {
@@ -186,7 +189,7 @@ impl Coordinator {
                 what: change.what.clone(),
                 why: why.to_owned(),
             };
-            self.coordinator_state.begin_change(begun, now);
+            self.term_state.begin_change(begun, now);
             self.spawn_call(node, Call::Change(change), Some(range));
         }
     }
@@ -196,7 +199,7 @@ impl Coordinator {
         let notices = self.store.full_notices().into_iter();
         PlannerInput {
             were_full: notices.map(|(node, notice)| (node, notice.age)).collect(),
-            ..self.coordinator_state.planner_input(now)
+            ..self.term_state.planner_input(now)
         }
     }
 
@@ -214,10 +217,10 @@ impl Coordinator {
         };
         // Refresh the local report without waiting for a heartbeat.
         let now = self.runtime.monotonic();
-        self.coordinator_state.enter_term(leadership.term, now);
-        self.coordinator_state.note(self.store.report(), now);
+        self.term_state.enter_term(leadership.term, now);
+        self.term_state.note(self.store.report(), now);
         // A new coordinator must load the node rows first, or it would report an empty cluster.
-        while !self.coordinator_state.knows_nodes() {
+        while !self.term_state.knows_nodes() {
             if self.runtime.monotonic() - now >= OVERVIEW_TIMEOUT {
                 return Err(Refusal::NotLeader(None));
             }
@@ -238,14 +241,14 @@ impl Coordinator {
             view: self.view_of(&system),
             stuck: planner_input.ranges.iter().filter_map(stuck).collect(),
             ranges: planner_input.ranges,
-            moves: self.coordinator_state.moves(),
+            moves: self.term_state.moves(),
         })
     }
 
     /// Persists the lifecycle state that an operator sets for a node.
     pub(crate) async fn set_node_state(&self, node: NodeId, state: NodeState) -> Result<(), Error> {
         let rows = self.node_rows().await?;
-        let row = rows.into_iter().find(|row| row.place.node == node);
+        let row = rows.into_iter().find(|row| row.node_store.node == node);
         let row = row.filter(|row| row.state != NodeState::Gone);
         let Some(row) = row else {
             return Err(Error::Unavailable {
@@ -270,7 +273,7 @@ impl Coordinator {
             let now = strong.runtime.monotonic();
             // A change that was planned from an outdated report has not failed.
             let has_not_failed = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::Moved));
-            let failing = range.map(|range| strong.coordinator_state.note_outcome(range, has_not_failed, now));
+            let failing = range.map(|range| strong.term_state.note_outcome(range, has_not_failed, now));
             match (done.map_err(into_error), range.zip(failing)) {
                 (Ok(_), _) => {}
                 (Err(error), Some((range, time))) if time >= LOG_FAILURES_AFTER => {
@@ -283,7 +286,7 @@ impl Coordinator {
                 (Err(error), _) => tracing::debug!(%node, range, %error, "a request has failed"),
             }
             if let Some(range) = range {
-                strong.coordinator_state.end_change(range);
+                strong.term_state.end_change(range);
             }
         });
     }
@@ -297,7 +300,7 @@ impl Coordinator {
         self.runtime.spawn(async move {
             let member = (opening.descriptor.range, opening.replica);
             match strong.router.call_node(node, Call::Open(opening)).await {
-                Ok(Answer::Closed) => strong.coordinator_state.note_lost_member(member),
+                Ok(Answer::Closed) => strong.term_state.note_lost_member(member),
                 Ok(_) => {}
                 Err(refusal) => {
                     let error = into_error(refusal);
@@ -311,7 +314,7 @@ impl Coordinator {
     pub(crate) fn time_since_heartbeat(&self, node: NodeId) -> Result<Duration, Refusal> {
         let (_, leadership) = self.router.coordinating()?;
         let now = self.runtime.monotonic();
-        self.coordinator_state.enter_term(leadership.term, now);
-        Ok(self.coordinator_state.time_since_report(node, now))
+        self.term_state.enter_term(leadership.term, now);
+        Ok(self.term_state.time_since_report(node, now))
     }
 }

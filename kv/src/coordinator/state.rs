@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
-use crate::coordinator::CoordinatorState;
+use crate::coordinator::TermState;
 use crate::metadata::MetadataWatch;
 use crate::routing::Router;
 use crate::shell::Runtime;
@@ -22,7 +22,7 @@ pub struct Coordinator {
     pub(crate) store: Arc<Store>,
     /// The cluster id; 0 until it is assigned.
     pub(crate) cluster: AtomicU64,
-    pub(crate) coordinator_state: CoordinatorState,
+    pub(crate) term_state: TermState,
 }
 
 impl Coordinator {
@@ -35,7 +35,7 @@ impl Coordinator {
             metadata: Arc::clone(&store.metadata),
             store: Arc::clone(store),
             cluster: AtomicU64::new(cluster),
-            coordinator_state: CoordinatorState::default(),
+            term_state: TermState::default(),
         })
     }
 }

@@ -272,7 +272,7 @@ mod tests {
         let node = node().await;
         let gone = NodeRow {
             store_nonce: 5,
-            place: Place {
+            node_store: Place {
                 node: NodeId(4),
                 store: StoreId(4),
             },

@@ -44,18 +44,18 @@ pub(crate) async fn start_in_memory(
     config: DbConfig,
     disk: Option<(Arc<dyn Volume>, Reserve)>,
 ) -> Result<Arc<Node>, Error> {
-    let place = Place {
+    let node_store = Place {
         node: NodeId(1),
         store: StoreId(1),
     };
-    let options = LogOptions::new(place.store);
+    let options = LogOptions::new(node_store.store);
     let log = RaftLog::open_simulated(&SimDisk::new(1), options, Duration::ZERO);
     let log = log.map_err(|error| Error::Storage {
         message: error.to_string(),
     })?;
     let me = Peer {
         replica: ReplicaId(1),
-        place,
+        node_store,
     };
     let node = Node::start(NodeParts {
         config,

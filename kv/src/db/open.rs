@@ -88,7 +88,7 @@ pub struct ClusterOptions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Identity {
     /// Its node id and store id; zero until they are assigned.
-    place: Place,
+    node_store: Place,
     /// The cluster id.
     cluster: u64,
     /// A random id drawn when the store is created; it identifies repeated join requests.
@@ -101,8 +101,8 @@ impl Identity {
     fn encode(&self) -> Bytes {
         let mut encoded = Vec::with_capacity(33);
         for number in [
-            self.place.node.0,
-            self.place.store.0,
+            self.node_store.node.0,
+            self.node_store.store.0,
             self.cluster,
             self.store_nonce,
         ] {
@@ -118,21 +118,21 @@ impl Identity {
                 message: "the identity of the store is damaged".into(),
             })
         };
-        let place = Place {
+        let node_store = Place {
             node: NodeId(number()?),
             store: StoreId(number()?),
         };
         // The oldest format ends here; such stores are standalone.
         let Ok(cluster) = number() else {
             return Ok(Self {
-                place,
-                cluster: place.store.0,
-                store_nonce: place.node.0,
+                node_store,
+                cluster: node_store.store.0,
+                store_nonce: node_store.node.0,
                 creates_cluster: true,
             });
         };
         Ok(Self {
-            place,
+            node_store,
             cluster,
             store_nonce: number()?,
             creates_cluster: stored
@@ -166,15 +166,17 @@ impl Identity {
             node,
             view,
         } = joined;
-        let place = Place {
+        let node_store = Place {
             node,
             store: StoreId(node.0),
         };
         // A node id never changes: range memberships refer to it.
-        if self.place != Place::default() && (self.place, self.cluster) != (place, cluster) {
+        if self.node_store != Place::default()
+            && (self.node_store, self.cluster) != (node_store, cluster)
+        {
             let message = format!(
                 "this data directory belongs to {} of one cluster, but was admitted as {node} of {}",
-                self.place.node,
+                self.node_store.node,
                 if self.cluster == cluster {
                     "the same"
                 } else {
@@ -183,7 +185,7 @@ impl Identity {
             );
             return Err(Error::NotAdmitted { message });
         }
-        (self.cluster, self.place) = (cluster, place);
+        (self.cluster, self.node_store) = (cluster, node_store);
         view_cache.learn(view);
         tracing::info!("this node has joined the cluster as {node}");
         Ok(())
@@ -192,7 +194,7 @@ impl Identity {
     /// The identity of a store that bootstraps a cluster.
     fn bootstrap() -> Self {
         Self {
-            place: Place {
+            node_store: Place {
                 node: NodeId(1),
                 store: StoreId(1),
             },
@@ -258,7 +260,7 @@ fn open_scratch(directory: &DataDirectory, reserve: Reserve) -> Result<ScratchDi
 fn open_log(
     directory: &DataDirectory,
     engine: &dyn Engine,
-    place: Place,
+    node_store: Place,
     segment_bytes: u64,
 ) -> Result<Arc<RaftLog>, Error> {
     let path = directory.join("raftlog");
@@ -274,7 +276,7 @@ fn open_log(
         &path,
         LogOptions {
             segment_bytes,
-            ..LogOptions::new(place.store)
+            ..LogOptions::new(node_store.store)
         },
         Box::new(|error| abort(&error.message)),
     );
@@ -310,7 +312,7 @@ async fn join(
         let candidate = JoinRequest {
             row: NodeRow {
                 store_nonce: identity.store_nonce,
-                place: identity.place,
+                node_store: identity.node_store,
                 ..options.row.clone()
             },
         };
@@ -340,7 +342,7 @@ async fn join(
 fn renew_own_row(
     engine: &dyn Engine,
     options: &mut ClusterOptions,
-    place: Place,
+    node_store: Place,
 ) -> Result<(), Error> {
     let mut rows = options
         .view_cache
@@ -350,7 +352,7 @@ fn renew_own_row(
         .map(|status| status.row);
     let last = match engine.get(Space::Meta, meta::OWN_ROW)? {
         Some(stored) => Some(decode_row(&stored)?),
-        None => rows.find(|row| row.place == place),
+        None => rows.find(|row| row.node_store == node_store),
     };
     if let Some(last) = last {
         reconcile_with_last_row(options, &last);
@@ -415,16 +417,16 @@ pub(super) async fn open(
         identity,
     } = opened.ok_or_else(panicked)??;
     let identity = establish_identity(&runtime, &*engine, identity, &mut cluster_options).await?;
-    let place = identity.place;
+    let node_store = identity.node_store;
     let log = {
         let engine = Arc::clone(&engine);
         let within = Arc::clone(&directory);
-        let opened = move || open_log(&within, &*engine, place, config.log_segment_bytes);
+        let opened = move || open_log(&within, &*engine, node_store, config.log_segment_bytes);
         runtime.blocking(opened).await.ok_or_else(panicked)??
     };
     let me = Peer {
         replica: ReplicaId(1),
-        place,
+        node_store,
     };
     let reserve = Reserve::new(volume_bytes, config.disk_reserve_bytes);
     let spool = Arc::new(open_spool(&directory, reserve)?);
@@ -484,7 +486,7 @@ async fn establish_identity(
     let mut identity = match identity {
         Some(identity) => identity,
         None if joins => Identity {
-            place: Place::default(),
+            node_store: Place::default(),
             cluster: 0,
             store_nonce: random_id(),
             creates_cluster: false,
@@ -507,17 +509,17 @@ async fn establish_identity(
         if let Some(stored) = engine.get(Space::Meta, meta::VIEW_CACHE)? {
             options.view_cache.restore(&stored)?;
         }
-        renew_own_row(engine, options, identity.place)?;
+        renew_own_row(engine, options, identity.node_store)?;
     }
     // Persist `store_nonce` before joining, so that a repeated request is recognized as the same node.
     identity.persist(engine, None)?;
     if let Some(options) = &cluster_options {
         options.view_cache.note_seeds(options.join.clone());
-        if identity.place == Place::default() || options.rejoin {
+        if identity.node_store == Place::default() || options.rejoin {
             join(runtime, options, &mut identity).await?;
             identity.persist(engine, Some(&*options.view_cache))?;
         }
-        (options.identify)(identity.cluster, identity.place.node);
+        (options.identify)(identity.cluster, identity.node_store.node);
     }
     Ok(identity)
 }

@@ -77,7 +77,7 @@ impl NodeParts {
         runtime: &Runtime,
         replica_events: UnboundedSender<ReplicaEvent>,
     ) -> Result<ReplicaOpener, Error> {
-        let mut host_config = HostConfig::new(self.me.place);
+        let mut host_config = HostConfig::new(self.me.node_store);
         host_config.timing = self.config.timing;
         host_config.quiesce_after_ms = self.config.quiesce_after_ms;
         if let Some(half @ 1..) = self.config.quiesce_after_ms.checked_div(2) {
@@ -144,7 +144,7 @@ impl NodeParts {
                 Arc::clone(oracle),
                 Arc::clone(peers),
                 (Arc::clone(&self.view_cache), Arc::clone(&coordinator_hint)),
-                self.me.place.node,
+                self.me.node_store.node,
                 runtime.clone(),
                 Duration::from_millis(self.config.request_timeout_ms),
             )),
@@ -158,7 +158,7 @@ impl NodeParts {
             runtime: runtime.clone(),
             me: self.me,
             row: Mutex::new(NodeRow {
-                place: self.me.place,
+                node_store: self.me.node_store,
                 ..self.row.clone()
             }),
             stopping: AtomicBool::new(false),

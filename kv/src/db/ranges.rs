@@ -87,7 +87,7 @@ impl Db {
             let leader = leader.unwrap_or(node.id());
             match node.router.call_node(leader, Call::Change(change)).await {
                 Err(Refusal::NotLeader(Some(other))) => {
-                    left.try_other_node(other.place.node);
+                    left.try_other_node(other.node_store.node);
                     Err(Refusal::Moved)
                 }
                 done => done.map(|_| ()),

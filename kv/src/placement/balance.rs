@@ -60,7 +60,7 @@ impl Plan<'_> {
                 "nodes hold unequal numbers of replicas",
             ));
         }
-        let leader = self.node_states.get(&range.leader.place.node)?;
+        let leader = self.node_states.get(&range.leader.node_store.node)?;
         let to = self.successor(range, &self.leader_candidates(range))?;
         let successor = self.node_state(range, to)?;
         let excess = leader.leaders.checked_sub(successor.leaders)?;
@@ -83,8 +83,8 @@ impl Plan<'_> {
             .membership
             .members
             .values()
-            .filter(|place| place.node != old.row.place.node)
-            .filter_map(|place| self.node_states.get(&place.node))
+            .filter(|node_store| node_store.node != old.row.node_store.node)
+            .filter_map(|node_store| self.node_states.get(&node_store.node))
             .collect();
         let shared_tiers = |node: &NodeStatus| -> usize {
             others

@@ -140,7 +140,7 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
         let learners = range.membership.learners();
         let node = |learner| range.membership.members.get(learner);
         let mut places = learners.iter().filter_map(node);
-        learners.len() == 1 && places.all(|place| nodes(other).contains(&place.node))
+        learners.len() == 1 && places.all(|node_store| nodes(other).contains(&node_store.node))
     };
     let has_no_learner = |range: &RangeReport| range.membership.learners().is_empty();
     match (has_no_learner(left), has_no_learner(right)) {
@@ -192,10 +192,13 @@ fn next_move(
     let learner_places = learners
         .iter()
         .filter_map(|id| moving.membership.members.get(id));
-    let to = learner_places.map(|place| place.node).next().or_else(|| {
-        let to = other_nodes.difference(&moving_nodes).copied();
-        to.min_by_key(|node| (!prefers(node), count(node), *node))
-    })?;
+    let to = learner_places
+        .map(|node_store| node_store.node)
+        .next()
+        .or_else(|| {
+            let to = other_nodes.difference(&moving_nodes).copied();
+            to.min_by_key(|node| (!prefers(node), count(node), *node))
+        })?;
     Some((from, to))
 }
 

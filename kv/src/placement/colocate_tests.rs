@@ -38,7 +38,7 @@ impl Model {
         let ranges = self.planner_input.ranges.iter().skip(1);
         let nodes = ranges.map(|range| {
             let places = range.membership.members.values();
-            let nodes: BTreeSet<u64> = places.map(|place| place.node.0).collect();
+            let nodes: BTreeSet<u64> = places.map(|node_store| node_store.node.0).collect();
             nodes.into_iter().collect()
         });
         nodes.collect()
@@ -212,7 +212,7 @@ fn ranges_with_a_leader_preference_are_colocated_and_merged() {
     model.planner_input.rules = Rules::from_iter([(100, rule)]);
     model.settle();
     assert_eq!(model.nodes_of_all(), [[4, 5, 6]]);
-    assert_eq!(model.planner_input.ranges[1].leader.place.node.0, 4);
+    assert_eq!(model.planner_input.ranges[1].leader.node_store.node.0, 4);
 }
 
 /// Here each learner that rebalancing adds is on a node of a neighbour, so colocation completes the move, and

@@ -23,7 +23,7 @@ const REASON: &str = "that node sends most of its requests";
 /// Whether the leader's node sends at least half of the range's requests, and enough to keep the leader.
 pub(super) fn is_led_by_top_requester(range: &RangeReport) -> bool {
     range.top_source.is_some_and(|source| {
-        source.node == range.leader.place.node
+        source.node == range.leader.node_store.node
             && source.requests >= REQUESTS_TO_STAY
             && source.requests >= source.total_requests / 2
     })

@@ -79,7 +79,7 @@ impl FullDisks {
 
     fn status(&self, node: NodeId) -> Option<&NodeStatus> {
         let mut statuses = self.view.nodes.iter();
-        statuses.find(|status| status.row.place.node == node)
+        statuses.find(|status| status.row.node_store.node == node)
     }
 
     /// Whether the live voters for which `counts` holds are a majority of each set.
@@ -99,7 +99,7 @@ impl FullDisks {
         let free_on_full = self.status(full).map_or(0, |other| other.usage.free_bytes);
         let old_voters = configs.first().map_or(&[][..], Vec::as_slice);
         self.view.nodes.iter().any(|status| {
-            let (row, node) = (&status.row, status.row.place.node);
+            let (row, node) = (&status.row, status.row.node_store.node);
             let is_in_service = status.alive && row.state == NodeState::Active && row.roles.data;
             let has_space =
                 status.usage.free_bytes / 2 > free_on_full && !self.notices.contains_key(&node);
@@ -123,7 +123,7 @@ mod tests {
         };
         for (node, letter) in (1..).map(NodeId).zip(nodes.chars()) {
             let mut row = NodeRow::default();
-            row.place.node = node;
+            row.node_store.node = node;
             disks.view.nodes.push(NodeStatus {
                 row,
                 alive: letter != 'd',
@@ -167,7 +167,7 @@ mod tests {
     fn pausing_full_voters_never_loses_the_quorum() {
         let letters: Vec<char> = ".,lfxd".chars().collect();
         for case in 0..6_usize.pow(4) {
-            let letter = |place| letters[case / 6_usize.pow(place) % 6];
+            let letter = |node_store| letters[case / 6_usize.pow(node_store) % 6];
             let nodes: String = (0..4).map(letter).collect();
             let (dead, paused) = (nodes[..3].matches('d').count(), decide(&nodes).1.len());
             assert!(paused == 0 || dead + paused < 2, "{nodes}");

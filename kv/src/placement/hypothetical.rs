@@ -11,7 +11,7 @@ const NEW: ReplicaId = ReplicaId(u64::MAX);
 /// The replica of a range on a node.
 pub(super) fn member(range: &RangeReport, node: NodeId) -> Option<ReplicaId> {
     let mut members = range.membership.members.iter();
-    let found = members.find(|(_, place)| place.node == node);
+    let found = members.find(|(_, node_store)| node_store.node == node);
     found.map(|(replica, _)| *replica)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeR
 /// A copy of the range with a new voter on `node`, which holds no replica, and that voter's id.
 pub(super) fn with_voter(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
     let mut range = range.clone();
-    range.membership.members.insert(NEW, place(node));
+    range.membership.members.insert(NEW, node_store(node));
     range.behind.push((NEW, Some(0)));
     for config in &mut range.membership.configs {
         config.insert(NEW);
@@ -53,8 +53,8 @@ pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeRep
     if after.leader.replica == old {
         let others = after.membership.members.iter();
         let mut others = others.filter(|(replica, _)| **replica != new);
-        if let Some((replica, place)) = others.next() {
-            after.leader = peer(*replica, *place);
+        if let Some((replica, node_store)) = others.next() {
+            after.leader = peer(*replica, *node_store);
         }
     }
     after
@@ -68,10 +68,10 @@ pub(super) fn keeps_members(plan: &Plan<'_>, range: RangeReport) -> bool {
         match plan.repair_members(&range) {
             None => return true,
             Some((ChangeKind::Lead(to), _)) => {
-                let Some(place) = range.membership.members.get(&to) else {
+                let Some(node_store) = range.membership.members.get(&to) else {
                     return false;
                 };
-                range.leader = peer(to, *place);
+                range.leader = peer(to, *node_store);
             }
             Some(_) => return false,
         }
@@ -80,13 +80,16 @@ pub(super) fn keeps_members(plan: &Plan<'_>, range: RangeReport) -> bool {
 }
 
 /// A replica location on `node`, with a placeholder for the store id.
-pub(super) fn place(node: NodeId) -> Place {
+pub(super) fn node_store(node: NodeId) -> Place {
     Place {
         node,
         ..Place::default()
     }
 }
 
-pub(super) fn peer(replica: ReplicaId, place: Place) -> Peer {
-    Peer { replica, place }
+pub(super) fn peer(replica: ReplicaId, node_store: Place) -> Peer {
+    Peer {
+        replica,
+        node_store,
+    }
 }

@@ -128,7 +128,7 @@ impl<'a> Plan<'a> {
         if range.descriptor.range == SYSTEM_RANGE || !range.membership.learners().is_empty() {
             return None;
         }
-        let leader = self.node_states.get(&range.leader.place.node)?;
+        let leader = self.node_states.get(&range.leader.node_store.node)?;
         let others = self
             .successors(range, &self.leader_candidates(range))
             .into_iter();
@@ -172,9 +172,9 @@ impl<'a> Plan<'a> {
         other: &PlannedNode<'_>,
         stable: &[&'r RangeReport],
     ) -> Option<(&'r RangeReport, ReplicaId)> {
-        let node = leader.status.row.place.node;
+        let node = leader.status.row.node_store.node;
         let mut led = stable.iter().filter(|candidate| {
-            candidate.leader.place.node == other.status.row.place.node
+            candidate.leader.node_store.node == other.status.row.node_store.node
                 && candidate.descriptor.range != SYSTEM_RANGE
                 && candidate.membership.learners().is_empty()
         });
@@ -222,7 +222,7 @@ impl<'a> Plan<'a> {
             .iter()
             .filter(|range| can_move_replicas(range) && !is_led_by_top_requester(range))
         {
-            let from = range.leader.place.node;
+            let from = range.leader.node_store.node;
             let Some(leader) = self.node_states.get(&from) else {
                 continue;
             };
@@ -370,7 +370,7 @@ impl<'a> Plan<'a> {
         let after = moved(range, old, node);
         (self.keeps_diversity(range, incoming.status, outgoing.status)
             && keeps_members(self, after))
-        .then_some(outgoing.status.row.place.node)
+        .then_some(outgoing.status.row.node_store.node)
     }
 
     /// Whether a node would lead a range if it had a replica in place of the one on `displaced`.
@@ -383,7 +383,7 @@ impl<'a> Plan<'a> {
     ) -> bool {
         let node_states = |node: NodeId| self.node_states.get(&node);
         let (Some(leader), Some(incoming)) =
-            (node_states(range.leader.place.node), node_states(node))
+            (node_states(range.leader.node_store.node), node_states(node))
         else {
             return false;
         };
@@ -394,7 +394,7 @@ impl<'a> Plan<'a> {
         if prefers(leader) && !prefers(incoming) {
             return false;
         }
-        if displaced != range.leader.place.node {
+        if displaced != range.leader.node_store.node {
             return self.counter_move(range, leader, incoming, stable).is_some();
         }
         // The leader's replica is removed, so another member leads in the interim.
@@ -417,7 +417,7 @@ impl<'a> Plan<'a> {
         let mut free = self.candidates(range);
         can_move_replicas(range)
             // A leader would have to transfer leadership first.
-            && range.leader.place.node != from
+            && range.leader.node_store.node != from
             && voter(range, from).is_some()
             && free.any(|(node, _)| *node == to)
             && self.displaced_node(range, to) == Some(from)
@@ -442,10 +442,10 @@ fn nodes_in_change(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
     for range in &planner_input.ranges {
         if !range.membership.learners().is_empty() {
             let places = range.membership.members.values();
-            nodes.extend(places.map(|place| place.node));
+            nodes.extend(places.map(|node_store| node_store.node));
         }
         if planner_input.changing.contains(&range.descriptor.range) {
-            nodes.insert(range.leader.place.node);
+            nodes.insert(range.leader.node_store.node);
         }
     }
     nodes

@@ -19,10 +19,10 @@ impl Model {
     fn loads(&self) -> BTreeMap<u64, u64> {
         let nodes = self.planner_input.nodes.iter();
         let mut loads: BTreeMap<u64, u64> = nodes
-            .map(|(status, _)| (status.row.place.node.0, 0))
+            .map(|(status, _)| (status.row.node_store.node.0, 0))
             .collect();
         for range in &self.planner_input.ranges {
-            *loads.entry(range.leader.place.node.0).or_default() += range.requests;
+            *loads.entry(range.leader.node_store.node.0).or_default() += range.requests;
         }
         loads
     }
@@ -40,12 +40,12 @@ impl Model {
     pub(super) fn assert_even(&self) {
         let mut counts = BTreeMap::new();
         for (status, _) in &self.planner_input.nodes {
-            counts.insert(status.row.place.node.0, 0_usize);
+            counts.insert(status.row.node_store.node.0, 0_usize);
         }
         for range in self.planner_input.ranges.iter().skip(1) {
             assert_eq!(range.membership.members.len(), 3, "{range:?}");
-            for place in range.membership.members.values() {
-                *counts.get_mut(&place.node.0).unwrap() += 1;
+            for node_store in range.membership.members.values() {
+                *counts.get_mut(&node_store.node.0).unwrap() += 1;
             }
         }
         let (least, most) = (counts.values().min(), counts.values().max());
@@ -160,8 +160,8 @@ fn load_rebalancing_respects_placement_constraints() {
     let shapes: Vec<Shape> = (0..6).map(|_| (vec![1, 2, 3], 5_000)).collect();
     let mut model = Model::with_load(5, &shapes);
     for n in 1..=5 {
-        let place = if n <= 3 { "eu" } else { "us" };
-        model.node(n).0.row.locality = vec![("region".into(), place.into())];
+        let node_store = if n <= 3 { "eu" } else { "us" };
+        model.node(n).0.row.locality = vec![("region".into(), node_store.into())];
     }
     let start = |n: usize| keys::table_span(100 + n as u32).start;
     for (n, range) in model.planner_input.ranges.iter_mut().enumerate() {
@@ -177,7 +177,10 @@ fn load_rebalancing_respects_placement_constraints() {
     model.settle();
     for range in model.planner_input.ranges.iter().skip(1) {
         let members = &range.membership.members;
-        assert!(members.values().all(|place| place.node.0 <= 3), "{range:?}");
+        assert!(
+            members.values().all(|node_store| node_store.node.0 <= 3),
+            "{range:?}"
+        );
     }
 }
 
@@ -342,9 +345,9 @@ proptest! {
         model.settle();
         model.assert_even();
         for (range, (node, percent)) in model.planner_input.ranges.iter().skip(1).zip(&sources) {
-            let has_replica = range.membership.members.values().any(|place| place.node.0 == *node);
+            let has_replica = range.membership.members.values().any(|node_store| node_store.node.0 == *node);
             if *percent >= 70 && has_replica {
-                prop_assert_eq!(range.leader.place.node.0, *node);
+                prop_assert_eq!(range.leader.node_store.node.0, *node);
             }
         }
         prop_assert_eq!(model.settle(), 0);

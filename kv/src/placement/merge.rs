@@ -67,5 +67,5 @@ pub(super) fn bytes((left, right): &Pair<'_>) -> u64 {
 /// The nodes of a range's members.
 pub(super) fn nodes(range: &RangeReport) -> BTreeSet<NodeId> {
     let members = range.membership.members.values();
-    members.map(|place| place.node).collect()
+    members.map(|node_store| node_store.node).collect()
 }

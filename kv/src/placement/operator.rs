@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{ChangeKind, NodeState, OperatorAction, RangeReport};
-use crate::placement::hypothetical::{member, moved, peer, place, voter, without};
+use crate::placement::hypothetical::{member, moved, node_store, peer, voter, without};
 use crate::placement::merge;
 use crate::placement::plan::{PlacementConfig, Plan, PlannerInput, has_caught_up};
 use crate::range::SYSTEM_RANGE;
@@ -117,7 +117,7 @@ fn lead_objection(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<
         ));
     }
     let mut after = range.clone();
-    after.leader = peer(replica, place(node));
+    after.leader = peer(replica, node_store(node));
     repair_objection(plan, range, &after)
 }
 
@@ -199,7 +199,9 @@ fn not_a_voter(range: &RangeReport, node: NodeId) -> String {
     let voters: BTreeSet<_> = range.membership.voters();
     let members = range.membership.members.iter();
     let nodes = members.filter(|(replica, _)| voters.contains(replica));
-    let nodes: Vec<_> = nodes.map(|(_, place)| place.node.to_string()).collect();
+    let nodes: Vec<_> = nodes
+        .map(|(_, node_store)| node_store.node.to_string())
+        .collect();
     format!(
         "{node} has no voting replica of range {number}; the voters are on {}",
         nodes.join(", ")

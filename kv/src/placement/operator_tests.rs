@@ -16,7 +16,7 @@ fn objection_to(model: &Model, range: &RangeReport, what: OperatorAction) -> Str
 
 fn holds(range: &RangeReport, node: u64) -> bool {
     let mut places = range.membership.members.values();
-    places.any(|place| place.node == NodeId(node))
+    places.any(|node_store| node_store.node == NodeId(node))
 }
 
 /// The index of a user range with a replica on `from` and none on `to`.
@@ -39,12 +39,13 @@ fn a_requested_move_completes_and_a_pin_prevents_rebalancing() {
         assert_ne!(from, to);
         let at = range_on(&model, *from, *to);
         let range = &mut model.planner_input.ranges[at];
-        let source_leads = range.leader.place.node == NodeId(*from);
+        let source_leads = range.leader.node_store.node == NodeId(*from);
         if source_leads != moves_leader {
             let mut members = range.membership.members.iter();
-            let other = members.find(|(_, place)| (place.node == NodeId(*from)) == moves_leader);
-            let (replica, place) = other.unwrap();
-            (range.leader.replica, range.leader.place) = (*replica, *place);
+            let other =
+                members.find(|(_, node_store)| (node_store.node == NodeId(*from)) == moves_leader);
+            let (replica, node_store) = other.unwrap();
+            (range.leader.replica, range.leader.node_store) = (*replica, *node_store);
         }
         let (from, to) = (NodeId(*from), NodeId(*to));
         let range = &model.planner_input.ranges[at];
@@ -100,7 +101,7 @@ fn a_request_that_would_be_undone_is_refused() {
     let why = objection_to(
         &model,
         &range,
-        OperatorAction::Lead(range.leader.place.node),
+        OperatorAction::Lead(range.leader.node_store.node),
     );
     assert!(why.contains("leads range"), "{why}");
     let why = objection_to(&model, &range, OperatorAction::Lead(NodeId(4)));
@@ -158,9 +159,9 @@ fn the_learner_of_an_abandoned_move_is_removed() {
     let mut of_range = steps.iter().filter(|step| step.change.range == number);
     let step = of_range.next().unwrap();
     assert_eq!(step.change.what, ChangeKind::Add(to));
-    let place = model.node(4).0.row.place;
+    let node_store = model.node(4).0.row.node_store;
     let range = &mut model.planner_input.ranges[at];
-    range.membership.members.insert(ReplicaId(99), place);
+    range.membership.members.insert(ReplicaId(99), node_store);
     // While it catches up there is nothing to do.
     range.behind.push((ReplicaId(99), Some(10_000)));
     let steps = plan(&model.planner_input, &PlacementConfig::default());

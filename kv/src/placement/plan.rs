@@ -202,9 +202,9 @@ pub fn stuck(
         Some(_) => None,
         None => {
             let rule = plan.rule(range).and_then(|rule| rule.constraint.as_ref());
-            let place = rule.map_or_else(String::new, |place| format!(" of {place}"));
+            let locality = rule.map_or_else(String::new, |constraint| format!(" of {constraint}"));
             Some(format!(
-                "range {} needs {needed} more {replicas}, and no other node{place} can hold one",
+                "range {} needs {needed} more {replicas}, and no other node{locality} can hold one",
                 range.descriptor.range
             ))
         }
@@ -213,7 +213,7 @@ pub fn stuck(
 
 fn step(range: &RangeReport, what: ChangeKind, why: &'static str) -> Step {
     Step {
-        node: range.leader.place.node,
+        node: range.leader.node_store.node,
         change: RangeChange {
             range: range.descriptor.range,
             membership: range.membership.position,
@@ -284,7 +284,7 @@ impl<'a> Plan<'a> {
             let usage = &status.usage;
             let is_low_on_space =
                 usage.disk_bytes > 0 && usage.free_bytes < usage.disk_bytes / FREE_SPACE_DIVISOR;
-            let was_full = planner_input.were_full.get(&status.row.place.node);
+            let was_full = planner_input.were_full.get(&status.row.node_store.node);
             let was_full = |within| was_full.is_some_and(|ago| *ago < within);
             let is_in_service = status.alive && active && status.row.roles.data && !status.stopping;
             let (is_full, has_space) = (was_full(FULL_FOR), is_in_service && !is_low_on_space);
@@ -300,7 +300,7 @@ impl<'a> Plan<'a> {
                 leaders: 0,
                 requests: 0,
             };
-            (status.row.place.node, node_state)
+            (status.row.node_store.node, node_state)
         };
         let mut plan = Self {
             placement_config,
@@ -312,12 +312,12 @@ impl<'a> Plan<'a> {
         // node, where they get timestamps from the oracle without a round trip.
         let counted = planner_input.ranges.iter();
         for range in counted.filter(|range| range.descriptor.range != SYSTEM_RANGE) {
-            for place in range.membership.members.values() {
-                if let Some(node_state) = plan.node_states.get_mut(&place.node) {
+            for node_store in range.membership.members.values() {
+                if let Some(node_state) = plan.node_states.get_mut(&node_store.node) {
                     node_state.replicas += 1;
                 }
             }
-            if let Some(node_state) = plan.node_states.get_mut(&range.leader.place.node) {
+            if let Some(node_state) = plan.node_states.get_mut(&range.leader.node_store.node) {
                 let is_in_transfer = planner_input
                     .next_leaders
                     .contains_key(&range.descriptor.range);
@@ -338,8 +338,8 @@ impl<'a> Plan<'a> {
         range: &RangeReport,
         replica: ReplicaId,
     ) -> Option<&PlannedNode<'a>> {
-        let place = range.membership.members.get(&replica)?;
-        self.node_states.get(&place.node)
+        let node_store = range.membership.members.get(&replica)?;
+        self.node_states.get(&node_store.node)
     }
 
     /// Whether a member must be replaced.
@@ -360,21 +360,21 @@ impl<'a> Plan<'a> {
                 }
             }
             ChangeKind::Lead(to) => {
-                if let Some(node_state) = self.node_states.get_mut(&range.leader.place.node) {
+                if let Some(node_state) = self.node_states.get_mut(&range.leader.node_store.node) {
                     node_state.leaders = node_state.leaders.saturating_sub(1);
                     node_state.requests = node_state.requests.saturating_sub(range.requests);
                 }
-                let place = range.membership.members.get(to);
+                let node_store = range.membership.members.get(to);
                 if let Some(node_state) =
-                    place.and_then(|place| self.node_states.get_mut(&place.node))
+                    node_store.and_then(|node_store| self.node_states.get_mut(&node_store.node))
                 {
                     node_state.leaders += 1;
                     node_state.requests += range.requests;
                 }
             }
             ChangeKind::Voters(voters) => {
-                for (member, place) in &range.membership.members {
-                    if let Some(node_state) = self.node_states.get_mut(&place.node)
+                for (member, node_store) in &range.membership.members {
+                    if let Some(node_state) = self.node_states.get_mut(&node_store.node)
                         && !voters.contains(member)
                     {
                         node_state.replicas = node_state.replicas.saturating_sub(1);
@@ -460,7 +460,7 @@ impl<'a> Plan<'a> {
     /// The next step that repairs a range's membership or leader placement.
     pub(super) fn repair_members(&self, range: &RangeReport) -> Option<(ChangeKind, &'static str)> {
         let members = Members::of(self, range);
-        let leader_state = self.node_states.get(&range.leader.place.node);
+        let leader_state = self.node_states.get(&range.leader.node_store.node);
         if leader_state.is_some_and(|node_state| {
             !node_state.may_lead || !self.admits(range, node_state.status)
         }) && let Some(to) = self.successor(range, &members.to_keep)
@@ -577,7 +577,7 @@ impl<'a> Plan<'a> {
                     .is_none_or(|state| !state.is_full)
         };
         let mut avoided = self.node_states.iter().filter(|(node, node_state)| {
-            let is_member = members.values().any(|place| place.node == **node);
+            let is_member = members.values().any(|node_store| node_store.node == **node);
             node_state.is_avoided && !is_member && self.admits(range, node_state.status)
         });
         let (node, _) = avoided.next()?;

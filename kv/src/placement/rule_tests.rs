@@ -21,10 +21,10 @@ fn constraint(text: &str) -> Option<Constraint> {
     Some(text.parse().unwrap())
 }
 
-fn constrained_rule(replicas: Option<u8>, place: &str) -> Rule {
+fn constrained_rule(replicas: Option<u8>, locality: &str) -> Rule {
     Rule {
         replicas,
-        constraint: constraint(place),
+        constraint: constraint(locality),
         leaders: None,
         retention_ms: None,
     }
@@ -62,8 +62,8 @@ impl Model {
         let voters = range.membership.voters();
         assert_eq!(voters.len(), range.membership.members.len(), "learners");
         let members = range.membership.members.values();
-        let nodes: BTreeSet<u64> = members.map(|place| place.node.0).collect();
-        (nodes.into_iter().collect(), range.leader.place.node.0)
+        let nodes: BTreeSet<u64> = members.map(|node_store| node_store.node.0).collect();
+        (nodes.into_iter().collect(), range.leader.node_store.node.0)
     }
 
     fn unmet(&self, table: u32, rule: &Rule) -> Option<String> {

@@ -60,7 +60,7 @@ impl<'a> Plan<'a> {
     ) -> impl Iterator<Item = (&'p NodeId, &'p PlannedNode<'a>)> {
         let members = &range.membership.members;
         self.node_states.iter().filter(move |(node, node_state)| {
-            let is_member = members.values().any(|place| place.node == **node);
+            let is_member = members.values().any(|node_store| node_store.node == **node);
             node_state.accepts_replicas && !is_member && self.admits(range, node_state.status)
         })
     }

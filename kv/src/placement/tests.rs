@@ -17,7 +17,7 @@ pub(super) struct Model {
     next: u64,
 }
 
-fn place(node: u64) -> Place {
+fn node_store(node: u64) -> Place {
     Place {
         node: NodeId(node),
         store: StoreId(node),
@@ -28,7 +28,7 @@ fn place(node: u64) -> Place {
 pub(super) fn node(number: u64) -> (NodeStatus, Duration) {
     let status = NodeStatus {
         row: NodeRow {
-            place: place(number),
+            node_store: node_store(number),
             ..NodeRow::default()
         },
         alive: true,
@@ -62,12 +62,12 @@ impl Model {
             membership: Membership {
                 position: Some(LogPosition { term: 1, index: 1 }),
                 configs: vec![BTreeSet::from([ReplicaId(1)])],
-                members: BTreeMap::from([(ReplicaId(1), place(1))]),
+                members: BTreeMap::from([(ReplicaId(1), node_store(1))]),
             },
             is_membership_stable: true,
             leader: Peer {
                 replica: ReplicaId(1),
-                place: place(1),
+                node_store: node_store(1),
             },
             behind: vec![(ReplicaId(1), Some(0))],
             bytes: 0,
@@ -93,12 +93,12 @@ impl Model {
         let all = std::iter::once(&system).chain(ranges);
         for (range, nodes) in model.planner_input.ranges.iter_mut().zip(all) {
             let members = (1..).map(ReplicaId);
-            let members = members.zip(nodes.iter().map(|node| place(*node)));
+            let members = members.zip(nodes.iter().map(|node| node_store(*node)));
             range.membership.members = members.collect();
             let members = range.membership.members.keys();
             range.membership.configs = vec![members.copied().collect()];
             range.behind = zero_lags(&range.membership);
-            range.leader.place = place(nodes[0]);
+            range.leader.node_store = node_store(nodes[0]);
         }
         model
     }
@@ -142,7 +142,7 @@ impl Model {
         }
         let range = self.range_of(step.change.range);
         assert_eq!(range.membership.position, step.change.membership);
-        assert_eq!(range.leader.place.node, step.node);
+        assert_eq!(range.leader.node_store.node, step.node);
         if let ChangeKind::Merge(right) = step.change.what {
             return self.merge_right(step.change.range, right);
         }
@@ -152,9 +152,12 @@ impl Model {
         let members = &mut range.membership;
         match step.change.what {
             ChangeKind::Add(node) => {
-                let held = members.members.values().any(|place| place.node == node);
+                let held = members
+                    .members
+                    .values()
+                    .any(|node_store| node_store.node == node);
                 assert!(!held, "two replicas of a range on {node}");
-                members.members.insert(new, place(node.0));
+                members.members.insert(new, node_store(node.0));
                 range.behind.push((new, Some(0)));
             }
             ChangeKind::Voters(voters) => {
@@ -173,7 +176,7 @@ impl Model {
                 assert!(members.voters().contains(&to));
                 range.leader = Peer {
                     replica: to,
-                    place: members.members[&to],
+                    node_store: members.members[&to],
                 };
             }
             ChangeKind::Merge(_) | ChangeKind::Split(_) => unreachable!("done before"),
@@ -186,11 +189,11 @@ impl Model {
     /// Makes the first member the leader of each range that `node` leads.
     fn elect_others_than(&mut self, node: u64) {
         for range in &mut self.planner_input.ranges {
-            if range.leader.place.node == NodeId(node) {
-                let (replica, place) = range.membership.members.first_key_value().unwrap();
+            if range.leader.node_store.node == NodeId(node) {
+                let (replica, node_store) = range.membership.members.first_key_value().unwrap();
                 range.leader = Peer {
                     replica: *replica,
-                    place: *place,
+                    node_store: *node_store,
                 };
             }
         }
@@ -212,7 +215,7 @@ impl Model {
         let nodes = |range: &RangeReport| -> BTreeSet<NodeId> {
             assert!(range.membership.learners().is_empty());
             let members = range.membership.members.values();
-            members.map(|place| place.node).collect()
+            members.map(|node_store| node_store.node).collect()
         };
         assert_eq!(nodes(left), nodes(&right));
         left.descriptor.span.end = right.descriptor.span.end;
@@ -224,7 +227,7 @@ impl Model {
     pub(super) fn node(&mut self, number: u64) -> &mut (NodeStatus, Duration) {
         let mut nodes = self.planner_input.nodes.iter_mut();
         nodes
-            .find(|(status, _)| status.row.place.node == NodeId(number))
+            .find(|(status, _)| status.row.node_store.node == NodeId(number))
             .unwrap()
     }
 
@@ -232,10 +235,10 @@ impl Model {
     pub(super) fn counts(&self) -> BTreeMap<u64, (usize, usize)> {
         let mut counts: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
         for range in &self.planner_input.ranges {
-            for place in range.membership.members.values() {
-                counts.entry(place.node.0).or_default().0 += 1;
+            for node_store in range.membership.members.values() {
+                counts.entry(node_store.node.0).or_default().0 += 1;
             }
-            counts.entry(range.leader.place.node.0).or_default().1 += 1;
+            counts.entry(range.leader.node_store.node.0).or_default().1 += 1;
         }
         counts
     }
@@ -396,7 +399,7 @@ fn busy_leaders_are_spread() {
         let mut ranges = model.planner_input.ranges.iter();
         let own = ranges
             .by_ref()
-            .filter(|r| r.leader.place.node == NodeId(node));
+            .filter(|r| r.leader.node_store.node == NodeId(node));
         let own = own.filter(|range| range.descriptor.range > 1);
         own.map(|range| range.descriptor.range).collect()
     };
@@ -581,7 +584,9 @@ fn replicas_are_spread_over_zones() {
         .filter(|r| r.descriptor.range > 1)
     {
         let places = range.membership.members.values();
-        let zones: BTreeSet<u64> = places.map(|place| (place.node.0 - 1) / 2).collect();
+        let zones: BTreeSet<u64> = places
+            .map(|node_store| (node_store.node.0 - 1) / 2)
+            .collect();
         assert_eq!(zones.len(), 3, "{range:?}");
     }
 }

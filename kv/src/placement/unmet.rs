@@ -35,13 +35,14 @@ fn first_violation(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Op
     let number = range.descriptor.range;
     let row = |node: NodeId| {
         let mut rows = nodes.iter().map(|status| &status.row);
-        rows.find(|row| row.place.node == node)
+        rows.find(|row| row.node_store.node == node)
     };
     let voters = range.membership.voters();
     let members = range.membership.members.values();
-    let mut misplaced = members.filter(|place| row(place.node).is_none_or(|r| !rule.admits(r)));
-    if let (Some(place), Some(constraint)) = (misplaced.next(), &rule.constraint) {
-        let node = place.node;
+    let mut misplaced =
+        members.filter(|node_store| row(node_store.node).is_none_or(|r| !rule.admits(r)));
+    if let (Some(node_store), Some(constraint)) = (misplaced.next(), &rule.constraint) {
+        let node = node_store.node;
         return Some(format!(
             "range {number} has a replica on {node}, which is not {constraint}"
         ));
@@ -53,7 +54,7 @@ fn first_violation(rule: &Rule, range: &RangeReport, nodes: &[NodeStatus]) -> Op
             "range {number} has {actual} replicas that vote, not {wanted}"
         ));
     }
-    let leader = range.leader.place.node;
+    let leader = range.leader.node_store.node;
     match (&rule.leaders, row(leader)) {
         (Some(leaders), Some(row)) if !leaders.holds(row) => Some(format!(
             "range {number} is led by {leader}, which is not {leaders}"
@@ -70,18 +71,18 @@ pub fn unsatisfiable_reason(rule: &Rule, nodes: &[NodeStatus]) -> Option<String>
         // Without a constraint, a small cluster does not violate the rule.
         None => 1,
     };
-    let place = |locality: &Option<Constraint>| {
+    let describe = |locality: &Option<Constraint>| {
         locality
             .as_ref()
             .map_or_else(String::new, |constraint| format!(" of {constraint}"))
     };
-    let locality = place(&rule.constraint);
+    let locality = describe(&rule.constraint);
     let wanted = rule.replicas.map_or(default_replicas, usize::from);
     if eligible < wanted {
         return Some(format!(
             "there are live nodes{locality} for {eligible} of {wanted} replicas"
         ));
     }
-    let leaders = place(&rule.leaders);
+    let leaders = describe(&rule.leaders);
     (preferred == 0).then(|| format!("there is no live node{leaders} that could lead it"))
 }

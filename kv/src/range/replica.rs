@@ -152,7 +152,10 @@ impl Replica {
             .await;
         waited.unwrap_or_else(|| {
             let message = match self.group.leader_hint() {
-                Some(peer) => format!("range {} is led by {}", self.state.range, peer.place.node),
+                Some(peer) => format!(
+                    "range {} is led by {}",
+                    self.state.range, peer.node_store.node
+                ),
                 None => format!("range {} has no leader", self.state.range),
             };
             Err(Error::Unavailable { message }.into())
@@ -777,7 +780,7 @@ pub(crate) fn into_error(refusal: Refusal) -> Error {
         },
         Refusal::NotLeader(leader) => Error::Unavailable {
             message: match leader {
-                Some(leader) => format!("the range is led by {}", leader.place.node),
+                Some(leader) => format!("the range is led by {}", leader.node_store.node),
                 None => "the range is led elsewhere".into(),
             },
         },

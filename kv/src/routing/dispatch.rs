@@ -47,7 +47,7 @@ fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<Answer
             remote.answered(recipient);
         }
         Err(PeerError::Refused(Refusal::NotLeader(leader))) => {
-            remote.try_other_node(leader.map(|peer| peer.place.node));
+            remote.try_other_node(leader.map(|peer| peer.node_store.node));
         }
         Err(_) => remote.try_other_node(None),
     }
@@ -301,7 +301,7 @@ impl Router {
         };
         let call = Call::Range {
             range: route.range(),
-            from: self.me.place.node,
+            from: self.me.node_store.node,
             request: request.clone(),
         };
         let called = peers.call(Recipient::Node(recipient), call);
@@ -338,7 +338,7 @@ impl Router {
                 .timeout(LEADER_CHECK_INTERVAL, called.as_mut())
                 .await;
             let hint = replica.group().leader_hint();
-            let deposed = hint.is_some_and(|leader| leader.place.node != node);
+            let deposed = hint.is_some_and(|leader| leader.node_store.node != node);
             if answered.is_some() || deposed || self.runtime.monotonic() >= until {
                 return answered;
             }
@@ -357,7 +357,7 @@ impl Router {
         };
         if replica.leadership().is_none() {
             let leader = replica.group().leader_hint();
-            if leader.is_some_and(|leader| leader.place.node != self.me.place.node) {
+            if leader.is_some_and(|leader| leader.node_store.node != self.me.node_store.node) {
                 // The sender may have failed to reach the leader.
                 replica.group().wake();
                 return Err(Refusal::NotLeader(leader));

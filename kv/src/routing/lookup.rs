@@ -122,15 +122,20 @@ impl Router {
         if replica.leadership().is_some() {
             return None;
         }
-        let leader = replica.group().leader_hint()?.place.node;
-        (leader != self.me.place.node).then_some(leader)
+        let leader = replica.group().leader_hint()?.node_store.node;
+        (leader != self.me.node_store.node).then_some(leader)
     }
 
     /// The node that leads a range, as far as is known here.
     pub(crate) fn led_by(&self, route: &Route) -> Option<NodeId> {
         match route {
-            Route::Local(replica) if replica.leadership().is_some() => Some(self.me.place.node),
-            Route::Local(replica) => replica.group().leader_hint().map(|peer| peer.place.node),
+            Route::Local(replica) if replica.leadership().is_some() => {
+                Some(self.me.node_store.node)
+            }
+            Route::Local(replica) => replica
+                .group()
+                .leader_hint()
+                .map(|peer| peer.node_store.node),
             Route::Remote(remote) => remote.leader(),
         }
     }

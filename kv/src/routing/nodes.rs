@@ -26,7 +26,7 @@ pub(crate) trait CallHandler: Send + Sync {
 impl Router {
     /// Sends a request to `node`, which may be this one.
     pub(crate) async fn call_node(&self, node: NodeId, call: Call) -> Result<Answer, Refusal> {
-        if node == self.me.place.node {
+        if node == self.me.node_store.node {
             let local = self.local_handler.get().and_then(Weak::upgrade);
             return local.ok_or_else(shutting_down)?.handle(call).await;
         }
@@ -56,7 +56,7 @@ impl Router {
             Some(Ok(answer)) => Ok(answer),
             Some(Err(PeerError::Refused(refusal))) => {
                 if let Refusal::NotLeader(leader) = &refusal {
-                    let leader_node = leader.as_ref().map(|leader| leader.place.node);
+                    let leader_node = leader.as_ref().map(|leader| leader.node_store.node);
                     self.coordinator_hint.redirected(&recipient, leader_node);
                 }
                 Err(refusal)
@@ -78,8 +78,9 @@ impl Router {
     pub(crate) async fn call_all_nodes(&self, call: Call) -> Vec<Option<Answer>> {
         let view = self.view();
         let rows = view.nodes.iter().map(|node| &node.row);
-        let others = rows.filter(|row| row.state != NodeState::Gone && row.place.node != self.id());
-        let nodes = others.map(|row| row.place.node).chain([self.id()]);
+        let others =
+            rows.filter(|row| row.state != NodeState::Gone && row.node_store.node != self.id());
+        let nodes = others.map(|row| row.node_store.node).chain([self.id()]);
         let ask = async |node| {
             let response = self.call_node(node, call.clone());
             self.runtime
@@ -94,7 +95,10 @@ impl Router {
     pub(crate) fn next_coordinator(&self) -> Option<Recipient> {
         let system = self.system_replica();
         let leader = system.and_then(|system| system.group().leader_hint());
-        let (hint, me) = (leader.map(|leader| leader.place.node), self.me.place.node);
+        let (hint, me) = (
+            leader.map(|leader| leader.node_store.node),
+            self.me.node_store.node,
+        );
         self.coordinator_hint.next(hint, &self.view_cache, Some(me))
     }
 
@@ -107,7 +111,7 @@ impl Router {
             return Ok(());
         }
         let leader = system.group().leader_hint();
-        match leader.filter(|leader| leader.place.node != self.me.place.node) {
+        match leader.filter(|leader| leader.node_store.node != self.me.node_store.node) {
             Some(leader) => Err(Refusal::NotLeader(Some(leader))),
             // An election is pending; the request handler waits for its outcome.
             None => Ok(()),
@@ -124,7 +128,7 @@ impl Router {
             return Ok((system, leadership));
         }
         let leader = system.group().leader_hint();
-        let other = leader.filter(|leader| leader.place.node != self.me.place.node);
+        let other = leader.filter(|leader| leader.node_store.node != self.me.node_store.node);
         Err(Refusal::NotLeader(other))
     }
 

@@ -46,7 +46,7 @@ impl RemoteRange {
         }
         let members = &self.address.members;
         let next_member = self.next_member.load(Ordering::Relaxed) % members.len().max(1);
-        members.get(next_member).map(|peer| peer.place.node)
+        members.get(next_member).map(|peer| peer.node_store.node)
     }
 
     /// The presumed leader: the node that last answered as such, or that a hint named.

@@ -50,7 +50,7 @@ const STANDALONE_INTERVAL: Duration = Duration::from_secs(2);
 impl Router {
     /// The node id.
     pub fn id(&self) -> NodeId {
-        self.me.place.node
+        self.me.node_store.node
     }
 
     /// This node's roles.

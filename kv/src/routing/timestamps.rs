@@ -90,7 +90,10 @@ impl OracleService {
     /// The leader hint of the local replica of range 1.
     fn led_by(&self) -> Option<NodeId> {
         let replica = self.replica.read().clone()?;
-        replica.group().leader_hint().map(|peer| peer.place.node)
+        replica
+            .group()
+            .leader_hint()
+            .map(|peer| peer.node_store.node)
     }
 
     fn take(&self) -> Option<OracleReading> {
@@ -448,7 +451,7 @@ impl OracleClient {
                 return Ok(now);
             }
             Some(Err(PeerError::Refused(Refusal::NotLeader(peer)))) => {
-                let leader_node = peer.map(|peer| peer.place.node);
+                let leader_node = peer.map(|peer| peer.node_store.node);
                 self.coordinator_hint.redirected(&recipient, leader_node);
                 return Err(format!("{recipient} is not the coordinator"));
             }

@@ -20,7 +20,12 @@ pub struct RangeVoters {
 /// [`RangeVoters::configs`] as a replica knows them.
 pub(crate) fn voters_of(replica: &Replica) -> Vec<Vec<NodeId>> {
     let membership = replica.group().status().membership;
-    let node = |voter| membership.members.get(voter).map(|place| place.node);
+    let node = |voter| {
+        membership
+            .members
+            .get(voter)
+            .map(|node_store| node_store.node)
+    };
     let configs = membership.configs.iter();
     configs
         .map(|voters| voters.iter().filter_map(node).collect())
@@ -47,7 +52,7 @@ impl Router {
         ranges.extend(remote.map(|address| RangeVoters {
             range: address.descriptor.range,
             span: address.descriptor.span,
-            configs: vec![address.members.iter().map(|peer| peer.place.node).collect()],
+            configs: vec![address.members.iter().map(|peer| peer.node_store.node).collect()],
         }));
         ranges.sort_by(|a, b| a.span.start.cmp(&b.span.start));
         ranges

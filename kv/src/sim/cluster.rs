@@ -128,7 +128,7 @@ fn peer(node: usize) -> Peer {
     let id = node as u64 + 1;
     Peer {
         replica: ReplicaId(id),
-        place: Place {
+        node_store: Place {
             node: NodeId(id),
             store: StoreId(id),
         },
@@ -142,7 +142,7 @@ fn view_cache(shape: Shape) -> Arc<ViewCache> {
     let initial_members = (0..shape.initial_members()).map(peer);
     let status = |peer: Peer| NodeStatus {
         row: NodeRow {
-            place: peer.place,
+            node_store: peer.node_store,
             ..NodeRow::default()
         },
         alive: true,
@@ -359,7 +359,7 @@ impl Cluster {
             membership: left.membership.position,
             what: ChangeKind::Merge(right.descriptor.range),
         };
-        let (db, leader) = (nodes[0].clone(), left.leader.place.node);
+        let (db, leader) = (nodes[0].clone(), left.leader.node_store.node);
         let cluster = Arc::downgrade(&self.inner);
         tokio::spawn(async move {
             let time_limit = Duration::from_secs(4);
@@ -384,7 +384,7 @@ impl Cluster {
     /// Lists all nodes in the cluster metadata; returns false on failure.
     pub(super) async fn register_nodes(&self) -> bool {
         let rows = (0..self.nodes()).map(|node| NodeRow {
-            place: peer(node).place,
+            node_store: peer(node).node_store,
             ..NodeRow::default()
         });
         let rows: Vec<_> = rows.collect();
@@ -415,7 +415,7 @@ impl Cluster {
                 voters.remove(&replica);
                 ChangeKind::Voters(voters)
             }
-            _ if members.values().all(|place| place.node != new) => ChangeKind::Add(new),
+            _ if members.values().all(|node_store| node_store.node != new) => ChangeKind::Add(new),
             _ => return,
         };
         let change = RangeChange {
@@ -423,7 +423,7 @@ impl Cluster {
             membership: range.membership.position,
             what,
         };
-        let leader = range.leader.place.node;
+        let leader = range.leader.node_store.node;
         let Some(db) = nodes.first().cloned() else {
             return;
         };
@@ -459,7 +459,7 @@ impl Cluster {
             .find(|db| {
                 members
                     .peer(to)
-                    .is_some_and(|p| p.place.node == db.node().id())
+                    .is_some_and(|p| p.node_store.node == db.node().id())
             })
             .and_then(|db| db.node().store.host().group(group.id()));
         tokio::spawn(async move {
@@ -553,7 +553,7 @@ impl Cluster {
         bootstrap: Bootstrap,
     ) -> Result<(), Error> {
         let me = peer(node);
-        let mut options = LogOptions::new(me.place.store);
+        let mut options = LogOptions::new(me.node_store.store);
         options.segment_bytes = 64 << 10;
         let log = RaftLog::open_simulated(&disk, options, Duration::from_millis(1));
         let log = log.map_err(|error| Error::Storage {
@@ -631,7 +631,7 @@ impl Cluster {
         }
         self.inner
             .network
-            .connect(me.place.node, started.store.host().clone());
+            .connect(me.node_store.node, started.store.host().clone());
         if let Some(slot) = self.inner.slots.lock().get_mut(node) {
             slot.db = Some(Db::over(started));
         }
@@ -656,13 +656,13 @@ impl Cluster {
             }
             db
         };
-        self.inner.network.disconnect(peer(node).place.node);
+        self.inner.network.disconnect(peer(node).node_store.node);
         db.node().kill().await;
     }
 
     /// Partitions a node from the others.
     pub(super) fn isolate(&self, node: usize) {
-        self.inner.network.isolate(peer(node).place.node);
+        self.inner.network.isolate(peer(node).node_store.node);
         let mut partitions = self.inner.partitions.lock();
         partitions.extend(
             (0..self.nodes())

@@ -375,8 +375,8 @@ fn caught_up_voters(nodes: &[Db]) -> Result<Vec<Members>, String> {
             let mut members = Vec::new();
             let mut positions = BTreeSet::new();
             for replica in report.membership.voters() {
-                let place = report.membership.members[&replica];
-                let node = &nodes[place.node.0 as usize - 1];
+                let node_store = report.membership.members[&replica];
+                let node = &nodes[node_store.node.0 as usize - 1];
                 let local = node.node().router.ranges.of(range);
                 let local = local.filter(|local| local.group().replica() == replica);
                 let local =

@@ -88,14 +88,14 @@ impl Store {
         if !status.membership_committed {
             return;
         }
-        for (replica, place) in &before.members {
+        for (replica, node_store) in &before.members {
             if !status.membership.members.contains_key(replica) {
                 let call = Call::Close {
                     range: group.id().0,
                     replica: *replica,
                     membership: status.membership.position,
                 };
-                let (router, to) = (Arc::clone(&self.router), place.node);
+                let (router, to) = (Arc::clone(&self.router), node_store.node);
                 self.runtime.spawn(async move {
                     if let Err(refusal) = router.call_node(to, call).await {
                         tracing::debug!(%to, ?refusal, "could not close a removed replica");
@@ -113,10 +113,10 @@ impl Store {
             // range's initial data, such as the rows inherited in a split, which are in no entry.
             return Err(refuse("the log of the range is not truncated yet"));
         }
-        let place = self
+        let node_store = self
             .router
             .view_cache
-            .place(node)
+            .node_store(node)
             .ok_or_else(|| refuse(format!("the address of {node} is unknown")))?;
         if !self.router.view_cache.holds_data(node) {
             return Err(refuse(format!("{node} does not have the data role")));
@@ -137,7 +137,7 @@ impl Store {
             descriptor: replica.state().descriptor(),
             replica: ReplicaId(number),
         };
-        if node == self.router.me.place.node {
+        if node == self.router.me.node_store.node {
             return Err(refuse(format!("{node} has a replica already")));
         }
         let peers = self
@@ -147,7 +147,10 @@ impl Store {
             .ok_or_else(|| refuse("there is no other node"))?;
         let called = peers.call(Recipient::Node(node), Call::Open(opening));
         match self.runtime.timeout(OPEN_TIMEOUT, called).await {
-            Some(Ok(Answer::Opened(replica))) => Ok(Peer { replica, place }),
+            Some(Ok(Answer::Opened(replica))) => Ok(Peer {
+                replica,
+                node_store,
+            }),
             Some(Ok(_)) => Err(refuse(format!("{node} sent an unexpected response"))),
             Some(Err(PeerError::Refused(refusal))) => {
                 Err(refuse(format!("{node}: {}", into_error(refusal).reason())))

@@ -55,17 +55,17 @@ impl Store {
         to: ReplicaId,
     ) -> Result<(), MembershipError> {
         let (group, lock_table) = (replica.group(), &replica.state().locks);
-        let place = group.status().membership.members.get(&to).copied();
-        let Some(place) = place.filter(|_| !lock_table.is_empty()) else {
+        let node_store = group.status().membership.members.get(&to).copied();
+        let Some(node_store) = node_store.filter(|_| !lock_table.is_empty()) else {
             return group.transfer_leader(to).await;
         };
         let (range, locks) = (replica.state().range, lock_table.all());
         let sent_owners = locks.owners();
         let inherited = self
             .router
-            .try_call_node(place.node, Call::TransferLocks { range, locks });
+            .try_call_node(node_store.node, Call::TransferLocks { range, locks });
         if inherited.await.is_none() {
-            tracing::debug!(node = %place.node, "could not transfer row locks");
+            tracing::debug!(node = %node_store.node, "could not transfer row locks");
         }
         group.transfer_leader(to).await?;
         for txn in sent_owners.difference(&lock_table.all().owners()) {
@@ -88,15 +88,15 @@ impl Store {
             .into_iter()
             .filter(|voter| *voter != replica.group().replica());
         let alive = others.filter(|voter| {
-            let place = status.membership.members.get(voter);
-            place.is_some_and(|place| self.router.view_cache.is_alive(place.node))
+            let node_store = status.membership.members.get(voter);
+            node_store.is_some_and(|node_store| self.router.view_cache.is_alive(node_store.node))
         });
         alive.max_by_key(|voter| {
-            let place = status.membership.members.get(voter);
+            let node_store = status.membership.members.get(voter);
             // Replicas are being moved off a node without the `data` role, so it would have to transfer
             // leadership again.
-            let has_data_role =
-                place.is_some_and(|place| self.router.view_cache.holds_data(place.node));
+            let has_data_role = node_store
+                .is_some_and(|node_store| self.router.view_cache.holds_data(node_store.node));
             (has_data_role, status.matched.get(voter).copied().flatten())
         })
     }

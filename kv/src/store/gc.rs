@@ -111,8 +111,8 @@ impl Store {
     pub(crate) async fn oldest_read_elsewhere(&self) -> Timestamp {
         let view = self.router.view();
         let others = view.nodes.iter().filter(|node| node.alive);
-        // `row` is the node's record in the cluster metadata, and `place` its node id and store id.
-        let others = others.map(|node| node.row.place.node);
+        // `row` is the node's record in the cluster metadata.
+        let others = others.map(|node| node.row.node_store.node);
         let requests = others
             .filter(|node| *node != self.router.id())
             .map(|node| self.router.try_call_node(node, Call::OldestRead));

@@ -54,7 +54,7 @@ fn attempt(descriptor: &Descriptor) -> Option<AbortMerge> {
 
 fn nodes(membership: &Membership) -> BTreeSet<NodeId> {
     let places = membership.members.values();
-    places.map(|place| place.node).collect()
+    places.map(|node_store| node_store.node).collect()
 }
 
 impl Store {
@@ -221,7 +221,7 @@ impl Store {
             return Ok(());
         };
         for node in nodes(&replica.group().status().membership) {
-            if node == self.router.me.place.node {
+            if node == self.router.me.node_store.node {
                 continue;
             }
             let response = peers.call(Recipient::Node(node), Call::IsMerged { range });

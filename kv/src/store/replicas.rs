@@ -174,7 +174,12 @@ pub(super) async fn open(
         .as_ref()
         .map(decode_initial_voters)
         .transpose()?;
-    let own = |members: &Vec<Peer>| members.iter().find(|m| m.place == opener.me.place).copied();
+    let own = |members: &Vec<Peer>| {
+        members
+            .iter()
+            .find(|m| m.node_store == opener.me.node_store)
+            .copied()
+    };
     let replica = match (&joined, &initial_members) {
         (Some((replica, _)), _) => *replica,
         // Invariant: in a split-off range the id is the one in its initial members, not `opener.me`'s.

@@ -97,7 +97,7 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
         (*member, if own { Some(0) } else { behind })
     });
     let behind = behind.collect();
-    let place = status.membership.members.get(&replica.group().replica());
+    let node_store = status.membership.members.get(&replica.group().replica());
     let descriptor = replica.state().descriptor();
     // A frozen range may be merged away before the report arrives.
     let is_unfrozen = descriptor.frozen.is_none();
@@ -105,7 +105,7 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
         descriptor,
         leader: pontoon_raft::Peer {
             replica: replica.group().replica(),
-            place: place.copied().unwrap_or_default(),
+            node_store: node_store.copied().unwrap_or_default(),
         },
         behind,
         is_membership_stable: is_unfrozen

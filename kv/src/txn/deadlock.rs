@@ -200,7 +200,7 @@ impl Gateway {
         let mut locks = self.local_locks();
         let view = self.router.view();
         let others = view.nodes.iter().filter(|node| node.alive);
-        let others = others.map(|node| node.row.place.node);
+        let others = others.map(|node| node.row.node_store.node);
         for node in others.filter(|node| *node != self.router.id()) {
             match self.router.try_call_node(node, Call::Locks).await {
                 Some(Answer::Locks(remote_locks)) => locks.extend(remote_locks),

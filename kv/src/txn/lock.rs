@@ -227,12 +227,8 @@ impl Txn {
                 left = rest;
                 continue;
             }
-            if let Some(newest) = self.prefetched_lock(first, strength) {
-                held.push((first.clone(), newest));
-                left = rest;
-                continue;
-            }
-            if let Some(newest) = self.try_lock_local(first, strength) {
+            let prefetched = self.prefetched_lock(first, strength);
+            if let Some(newest) = prefetched.or_else(|| self.try_lock_local(first, strength)) {
                 held.push((first.clone(), newest));
                 left = rest;
                 continue;

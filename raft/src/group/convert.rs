@@ -88,7 +88,7 @@ pub(crate) fn membership(position: Option<LogPosition>, raft: &RaftMembership) -
         configs: raft.get_joint_config().iter().map(replicas).collect(),
         members: raft
             .nodes()
-            .map(|(id, place)| (ReplicaId(*id), *place))
+            .map(|(id, node_store)| (ReplicaId(*id), *node_store))
             .collect(),
     }
 }
@@ -102,7 +102,7 @@ fn raft_membership(membership: &Membership) -> Result<RaftMembership, Malformed>
     let nodes: std::collections::BTreeMap<u64, _> = membership
         .members
         .iter()
-        .map(|(replica, place)| (replica.0, *place))
+        .map(|(replica, node_store)| (replica.0, *node_store))
         .collect();
     RaftMembership::new(configs, nodes).map_err(|_| Malformed)
 }

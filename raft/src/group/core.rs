@@ -1,7 +1,7 @@
 //! [`Core`]: proposals, read barriers, membership changes, leadership transfer, status and failure detection
 //! of a replica that runs under openraft.
 //!
-//! openraft's "node id" is a [`ReplicaId`], and its "node" is the replica's `place`: its node and store.
+//! openraft's "node id" is a [`ReplicaId`], and its "node" is the replica's node and store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -123,7 +123,7 @@ impl Core {
     pub(super) async fn initialize(&self, members: &[Peer]) -> Result<(), MembershipError> {
         let nodes: BTreeMap<u64, _> = members
             .iter()
-            .map(|peer| (peer.replica.0, peer.place))
+            .map(|peer| (peer.replica.0, peer.node_store))
             .collect();
         let initialized = self.raft.initialize(nodes).await;
         initialized.map_err(|error| match error {
@@ -250,10 +250,10 @@ impl Core {
     pub(super) fn leader_hint(&self) -> Option<Peer> {
         let metrics = self.metrics.borrow_watched();
         let leader = metrics.current_leader?;
-        let place = *metrics.membership_config.get_node(&leader)?;
+        let node_store = *metrics.membership_config.get_node(&leader)?;
         Some(Peer {
             replica: ReplicaId(leader),
-            place,
+            node_store,
         })
     }
 
@@ -280,7 +280,7 @@ impl Core {
         let ids = |replicas: BTreeSet<ReplicaId>| replicas.into_iter().map(|r| r.0).collect();
         let (change, retain_as_learners) = match change {
             MemberChange::AddLearner(peer) => {
-                let node = BTreeMap::from([(peer.replica.0, peer.place)]);
+                let node = BTreeMap::from([(peer.replica.0, peer.node_store)]);
                 (ChangeMembers::AddNodes(node), true)
             }
             MemberChange::Voters(voters) => (ChangeMembers::ReplaceAllVoters(ids(voters)), false),
@@ -301,8 +301,11 @@ impl Core {
         let metrics = self.metrics.borrow_watched();
         let members = &metrics.membership_config;
         let is_voter = members.voter_ids().any(|id| id == replica.0);
-        let place = *members.get_node(&replica.0).filter(|_| is_voter)?;
-        Some(Peer { replica, place })
+        let node_store = *members.get_node(&replica.0).filter(|_| is_voter)?;
+        Some(Peer {
+            replica,
+            node_store,
+        })
     }
 
     pub(super) async fn transfer_leader(
@@ -354,10 +357,10 @@ impl Core {
         let metrics = self.metrics.borrow_watched();
         let at = |id: &Option<LogId>| id.as_ref().map(convert::position);
         let peer = |id: u64| {
-            let place = *metrics.membership_config.get_node(&id)?;
+            let node_store = *metrics.membership_config.get_node(&id)?;
             Some(Peer {
                 replica: ReplicaId(id),
-                place,
+                node_store,
             })
         };
         GroupStatus {
@@ -390,7 +393,7 @@ impl Core {
 fn hint(forward: &ForwardToLeader<Types>) -> Option<Peer> {
     Some(Peer {
         replica: ReplicaId(forward.leader_id?),
-        place: forward.leader_node?,
+        node_store: forward.leader_node?,
     })
 }
 

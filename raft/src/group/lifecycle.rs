@@ -41,7 +41,7 @@ impl GroupInner {
             id,
             me: Peer {
                 replica,
-                place: host_context.config.place,
+                node_store: host_context.config.node_store,
             },
             host_context,
             cell: Arc::new(LeaderCell::new(replica)),
@@ -187,7 +187,7 @@ impl GroupInner {
         // No entry was applied, so the state machine can be reused.
         let _ = core.raft.shutdown().await;
         self.cell.reset();
-        let members = BTreeMap::from([(self.me.replica, self.me.place)]);
+        let members = BTreeMap::from([(self.me.replica, self.me.node_store)]);
         let initial_membership = Membership {
             position: None,
             configs: vec![members.keys().copied().collect()],

@@ -81,14 +81,14 @@ pub(crate) struct Network {
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
-    async fn new_client(&mut self, target: u64, place: &Place) -> Connection {
+    async fn new_client(&mut self, target: u64, node_store: &Place) -> Connection {
         self.pacer.forget(ReplicaId(target));
         Connection {
             group: self.group,
             from: self.from,
             to: Peer {
                 replica: ReplicaId(target),
-                place: *place,
+                node_store: *node_store,
             },
             transport: Arc::clone(&self.transport),
             next_transfer_id: Arc::clone(&self.next_transfer_id),
@@ -173,7 +173,7 @@ impl Connection {
             tracing::error!(
                 "{} lacks writes that it has acknowledged: its data directory is an old copy. \
                  Decommission it, and join a node with an empty directory.",
-                self.to.place.node
+                self.to.node_store.node
             );
         }
     }

@@ -129,9 +129,9 @@ impl Core {
             matched.is_some_and(|matched| convert::position(matched) == last)
         });
         let others = membership.nodes().filter(|(id, _)| **id != metrics.id);
-        let others = others.map(|(id, place)| Peer {
+        let others = others.map(|(id, node_store)| Peer {
             replica: ReplicaId(*id),
-            place: *place,
+            node_store: *node_store,
         });
         (leads && is_membership_stable && is_replicated)
             .then(|| (Quiesce { term, last }, others.collect()))

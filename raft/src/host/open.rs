@@ -210,7 +210,7 @@ impl Host {
 
     /// Handles a message from another host.
     pub async fn handle(&self, envelope: Envelope) -> Result<Reply, Refusal> {
-        if envelope.to.place != self.inner.host_context.config.place {
+        if envelope.to.node_store != self.inner.host_context.config.node_store {
             return Err(Refusal::OtherStore);
         }
         let group = self.inner.groups.read().get(&envelope.group).cloned();

@@ -18,14 +18,14 @@ fn records() -> [(&'static str, Record); 9] {
         candidate: ReplicaId(4),
         committed: true,
     };
-    let place = Place {
+    let node_store = Place {
         node: NodeId(5),
         store: StoreId(6),
     };
     let membership = Membership {
         position: Some(position),
         configs: vec![[ReplicaId(7)].into()],
-        members: [(ReplicaId(7), place)].into(),
+        members: [(ReplicaId(7), node_store)].into(),
     };
     let meta = GroupMeta {
         replica: ReplicaId(8),

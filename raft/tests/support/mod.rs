@@ -254,13 +254,13 @@ pub struct Cluster {
 }
 
 pub fn peer(n: u64) -> Peer {
-    let place = Place {
+    let node_store = Place {
         node: NodeId(n),
         store: StoreId(n),
     };
     Peer {
         replica: ReplicaId(n),
-        place,
+        node_store,
     }
 }
 
@@ -328,7 +328,7 @@ impl Cluster {
             log_entries_kept: self.kept,
             log_bytes_kept: self.bytes_kept,
             quiesce_after_ms: self.quiesce_after_ms,
-            ..HostConfig::new(peer(n).place)
+            ..HostConfig::new(peer(n).node_store)
         };
         let clock = SimClock::new(0);
         node.clock = Some(Arc::clone(&clock));

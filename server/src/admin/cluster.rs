@@ -50,7 +50,7 @@ pub(crate) fn nodes(view: &View) -> String {
     // Decommissioned nodes stay in the view only so that their connections can be refused.
     let is_member = |status: &&NodeStatus| status.row.state != NodeState::Gone;
     for status in view.nodes.iter().filter(is_member) {
-        rows.push(row(status, view.coordinator == status.row.place.node));
+        rows.push(row(status, view.coordinator == status.row.node_store.node));
     }
     table(&rows)
 }
@@ -64,7 +64,7 @@ fn is_vacating(status: &NodeStatus) -> bool {
 pub(crate) fn non_data_nodes_with_replicas(view: &View) -> String {
     let nodes = view.nodes.iter().filter(|status| is_vacating(status));
     let lines = nodes.map(|status| {
-        let (node, left) = (status.row.place.node, status.replicas);
+        let (node, left) = (status.row.node_store.node, status.replicas);
         format!("\n{node} has no data role: {left} replicas remain to be moved to other nodes\n")
     });
     lines.collect()
@@ -80,10 +80,18 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
     for (index, range) in ranges.iter().enumerate() {
         let (span, named) = (&range.descriptor.span, names.get(index));
         let voters = range.membership.voters();
-        let members = range.membership.members.iter().map(|(replica, place)| {
-            let votes = voters.contains(replica);
-            format!("{}{}", place.node, if votes { "" } else { " (learns)" })
-        });
+        let members = range
+            .membership
+            .members
+            .iter()
+            .map(|(replica, node_store)| {
+                let votes = voters.contains(replica);
+                format!(
+                    "{}{}",
+                    node_store.node,
+                    if votes { "" } else { " (learns)" }
+                )
+            });
         let behind = range.behind.iter().map(|(_, behind)| match behind {
             Some(entries) => entries.to_string(),
             None => "?".to_owned(),
@@ -92,7 +100,7 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
             range.descriptor.range.to_string(),
             named.map_or_else(|| hex_key(&span.start), |named| shortened(&named.start)),
             named.map_or_else(|| end(&span.end), |named| shortened(&named.end)),
-            range.leader.place.node.to_string(),
+            range.leader.node_store.node.to_string(),
             members.collect::<Vec<_>>().join(", "),
             behind.collect::<Vec<_>>().join(", "),
             range.bytes.to_string(),
@@ -113,7 +121,7 @@ fn row(status: &NodeStatus, is_coordinator: bool) -> Vec<String> {
         (NodeState::Active, true, false) => "alive",
     };
     vec![
-        row.place.node.to_string(),
+        row.node_store.node.to_string(),
         row.rpc.clone(),
         row.sql.clone(),
         row.roles.to_string(),

@@ -44,7 +44,7 @@ pub(crate) fn list(overview: &Overview, ranges: &[(&RangeReport, &NamedSpan)]) -
             tables(&named.tables),
             size(range.bytes),
             range.requests.to_string(),
-            range.leader.place.node.to_string(),
+            range.leader.node_store.node.to_string(),
             members(range).join(", "),
         ]);
     }
@@ -77,10 +77,10 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
         ["requests/s", &range.requests.to_string()].map(str::to_owned),
         ["generation", &range.descriptor.generation.to_string()].map(str::to_owned),
     ];
-    for (n, (replica, place)) in range.membership.members.iter().enumerate() {
+    for (n, (replica, node_store)) in range.membership.members.iter().enumerate() {
         let title = if n == 0 { "replicas" } else { "" };
         let what = member_status(range, *replica);
-        rows.push([title.to_owned(), format!("{} {what}", place.node)]);
+        rows.push([title.to_owned(), format!("{} {what}", node_store.node)]);
     }
     let moves = overview
         .moves
@@ -104,7 +104,7 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
 pub(crate) fn progress(range: &RangeReport, to: NodeId) -> String {
     let mut members = range.membership.members.iter();
     let number = range.descriptor.range;
-    match members.find(|(_, place)| place.node == to) {
+    match members.find(|(_, node_store)| node_store.node == to) {
         Some((replica, _)) => format!("{to} {}\n", member_status(range, *replica)),
         None => format!("{to} is receiving a replica of range {number}\n"),
     }
@@ -129,12 +129,12 @@ fn member_status(range: &RangeReport, replica: ReplicaId) -> String {
 fn members(range: &RangeReport) -> Vec<String> {
     let voters = range.membership.voters();
     let mut members: Vec<_> = range.membership.members.iter().collect();
-    members.sort_by_key(|(_, place)| place.node);
+    members.sort_by_key(|(_, node_store)| node_store.node);
     let members = members
         .into_iter()
-        .map(|(replica, place)| match voters.contains(replica) {
-            true => place.node.to_string(),
-            false => format!("{} (catches up)", place.node),
+        .map(|(replica, node_store)| match voters.contains(replica) {
+            true => node_store.node.to_string(),
+            false => format!("{} (catches up)", node_store.node),
         });
     members.collect()
 }

@@ -168,7 +168,7 @@ impl Contact {
     ) -> Result<Option<Answer>, Failure> {
         let coordinator = overview.view.coordinator;
         let mut rows = overview.view.nodes.iter().map(|status| &status.row);
-        let row = rows.find(|row| row.place.node == coordinator);
+        let row = rows.find(|row| row.node_store.node == coordinator);
         let address = row.map_or_else(|| self.host.clone(), |row| row.rpc.clone());
         let called = self.network.call(Recipient::Address(address.clone()), call);
         let reason = match self

@@ -3,7 +3,7 @@
 //! The *overview* of nodes and ranges comes from the *coordinator*, the node that leads the range with the
 //! cluster metadata. A *diagnosis* is the contacted node's own view, available without a quorum.
 //!
-//! A node's `row` is its record in the cluster metadata, and its `place` is its node id and store id.
+//! A node's `row` is its record in the cluster metadata.
 
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ impl Contact {
             print_flushed(&format!("{}\n", diagnosis.lines()));
             // A new coordinator initially assumes that all nodes are alive.
             for status in &mut view.nodes {
-                status.alive &= !diagnosis.silent.contains_key(&status.row.place.node);
+                status.alive &= !diagnosis.silent.contains_key(&status.row.node_store.node);
             }
         }
         print_flushed(&cluster::nodes(&view));
@@ -98,8 +98,8 @@ impl Contact {
         self.ask(Call::SetNodeState { node, state }).await?;
         // A drain is state of the drained node, not cluster metadata, so that node needs the call too.
         let mut statuses = self.fetch_overview().await?.view.nodes.into_iter();
-        let drained =
-            statuses.find(|other| other.row.place.node == node && other.alive && other.stopping);
+        let drained = statuses
+            .find(|other| other.row.node_store.node == node && other.alive && other.stopping);
         if let Some(status) = drained {
             self.ask_at(&status.row.rpc, Call::SetNodeState { node, state })
                 .await?;
@@ -136,7 +136,7 @@ impl Contact {
         let mut last_printed = String::new();
         loop {
             let overview = self.fetch_full_overview().await?;
-            let is_target = |status: &&NodeStatus| status.row.place.node == node;
+            let is_target = |status: &&NodeStatus| status.row.node_store.node == node;
             // A new coordinator's overview has gaps at first: key spans that no leader has reported. Until
             // it is complete, the node must not be assumed empty.
             let is_complete = overview.gaps().is_empty();

@@ -144,7 +144,7 @@ impl MonitorTask {
         let node = self.monitor.db.node();
         let (me, view) = (node.id(), node.router.view());
         let mut rows = view.nodes.iter().map(|status| &status.row);
-        if rows.any(|row| row.place.node == me && row.state == NodeState::Gone) {
+        if rows.any(|row| row.node_store.node == me && row.state == NodeState::Gone) {
             return false;
         }
         let suspects = self.suspect_nodes.suspects(me, &view, self.began.elapsed());
@@ -253,7 +253,8 @@ async fn forget(db: Db, node: NodeId) {
         return;
     };
     let mut statuses = overview.view.nodes.iter();
-    let sends_heartbeats = statuses.any(|status| status.row.place.node == node && status.alive);
+    let sends_heartbeats =
+        statuses.any(|status| status.row.node_store.node == node && status.alive);
     if sends_heartbeats || !overview.gaps().is_empty() || overview.memberships_of(node) > 0 {
         return;
     }

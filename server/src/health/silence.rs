@@ -37,12 +37,11 @@ impl SuspectNodes {
         let term = view.revision.0;
         let is_new_term = self.term.replace(term).is_some_and(|before| before != term);
         let is_view_unreliable = is_new_term || !self.has_coordinator(now);
-        let others = view
-            .nodes
-            .iter()
-            .filter(|status| status.row.place.node != me && status.row.state != NodeState::Gone);
+        let others = view.nodes.iter().filter(|status| {
+            status.row.node_store.node != me && status.row.state != NodeState::Gone
+        });
         let suspects = others.filter_map(|status| {
-            let node = status.row.place.node;
+            let node = status.row.node_store.node;
             let assumed_alive_at = match status.alive {
                 false => Some(view_seen.saturating_sub(SILENT_AFTER)),
                 true => is_view_unreliable.then_some(view_seen),

@@ -260,7 +260,7 @@ impl Transport for Network {
         let inner = Arc::clone(&self.inner);
         async move {
             let class = Class::of_envelope(&envelope);
-            let node = envelope.to.place.node;
+            let node = envelope.to.node_store.node;
             let request = inner.ask(Target::Node(node), class, RpcRequest::Raft(envelope));
             let error = match tokio::time::timeout(timeout, request).await {
                 Ok(Ok(Answer::Raft(answer))) => return answer.map_err(TransportError::Refused),

@@ -136,7 +136,7 @@ async fn a_watch_requires_a_cluster_certificate() {
     // A decommissioned node gets a specific error.
     let decommissioned = NodeStatus {
         row: NodeRow {
-            place: Place {
+            node_store: Place {
                 node: ME,
                 store: StoreId(ME.0),
             },
@@ -287,7 +287,7 @@ async fn a_decommissioned_node_is_refused() {
     let network = network_of(&peer.address, me());
     now(&network).await.unwrap();
     let row = NodeRow {
-        place: Place {
+        node_store: Place {
             node: ME,
             store: StoreId(1),
         },

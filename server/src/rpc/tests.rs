@@ -223,7 +223,7 @@ pub(super) fn network_of(peer: &str, identity: Identity) -> Network {
 fn envelope(body: RaftRequest) -> Envelope {
     let at = |node| Peer {
         replica: ReplicaId(1),
-        place: Place {
+        node_store: Place {
             node,
             store: StoreId(1),
         },
@@ -299,7 +299,7 @@ async fn a_request_to_an_unreachable_node_is_relayed() {
         replicas: 0,
         leads: 0,
     };
-    status.row.place.node = THIRD;
+    status.row.node_store.node = THIRD;
     view_cache.learn(View {
         revision: (1, 1),
         nodes: vec![status],

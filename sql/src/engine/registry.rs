@@ -118,7 +118,7 @@ impl Engine {
         let nodes = nodes
             .iter()
             .filter(|status| status.row.state != NodeState::Gone && status.row.roles.query);
-        let nodes = nodes.map(|status| (status.row.place.node, status.alive));
+        let nodes = nodes.map(|status| (status.row.node_store.node, status.alive));
         nodes.filter(|(node, _)| *node != me).collect()
     }
 

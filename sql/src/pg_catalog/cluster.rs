@@ -63,7 +63,7 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
         let has_disk_size = usage.disk_bytes > 0;
         let of_disk = |bytes| if has_disk_size { number(bytes) } else { NULL };
         vec![
-            number(row.place.node.0),
+            number(row.node_store.node.0),
             Datum::Bool(status.alive),
             Datum::text(state),
             null_if_empty(&row.roles.to_string()),
@@ -77,7 +77,7 @@ fn nodes(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Rows 
             of_disk(usage.disk_bytes),
             of_disk(usage.free_bytes),
             number(usage.data_bytes),
-            Datum::Bool(row.place.node == overview.view.coordinator),
+            Datum::Bool(row.node_store.node == overview.view.coordinator),
         ]
     };
     Ok(overview.view.nodes.iter().map(row).collect())
@@ -126,10 +126,10 @@ fn ranges(overview: &Overview, catalog: &CatalogSnapshot, eval: &dyn EvalContext
             text_or_null(table.map(|table| table.schema_name.as_str())),
             text_or_null(table.map(|table| table.name.as_str())),
             reported(|range| number(range.descriptor.generation)),
-            reported(|range| number(range.leader.place.node.0)),
+            reported(|range| number(range.leader.node_store.node.0)),
             reported(|range| {
                 let members = range.membership.members.values();
-                let mut nodes: Vec<_> = members.map(|place| place.node.0).collect();
+                let mut nodes: Vec<_> = members.map(|node_store| node_store.node.0).collect();
                 nodes.sort_unstable();
                 array(Oid::INT8, nodes.into_iter().map(number).collect())
             }),
@@ -144,7 +144,7 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
     let mut rows = Vec::new();
     for range in &overview.ranges {
         let voters = range.membership.voters();
-        for (replica, place) in &range.membership.members {
+        for (replica, node_store) in &range.membership.members {
             let leads = *replica == range.leader.replica;
             let known = range.behind.iter().find(|(member, _)| member == replica);
             let behind = match known {
@@ -155,7 +155,7 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
             rows.push(vec![
                 number(range.descriptor.range),
                 number(replica.0),
-                number(place.node.0),
+                number(node_store.node.0),
                 Datum::Bool(voters.contains(replica)),
                 Datum::Bool(leads),
                 behind.map_or(NULL, number),
@@ -240,9 +240,9 @@ fn placement_rules(overview: &Overview, catalog: &CatalogSnapshot, _: &dyn EvalC
 fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> {
     let learners = range.membership.learners().into_iter();
     learners.filter_map(|replica| {
-        let place = range.membership.members.get(&replica)?;
+        let node_store = range.membership.members.get(&replica)?;
         let known = range.behind.iter().find(|(member, _)| *member == replica);
-        let words = format!("replica {} on {}", replica.0, place.node);
+        let words = format!("replica {} on {}", replica.0, node_store.node);
         Some((words, known.and_then(|(_, behind)| *behind)))
     })
 }
@@ -254,8 +254,8 @@ fn describe_move(
     text: impl Fn(&[u8]) -> String,
 ) -> String {
     let at = |replica| {
-        let place = range.and_then(|range| range.membership.members.get(replica));
-        place.map_or_else(String::new, |place| format!(" on {}", place.node))
+        let node_store = range.and_then(|range| range.membership.members.get(replica));
+        node_store.map_or_else(String::new, |node_store| format!(" on {}", node_store.node))
     };
     match &range_move.what {
         ChangeKind::Add(node) => format!("{node} gets a replica"),
@@ -287,7 +287,7 @@ pub(super) mod tests {
     use crate::types::io;
     use crate::types::testing::FixedContext;
 
-    fn place(node: u64) -> Place {
+    fn node_store(node: u64) -> Place {
         Place {
             node: NodeId(node),
             ..Place::default()
@@ -310,12 +310,12 @@ pub(super) mod tests {
             membership: Membership {
                 position: None,
                 configs: vec![voters],
-                members: BTreeMap::from([1, 2, 3].map(|node| (replica(node), place(node)))),
+                members: BTreeMap::from([1, 2, 3].map(|node| (replica(node), node_store(node)))),
             },
             is_membership_stable: true,
             leader: Peer {
                 replica: replica(2),
-                place: place(2),
+                node_store: node_store(2),
             },
             behind: vec![(replica(1), Some(0)), (replica(3), Some(12))],
             bytes: 4_096,
@@ -329,7 +329,7 @@ pub(super) mod tests {
     pub(in crate::pg_catalog) fn overview() -> Overview {
         let status = |node: u64| NodeStatus {
             row: NodeRow {
-                place: place(node),
+                node_store: node_store(node),
                 rpc: format!("host{node}:1"),
                 locality: vec![("zone".into(), "a".into())],
                 ..NodeRow::default()

@@ -52,14 +52,14 @@ pub(super) struct Recorder(pub(super) Data);
 
 /// The membership of a group with one member.
 pub(super) fn sole_membership(me: ReplicaId) -> Membership {
-    let place = Place {
+    let node_store = Place {
         node: NodeId(1),
         store: StoreId(1),
     };
     Membership {
         position: None,
         configs: vec![BTreeSet::from([me])],
-        members: BTreeMap::from([(me, place)]),
+        members: BTreeMap::from([(me, node_store)]),
     }
 }
 
