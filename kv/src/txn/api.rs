@@ -67,7 +67,8 @@ impl Default for ScanOptions {
     }
 }
 
-/// A point to which a transaction's writes can be rolled back.
+/// A point to which a transaction's writes can be rolled back. Holds an id that counts the savepoints of the
+/// transaction from 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Savepoint(pub u64);
 

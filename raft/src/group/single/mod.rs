@@ -209,6 +209,7 @@ impl SingleReplica {
         // an earlier leader acknowledged.
         shared.append(term, EntryPayload::Blank, None);
         shared.log.write_inline();
+        // `shell` wraps the operating system and the tokio runtime.
         let task = crate::shell::spawn_task(Arc::clone(&shared).run(last.index));
         Ok(Self {
             shared,
