@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::server::{Engine, Server, ServerFailure};
+use crate::server::{Engine, Server, ServerControlError};
 use crate::wire::{Address, Client, WireError};
 
 /// A database under test.
@@ -27,7 +27,7 @@ pub struct Target {
 pub enum TargetFailure {
     /// No server could be started.
     #[error(transparent)]
-    Server(#[from] ServerFailure),
+    Server(#[from] ServerControlError),
     /// Connecting, or a statement that prepares the database, failed.
     #[error("{0}")]
     Wire(#[from] WireError),

@@ -15,7 +15,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pontoon_sqllogictest::server::{PontoonNode, ServerFailure};
+use pontoon_sqllogictest::server::{PontoonNode, ServerControlError};
 use pontoon_sqllogictest::wire::{Client, WireError};
 
 fn env_number(name: &str, default: u64) -> u64 {
@@ -121,7 +121,7 @@ fn answers(client: &mut Client) -> Result<Vec<Rows>, WireError> {
 fn probe(data: &Path, expected: &[Rows]) -> Reaction {
     let node = match PontoonNode::start_in(data) {
         Ok(node) => node,
-        Err(ServerFailure::Ended { output, .. }) => return Reaction::Refused(output),
+        Err(ServerControlError::Ended { output, .. }) => return Reaction::Refused(output),
         Err(other) => panic!("the node neither starts nor exits: {other}"),
     };
     let found = Client::connect(&node.address()).and_then(|mut client| {

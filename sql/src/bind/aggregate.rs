@@ -180,7 +180,7 @@ impl Binder<'_> {
         let direct = args.len();
         if ordered_set {
             for key in &order {
-                args.push(self.copy(&key.expr)?);
+                args.push(self.clone_within_limit(&key.expr)?);
             }
             positions.extend(parts.within_group.iter().map(|k| position_of(&k.expr)));
         }

@@ -518,7 +518,7 @@ impl Binder<'_> {
         let right = self.expr(b, level)?;
         let left = self.computed_once(left);
         let (left_ty, right_type) = (left.ty(), right.ty().oid);
-        let copy = self.copy(&left)?;
+        let copy = self.clone_within_limit(&left)?;
         let test = self.apply_operator("=", Some(copy), right, [parts.position, pa, pb])?;
         // The result is the left operand, coerced to the operator's input type.
         let value = match &test {

@@ -386,7 +386,7 @@ impl Binder<'_> {
         let low_bound = self.expr(low, level)?;
         let high_bound = self.expr(high, level)?;
         let positions = |b: &Ast| [at, at, position_of(b)];
-        let copy = self.copy(&value)?;
+        let copy = self.clone_within_limit(&value)?;
         let first = self.apply_operator(low_operator, Some(copy), low_bound, positions(low))?;
         let second =
             self.apply_operator(high_operator, Some(value), high_bound, positions(high))?;
@@ -417,7 +417,7 @@ impl Binder<'_> {
             let test = self.expr(condition, level)?;
             tests.push(match &operand {
                 Some(operand) => {
-                    let copy = self.copy(operand)?;
+                    let copy = self.clone_within_limit(operand)?;
                     self.apply_operator("=", Some(copy), test, [at, operand_at, at])?
                 }
                 None => self.coerce_to_bool(test, "CASE/WHEN", at)?,

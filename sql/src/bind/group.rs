@@ -261,7 +261,7 @@ impl Binder<'_> {
                 )
                 .at(item.position));
             }
-            Ok((self.copy(&item.expr)?, Some(position)))
+            Ok((self.clone_within_limit(&item.expr)?, Some(position)))
         };
         if let Some(i) = output_position(e, items.len(), "GROUP BY")?
             && let Some(item) = items.get(i)

@@ -414,7 +414,7 @@ impl Binder<'_> {
         }
         for (index, (name, ty)) in fields.into_iter().enumerate() {
             let expr = Expr::Field {
-                record: Box::new(self.copy(&value)?),
+                record: Box::new(self.clone_within_limit(&value)?),
                 index,
                 ty,
             };
@@ -469,7 +469,7 @@ impl Binder<'_> {
         if let Some(i) = output_position(e, items.len(), clause)?
             && let Some(item) = items.get(i)
         {
-            return self.copy(&item.expr);
+            return self.clone_within_limit(&item.expr);
         }
         if let Ast::Identifier(name) = strip_parens(e) {
             let mut found: Option<&TargetEntry> = None;
@@ -486,7 +486,7 @@ impl Binder<'_> {
                 }
             }
             if let Some(item) = found {
-                return self.copy(&item.expr);
+                return self.clone_within_limit(&item.expr);
             }
         }
         let bound = self.expr(e, level)?;

@@ -41,8 +41,8 @@ pub(crate) struct TreeSize {
 }
 
 impl Binder<'_> {
-    /// A copy of an operand, with the errors of [`Self::count_copy`].
-    pub(crate) fn copy(&mut self, operand: &Expr) -> Result<Expr, SqlError> {
+    /// Clones an operand, charging it to the statement's size and memory limits ([`Self::count_copy`]).
+    pub(crate) fn clone_within_limit(&mut self, operand: &Expr) -> Result<Expr, SqlError> {
         self.count_copy(operand)?;
         Ok(operand.clone())
     }

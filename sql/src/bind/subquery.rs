@@ -377,7 +377,7 @@ impl Binder<'_> {
         let mut parts = Vec::new();
         for (b, i) in bound.into_iter().zip(list) {
             let places = [at, at, position_of(i)];
-            let copy = self.copy(&left)?;
+            let copy = self.clone_within_limit(&left)?;
             parts.push(self.apply_operator(name, Some(copy), b, places)?);
         }
         Ok(junction(parts))
@@ -421,7 +421,7 @@ impl Binder<'_> {
             return Ok(vec![row]);
         }
         let field = |(index, ty)| {
-            let record = Box::new(self.copy(&row)?);
+            let record = Box::new(self.clone_within_limit(&row)?);
             Ok(Expr::Field { record, index, ty })
         };
         types.into_iter().enumerate().map(field).collect()
@@ -488,7 +488,7 @@ impl Binder<'_> {
             left.iter()
                 .zip(right)
                 .map(|(l, r)| {
-                    let (l, r) = (binder.copy(l)?, binder.copy(r)?);
+                    let (l, r) = (binder.clone_within_limit(l)?, binder.clone_within_limit(r)?);
                     binder.compare(name, l, r, at)
                 })
                 .collect::<Result<Vec<_>, _>>()

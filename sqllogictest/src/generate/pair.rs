@@ -5,7 +5,7 @@ use super::session::{Answer, Calls, Request, Session};
 use super::statement::{Encodings, Statement};
 use super::table::{NAMES, Table};
 use super::types::{TYPES, Type, literal, quoted};
-use crate::server::{Engine, Server, ServerFailure};
+use crate::server::{Engine, Server, ServerControlError};
 use crate::wire::{Address, WireError};
 
 /// How long either server may compute a statement.
@@ -19,7 +19,7 @@ const SETTINGS: [(&str, &str); 2] = [("statement_timeout", STATEMENT_TIMEOUT), (
 pub enum ComparisonFailure {
     /// A server could not be started.
     #[error(transparent)]
-    Server(#[from] ServerFailure),
+    Server(#[from] ServerControlError),
     /// A connection, or a statement that sets up a session, failed.
     #[error("{0}")]
     Wire(#[from] WireError),

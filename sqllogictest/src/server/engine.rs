@@ -58,9 +58,9 @@ impl FromStr for Engine {
     }
 }
 
-/// Why a server could not be started.
+/// Why a server could not be started, stopped or inspected.
 #[derive(Debug, thiserror::Error)]
-pub enum ServerFailure {
+pub enum ServerControlError {
     /// A file or process operation failed.
     #[error("{what}: {source}")]
     Io {
@@ -90,7 +90,7 @@ pub enum ServerFailure {
     Timeout(Duration),
 }
 
-impl ServerFailure {
+impl ServerControlError {
     /// An `Io` failure of the named step.
     pub(super) fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
         let what = what.into();
@@ -112,7 +112,7 @@ impl Server {
     ///
     /// # Errors
     /// When the binaries are missing or the server does not come up.
-    pub fn start(engine: Engine) -> Result<Self, ServerFailure> {
+    pub fn start(engine: Engine) -> Result<Self, ServerControlError> {
         Ok(match engine {
             Engine::Pontoon => Self::Pontoon(PontoonNode::start_fresh()?),
             Engine::Postgres => Self::Postgres(PostgresCluster::start_fresh()?),
@@ -165,7 +165,7 @@ const PORT_ATTEMPTS_MAX: usize = 1_000;
 
 /// A free loopback port below the ephemeral range, so that no outgoing connection takes it while the
 /// server is down.
-pub(super) fn free_port() -> Result<u16, ServerFailure> {
+pub(super) fn free_port() -> Result<u16, ServerControlError> {
     /// Ports that were drawn last: their servers may not listen yet.
     static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
     const RECENT_MAX: usize = 64;
@@ -192,7 +192,7 @@ pub(super) fn free_port() -> Result<u16, ServerFailure> {
         }
     }
     let last = last.unwrap_or_else(|| std::io::ErrorKind::AddrInUse.into());
-    Err(ServerFailure::io("find a free port")(last))
+    Err(ServerControlError::io("find a free port")(last))
 }
 
 /// Waits until a session can be opened, or the process ends.
@@ -200,7 +200,7 @@ pub(super) fn wait_until_ready(
     child: &mut Child,
     address: &Address,
     log_tail: impl Fn() -> String,
-) -> Result<(), ServerFailure> {
+) -> Result<(), ServerControlError> {
     wait_until(child, || Client::connect(address).is_ok(), log_tail)
 }
 
@@ -209,7 +209,7 @@ pub(super) fn wait_until(
     child: &mut Child,
     condition: impl Fn() -> bool,
     log_tail: impl Fn() -> String,
-) -> Result<(), ServerFailure> {
+) -> Result<(), ServerControlError> {
     let started = Instant::now();
     loop {
         if condition() {
@@ -217,15 +217,15 @@ pub(super) fn wait_until(
         }
         if let Some(status) = child
             .try_wait()
-            .map_err(ServerFailure::io("wait for the server"))?
+            .map_err(ServerControlError::io("wait for the server"))?
         {
-            return Err(ServerFailure::Ended {
+            return Err(ServerControlError::Ended {
                 status: status.to_string(),
                 output: log_tail(),
             });
         }
         if started.elapsed() > START_TIMEOUT {
-            return Err(ServerFailure::Timeout(START_TIMEOUT));
+            return Err(ServerControlError::Timeout(START_TIMEOUT));
         }
         std::thread::sleep(START_POLL);
     }

@@ -11,6 +11,6 @@ mod pontoon;
 mod postgres;
 
 pub use disk::SmallDisk;
-pub use engine::{Engine, Server, ServerFailure};
+pub use engine::{Engine, Server, ServerControlError};
 pub use pontoon::{NodeHost, PontoonNode, pontoon_binary};
 pub use postgres::{PostgresCluster, postgres_program};

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::engine::{ServerFailure, free_port, tail, wait_until, wait_until_ready};
+use super::engine::{ServerControlError, free_port, tail, wait_until, wait_until_ready};
 use crate::wire::{Address, Client};
 
 /// The binary under test: `PONTOON_BIN`, else beside this program, else in `CARGO_TARGET_DIR`.
@@ -77,7 +77,7 @@ struct Ports {
 }
 
 impl Ports {
-    fn free() -> Result<Self, ServerFailure> {
+    fn free() -> Result<Self, ServerControlError> {
         Ok(Self {
             sql: free_port()?,
             rpc: free_port()?,
@@ -107,11 +107,11 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When the binary is missing or the node does not answer.
-    pub fn start_fresh() -> Result<Self, ServerFailure> {
+    pub fn start_fresh() -> Result<Self, ServerControlError> {
         let folder = tempfile::Builder::new()
             .prefix("pontoon-node-")
             .tempdir()
-            .map_err(ServerFailure::io("make a directory"))?;
+            .map_err(ServerControlError::io("make a directory"))?;
         let mut node = Self::start_in(&folder.path().join("data"))?;
         node.temp_dir = Some(folder);
         Ok(node)
@@ -121,7 +121,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_in(data_dir: &Path) -> Result<Self, ServerFailure> {
+    pub fn start_in(data_dir: &Path) -> Result<Self, ServerControlError> {
         Self::start_with(data_dir, &[])
     }
 
@@ -129,7 +129,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_with(data_dir: &Path, flags: &[&str]) -> Result<Self, ServerFailure> {
+    pub fn start_with(data_dir: &Path, flags: &[&str]) -> Result<Self, ServerControlError> {
         Self::start_secure(data_dir, &[&["--insecure"], flags].concat())
     }
 
@@ -137,7 +137,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_secure(data_dir: &Path, flags: &[&str]) -> Result<Self, ServerFailure> {
+    pub fn start_secure(data_dir: &Path, flags: &[&str]) -> Result<Self, ServerControlError> {
         Self::start_at(NodeHost::local(), data_dir, flags)
     }
 
@@ -149,7 +149,7 @@ impl PontoonNode {
         node_host: NodeHost,
         data_dir: &Path,
         flags: &[&str],
-    ) -> Result<Self, ServerFailure> {
+    ) -> Result<Self, ServerControlError> {
         let log = data_dir.with_extension("log");
         let ports = Ports::free()?;
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
@@ -172,7 +172,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When the binary is missing, or the node starts after all.
-    pub fn expect_refusal(data_dir: &Path) -> Result<(Option<i32>, String), ServerFailure> {
+    pub fn expect_refusal(data_dir: &Path) -> Result<(Option<i32>, String), ServerControlError> {
         Self::expect_refusal_with(data_dir, &["--insecure"])
     }
 
@@ -183,24 +183,24 @@ impl PontoonNode {
     pub fn expect_refusal_with(
         data_dir: &Path,
         flags: &[&str],
-    ) -> Result<(Option<i32>, String), ServerFailure> {
+    ) -> Result<(Option<i32>, String), ServerControlError> {
         let log = data_dir.with_extension("refusal.log");
         let ports = Ports::free()?;
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let mut child = spawn(&NodeHost::local(), data_dir, &log, ports, &flags)?;
         let address = Address::local(ports.sql);
         match wait_until_ready(&mut child, &address, || tail(&log)) {
-            Err(ServerFailure::Ended { .. }) => {
+            Err(ServerControlError::Ended { .. }) => {
                 let status = child
                     .wait()
-                    .map_err(ServerFailure::io("wait for the node"))?;
+                    .map_err(ServerControlError::io("wait for the node"))?;
                 Ok((status.code(), tail(&log)))
             }
             other => {
                 let _ = child.kill();
                 let _ = child.wait();
                 other?;
-                Err(ServerFailure::Tool {
+                Err(ServerControlError::Tool {
                     what: "refusing the directory".to_owned(),
                     output: "the node started".to_owned(),
                 })
@@ -212,13 +212,13 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When the signal cannot be sent.
-    pub fn kill9(&mut self) -> Result<(), ServerFailure> {
+    pub fn kill9(&mut self) -> Result<(), ServerControlError> {
         self.child
             .kill()
-            .map_err(ServerFailure::io("kill the node"))?;
+            .map_err(ServerControlError::io("kill the node"))?;
         self.child
             .wait()
-            .map_err(ServerFailure::io("wait for the node"))?;
+            .map_err(ServerControlError::io("wait for the node"))?;
         Ok(())
     }
 
@@ -226,11 +226,11 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When the signal cannot be sent.
-    pub fn terminate(&self) -> Result<(), ServerFailure> {
+    pub fn terminate(&self) -> Result<(), ServerControlError> {
         let sent = Command::new("kill")
             .args(["-TERM", &self.pid().to_string()])
             .status();
-        sent.map_err(ServerFailure::io("send SIGTERM"))?;
+        sent.map_err(ServerControlError::io("send SIGTERM"))?;
         Ok(())
     }
 
@@ -238,16 +238,16 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When it cannot be waited for, or does not end.
-    pub fn wait_for_exit(&mut self) -> Result<Option<i32>, ServerFailure> {
+    pub fn wait_for_exit(&mut self) -> Result<Option<i32>, ServerControlError> {
         let since = Instant::now();
         while since.elapsed() < EXIT_TIMEOUT {
             let status = self.child.try_wait();
-            if let Some(status) = status.map_err(ServerFailure::io("wait for the node"))? {
+            if let Some(status) = status.map_err(ServerControlError::io("wait for the node"))? {
                 return Ok(status.code());
             }
             std::thread::sleep(EXIT_POLL);
         }
-        Err(ServerFailure::Timeout(EXIT_TIMEOUT))
+        Err(ServerControlError::Timeout(EXIT_TIMEOUT))
     }
 
     /// All of its log.
@@ -259,7 +259,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_again(&mut self) -> Result<(), ServerFailure> {
+    pub fn start_again(&mut self) -> Result<(), ServerControlError> {
         self.spawn_again()?;
         self.wait()
     }
@@ -268,7 +268,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When the binary is missing.
-    pub fn spawn_again(&mut self) -> Result<(), ServerFailure> {
+    pub fn spawn_again(&mut self) -> Result<(), ServerControlError> {
         self.child = spawn(
             &self.node_host,
             &self.data_dir,
@@ -288,7 +288,7 @@ impl PontoonNode {
     ///
     /// # Errors
     /// As [`PontoonNode::start_fresh`].
-    pub fn start_on_new_ports(&mut self) -> Result<(), ServerFailure> {
+    pub fn start_on_new_ports(&mut self) -> Result<(), ServerControlError> {
         self.ports = Ports::free()?;
         self.start_again()
     }
@@ -314,9 +314,9 @@ impl PontoonNode {
     /// The body of one of the admin pages.
     ///
     /// Fails if the node does not respond.
-    pub fn admin_page(&self, path: &str) -> Result<String, ServerFailure> {
+    pub fn admin_page(&self, path: &str) -> Result<String, ServerControlError> {
         let page = self.ports.admin_page(&self.node_host.host, path);
-        page.map_err(ServerFailure::io("read an admin page"))
+        page.map_err(ServerControlError::io("read an admin page"))
     }
 
     /// The data directory.
@@ -333,12 +333,12 @@ impl PontoonNode {
     ///
     /// # Errors
     /// When the process has ended, or the system has no `/proc`.
-    pub fn resident_kib(&self) -> Result<u64, ServerFailure> {
+    pub fn resident_kib(&self) -> Result<u64, ServerControlError> {
         self.status_kib("VmRSS:")
     }
 
     /// The most that [`Self::resident_kib`] has been, with the same errors.
-    pub fn resident_kib_max(&self) -> Result<u64, ServerFailure> {
+    pub fn resident_kib_max(&self) -> Result<u64, ServerControlError> {
         self.status_kib("VmHWM:")
     }
 
@@ -347,7 +347,7 @@ impl PontoonNode {
         &self,
         kib: u64,
         wait_max: Duration,
-    ) -> Result<u64, ServerFailure> {
+    ) -> Result<u64, ServerControlError> {
         let since = Instant::now();
         loop {
             let resident = self.resident_kib()?;
@@ -383,14 +383,14 @@ impl PontoonNode {
         in_a_row == SAMPLES
     }
 
-    fn status_kib(&self, field: &str) -> Result<u64, ServerFailure> {
+    fn status_kib(&self, field: &str) -> Result<u64, ServerControlError> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()));
         let kib = status.and_then(|status| {
             let line = status.lines().find_map(|line| line.strip_prefix(field));
             let kib = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
             kib.ok_or_else(|| std::io::Error::other("the process has ended"))
         });
-        kib.map_err(ServerFailure::io("read the memory of a node"))
+        kib.map_err(ServerControlError::io("read the memory of a node"))
     }
 
     /// The process still runs.
@@ -403,7 +403,7 @@ impl PontoonNode {
         tail(&self.log)
     }
 
-    fn wait(&mut self) -> Result<(), ServerFailure> {
+    fn wait(&mut self) -> Result<(), ServerControlError> {
         let (ports, log) = (self.ports, self.log.clone());
         let (host, address) = (self.node_host.host.clone(), self.address());
         let holds_data_only = is_data_only(&self.flags);
@@ -436,16 +436,16 @@ fn spawn(
     log: &Path,
     ports: Ports,
     flags: &[String],
-) -> Result<Child, ServerFailure> {
+) -> Result<Child, ServerControlError> {
     let binary = pontoon_binary();
     let output = File::options()
         .create(true)
         .append(true)
         .open(log)
-        .map_err(ServerFailure::io(format!("open {}", log.display())))?;
+        .map_err(ServerControlError::io(format!("open {}", log.display())))?;
     let errors = output
         .try_clone()
-        .map_err(ServerFailure::io("share the log"))?;
+        .map_err(ServerControlError::io("share the log"))?;
     let mut command = match node_host.wrapper.as_slice() {
         [] => Command::new(&binary),
         [program, arguments @ ..] => {
@@ -470,5 +470,8 @@ fn spawn(
         .stdout(output)
         .stderr(errors)
         .spawn()
-        .map_err(ServerFailure::io(format!("start {}", binary.display())))
+        .map_err(ServerControlError::io(format!(
+            "start {}",
+            binary.display()
+        )))
 }

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-use super::engine::{ServerFailure, free_port, tail, wait_until_ready};
+use super::engine::{ServerControlError, free_port, tail, wait_until_ready};
 use crate::wire::Address;
 
 /// A running cluster and its directory.
@@ -26,11 +26,11 @@ impl PostgresCluster {
     ///
     /// # Errors
     /// When PostgreSQL's programs are missing or fail.
-    pub fn start_fresh() -> Result<Self, ServerFailure> {
+    pub fn start_fresh() -> Result<Self, ServerControlError> {
         let folder = tempfile::Builder::new()
             .prefix("pontoon-pg-")
             .tempdir()
-            .map_err(ServerFailure::io("make a directory"))?;
+            .map_err(ServerControlError::io("make a directory"))?;
         if runs_as_root() {
             run(Command::new("chown").arg("postgres").arg(folder.path()))?;
         }
@@ -50,10 +50,10 @@ impl PostgresCluster {
             .args(["--no-sync", "--no-instructions"]))?;
         let port = free_port()?;
         let log = folder.path().join("log");
-        let output = File::create(&log).map_err(ServerFailure::io("open the log"))?;
+        let output = File::create(&log).map_err(ServerControlError::io("open the log"))?;
         let errors = output
             .try_clone()
-            .map_err(ServerFailure::io("share the log"))?;
+            .map_err(ServerControlError::io("share the log"))?;
         let child = unprivileged("postgres")
             .arg("-D")
             .arg(&data)
@@ -73,7 +73,7 @@ impl PostgresCluster {
             .stdout(output)
             .stderr(errors)
             .spawn()
-            .map_err(ServerFailure::io("start postgres"))?;
+            .map_err(ServerControlError::io("start postgres"))?;
         let mut cluster = Self {
             child,
             port,
@@ -151,15 +151,15 @@ fn unprivileged(name: &str) -> Command {
     command
 }
 
-fn run(command: &mut Command) -> Result<Output, ServerFailure> {
+fn run(command: &mut Command) -> Result<Output, ServerControlError> {
     let what = format!("{command:?}");
     let output = command
         .stdin(Stdio::null())
         .output()
-        .map_err(ServerFailure::io(what.clone()))?;
+        .map_err(ServerControlError::io(what.clone()))?;
     if output.status.success() {
         return Ok(output);
     }
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    Err(ServerFailure::Tool { what, output: text })
+    Err(ServerControlError::Tool { what, output: text })
 }
