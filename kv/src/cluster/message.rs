@@ -393,7 +393,7 @@ pub struct RangeReport {
     /// The leader.
     pub leader: Peer,
     /// Each member's replication lag in log entries, if the leader knows it.
-    pub behind: Vec<(ReplicaId, Option<u64>)>,
+    pub lags: Vec<(ReplicaId, Option<u64>)>,
     /// Approximate size in bytes; 0 if unknown.
     pub bytes: u64,
     /// Requests per second at the leader.

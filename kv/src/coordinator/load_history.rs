@@ -92,7 +92,7 @@ pub(super) mod tests {
                     ..Place::default()
                 },
             },
-            behind: Vec::new(),
+            lags: Vec::new(),
             bytes: 0,
             requests,
             top_source: Some(RequestSource {

@@ -132,8 +132,8 @@ fn a_pair_is_not_rebalanced_during_colocation() {
     let step = plan(&model.planner_input, &PlacementConfig::default()).remove(0);
     assert!(matches!(step.change.what, ChangeKind::Add(_)));
     model.carry_out(step);
-    let behind = &mut model.planner_input.ranges[1].behind;
-    behind.last_mut().unwrap().1 = Some(10_000);
+    let lags = &mut model.planner_input.ranges[1].lags;
+    lags.last_mut().unwrap().1 = Some(10_000);
     assert_eq!(plan(&model.planner_input, &PlacementConfig::default()), []);
     // Unless one of them needs repair.
     model.node(1).0.stopping = true;

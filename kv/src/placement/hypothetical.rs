@@ -26,7 +26,7 @@ pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeR
     let mut range = range.clone();
     if let Some(replica) = replica {
         range.membership.members.remove(&replica);
-        range.behind.retain(|(member, _)| *member != replica);
+        range.lags.retain(|(member, _)| *member != replica);
         for config in &mut range.membership.configs {
             config.remove(&replica);
         }
@@ -38,7 +38,7 @@ pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeR
 pub(super) fn with_voter(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
     let mut range = range.clone();
     range.membership.members.insert(NEW, node_store(node));
-    range.behind.push((NEW, Some(0)));
+    range.lags.push((NEW, Some(0)));
     for config in &mut range.membership.configs {
         config.insert(NEW);
     }

@@ -163,7 +163,7 @@ fn the_learner_of_an_abandoned_move_is_removed() {
     let range = &mut model.planner_input.ranges[at];
     range.membership.members.insert(ReplicaId(99), node_store);
     // While it catches up there is nothing to do.
-    range.behind.push((ReplicaId(99), Some(10_000)));
+    range.lags.push((ReplicaId(99), Some(10_000)));
     let steps = plan(&model.planner_input, &PlacementConfig::default());
     assert!(steps.iter().all(|step| step.change.range != number));
     model.node(4).0.alive = false;

@@ -69,7 +69,7 @@ impl Model {
                 replica: ReplicaId(1),
                 node_store: node_store(1),
             },
-            behind: vec![(ReplicaId(1), Some(0))],
+            lags: vec![(ReplicaId(1), Some(0))],
             bytes: 0,
             requests: 0,
             top_source: None,
@@ -97,7 +97,7 @@ impl Model {
             range.membership.members = members.collect();
             let members = range.membership.members.keys();
             range.membership.configs = vec![members.copied().collect()];
-            range.behind = zero_lags(&range.membership);
+            range.lags = zero_lags(&range.membership);
             range.leader.node_store = node_store(nodes[0]);
         }
         model
@@ -158,7 +158,7 @@ impl Model {
                     .any(|node_store| node_store.node == node);
                 assert!(!held, "two replicas of a range on {node}");
                 members.members.insert(new, node_store(node.0));
-                range.behind.push((new, Some(0)));
+                range.lags.push((new, Some(0)));
             }
             ChangeKind::Voters(voters) => {
                 assert!(voters.contains(&range.leader.replica));

@@ -90,13 +90,13 @@ impl Store {
 pub(crate) fn report_of(replica: &Replica) -> RangeReport {
     let status = replica.group().status();
     let last = status.last.map_or(0, |last| last.index);
-    let behind = status.membership.members.keys().map(|member| {
+    let lags = status.membership.members.keys().map(|member| {
         let matched = status.matched.get(member).copied().flatten();
         let behind = matched.map(|matched| last.saturating_sub(matched.index));
         let own = *member == replica.group().replica();
         (*member, if own { Some(0) } else { behind })
     });
-    let behind = behind.collect();
+    let lags = lags.collect();
     let node_store = status.membership.members.get(&replica.group().replica());
     let descriptor = replica.state().descriptor();
     // A frozen range may be merged away before the report arrives.
@@ -107,7 +107,7 @@ pub(crate) fn report_of(replica: &Replica) -> RangeReport {
             replica: replica.group().replica(),
             node_store: node_store.copied().unwrap_or_default(),
         },
-        behind,
+        lags,
         is_membership_stable: is_unfrozen
             && status.membership_committed
             && status.membership.configs.len() == 1,

@@ -8,6 +8,7 @@
 //! A message is addressed to (node, store, group, replica); the receiver checks all four, so that a message
 //! to a removed replica never reaches a later replica of the same group on that store.
 //!
+//! * `Vote`: a term, its candidate, and whether that candidate is elected; not the answer to a `VoteRequest`.
 //! * `Quiesce`: the state on which the replicas of an idle group must agree to stop heartbeats.
 //! * `LogLost`: notifies a follower that it has lost acknowledged entries.
 //! * `Refusal`: why the receiver does not handle a message.

@@ -92,7 +92,7 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
                     if votes { "" } else { " (learns)" }
                 )
             });
-        let behind = range.behind.iter().map(|(_, behind)| match behind {
+        let behind = range.lags.iter().map(|(_, behind)| match behind {
             Some(entries) => entries.to_string(),
             None => "?".to_owned(),
         });

@@ -117,7 +117,7 @@ fn member_status(range: &RangeReport, replica: ReplicaId) -> String {
     }
     let votes = range.membership.voters().contains(&replica);
     let role = if votes { "votes" } else { "catches up" };
-    let lag = range.behind.iter().find(|(member, _)| *member == replica);
+    let lag = range.lags.iter().find(|(member, _)| *member == replica);
     match lag.and_then(|(_, behind)| *behind) {
         Some(0) => format!("{role}, up to date"),
         Some(entries) => format!("{role}, {entries} entries behind"),

@@ -1,4 +1,7 @@
 //! Dispatches the subcommand and maps its result to the exit code. `start` and `demo` run their nodes here.
+//!
+//! The other subcommands are clients of a running cluster. `watch` prints changes to the cluster metadata;
+//! `verify` runs concurrent transactions and checks their history against an isolation level.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -81,12 +84,14 @@ async fn serve(
             _ => PeerMode::Insecure,
         };
     }
-    let first = BoundNode::bind(config.clone(), data_dir, is_demo).await?;
+    // In the demo, a free port replaces a default port that is in use.
+    let port_fallback = is_demo;
+    let first = BoundNode::bind(config.clone(), data_dir, port_fallback).await?;
     let mut all = Vec::new();
     for number in 2..=nodes {
         let config = demo::joining(&config, first.rpc_address());
         let data_dir = data_dir.join(format!("node{number}"));
-        all.push(BoundNode::bind(config, &data_dir, true).await?);
+        all.push(BoundNode::bind(config, &data_dir, port_fallback).await?);
     }
     all.insert(0, first);
     // Start concurrently: after a restart, the first node needs the others for a quorum.

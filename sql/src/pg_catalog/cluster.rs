@@ -146,7 +146,7 @@ fn replicas(overview: &Overview, _: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
         let voters = range.membership.voters();
         for (replica, node_store) in &range.membership.members {
             let leads = *replica == range.leader.replica;
-            let known = range.behind.iter().find(|(member, _)| member == replica);
+            let known = range.lags.iter().find(|(member, _)| member == replica);
             let behind = match known {
                 Some((_, behind)) => *behind,
                 // The leader has no lag.
@@ -241,7 +241,7 @@ fn learners(range: &RangeReport) -> impl Iterator<Item = (String, Option<u64>)> 
     let learners = range.membership.learners().into_iter();
     learners.filter_map(|replica| {
         let node_store = range.membership.members.get(&replica)?;
-        let known = range.behind.iter().find(|(member, _)| *member == replica);
+        let known = range.lags.iter().find(|(member, _)| *member == replica);
         let words = format!("replica {} on {}", replica.0, node_store.node);
         Some((words, known.and_then(|(_, behind)| *behind)))
     })
@@ -317,7 +317,7 @@ pub(super) mod tests {
                 replica: replica(2),
                 node_store: node_store(2),
             },
-            behind: vec![(replica(1), Some(0)), (replica(3), Some(12))],
+            lags: vec![(replica(1), Some(0)), (replica(3), Some(12))],
             bytes: 4_096,
             requests: 7,
             top_source: None,

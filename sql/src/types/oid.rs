@@ -12,6 +12,11 @@ use serde::{Deserialize, Serialize};
 #[serde(transparent)]
 pub struct Oid(pub u32);
 
+impl Oid {
+    /// No object: PostgreSQL's `InvalidOid`.
+    pub const INVALID: Self = Self(0);
+}
+
 /// A type with its modifier (length of varchar, precision and scale of numeric, ...).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct PgType {
@@ -98,14 +103,14 @@ macro_rules! oids {
 }
 
 oids! {
-    INVALID = 0;
     BOOL = 16; BYTEA = 17; CHAR = 18; NAME = 19; INT8 = 20; INT2 = 21; INT2VECTOR = 22; INT4 = 23;
     REGPROC = 24; TEXT = 25; OID = 26; TID = 27; XID = 28; CID = 29; OIDVECTOR = 30;
     JSON = 114; XML = 142; PG_NODE_TREE = 194; POINT = 600;
     FLOAT4 = 700; FLOAT8 = 701; UNKNOWN = 705; MONEY = 790;
     INET = 869; ACLITEM = 1033; BPCHAR = 1042; VARCHAR = 1043; DATE = 1082; TIME = 1083;
     TIMESTAMP = 1114; TIMESTAMPTZ = 1184; INTERVAL = 1186; TIMETZ = 1266; BIT = 1560; VARBIT = 1562;
-    NUMERIC = 1700; REGOPER_ARRAY = 2208; TIMETZ_ARRAY = 1270; INT2VECTOR_ARRAY = 1006; OIDVECTOR_ARRAY = 1013; REGPROCEDURE = 2202; REGOPER = 2203; REGOPERATOR = 2204; REGCLASS = 2205;
+    NUMERIC = 1700; REGOPER_ARRAY = 2208; TIMETZ_ARRAY = 1270; INT2VECTOR_ARRAY = 1006;
+    OIDVECTOR_ARRAY = 1013; REGPROCEDURE = 2202; REGOPER = 2203; REGOPERATOR = 2204; REGCLASS = 2205;
     REGTYPE = 2206; REGROLE = 4096; REGNAMESPACE = 4089;
     REGCONFIG = 3734; TSVECTOR = 3614; TSQUERY = 3615;
     RECORD = 2249; CSTRING = 2275; ANY = 2276; ANYARRAY = 2277; VOID = 2278; TRIGGER = 2279;
