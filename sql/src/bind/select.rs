@@ -538,13 +538,16 @@ impl Binder<'_> {
         items: &mut [TargetEntry],
         level: &Level<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
-        exprs
-            .iter()
-            .map(|e| {
-                let key = self.output_expr(e, items, level, "DISTINCT ON")?;
-                Ok(trimmed_for_comparison(self.resolve_listed_key(key, items)?))
-            })
-            .collect()
+        let mut keys: Vec<Expr> = Vec::with_capacity(exprs.len());
+        for e in exprs {
+            self.steps.steps(keys.len())?;
+            let key = self.output_expr(e, items, level, "DISTINCT ON")?;
+            let key = trimmed_for_comparison(self.resolve_listed_key(key, items)?);
+            if !keys.iter().any(|earlier| same(earlier, &key)) {
+                keys.push(key);
+            }
+        }
+        Ok(keys)
     }
 
     /// Applies the select list, DISTINCT, ORDER BY, LIMIT and row locks to `rel`.
