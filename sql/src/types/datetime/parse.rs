@@ -273,12 +273,7 @@ impl ParsedFields {
             (false, false, false) => self.month = Some(value),
             (false, true, false) if self.text_month && digits.len() >= 3 => year(self),
             (false, true, false) => self.day = Some(value),
-            (false, true, true) => {
-                if digits.len() < 2 && self.text_month {
-                    return Err(ParseFailure::Format);
-                }
-                year(self);
-            }
+            (false, true, true) => year(self),
             (false, false, true) => self.month = Some(value),
             (true, false, false) if digits.len() == 3 => self.day_of_year = Some(value),
             (true, false, false) => self.month = Some(value),
