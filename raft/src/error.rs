@@ -1,4 +1,4 @@
-//! Error types: one enum per call, one variant per decision the caller takes.
+//! Errors of proposals, read barriers, membership changes, and opening a group or a log.
 
 use std::io;
 use std::path::PathBuf;

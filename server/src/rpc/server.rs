@@ -195,6 +195,7 @@ impl NodeService {
                 .view_cache()
                 .set_address(hello.from, hello.rpc.clone());
         }
+        // Open from the start: only a client's outbox waits for the stream to be accepted.
         let outbox = Outbox::new(true);
         let answers = Batches(Arc::clone(&outbox)).map(|batch| {
             // Each response is queued with its `InFlight` permits; dropping them here releases them.

@@ -213,7 +213,7 @@ fn generate_statement(tables: &[Table], seed: u64) -> Statement {
         20..35 => Statement::new(generator.script()),
         35..40 => Statement::new(generator.mistake()),
         40..42 => Statement::new(generator.volatile_count()),
-        42..45 => Statement::new(generator.numbered_groups()),
+        42..45 => Statement::new(generator.group_by_ordinals()),
         _ => Statement::new(generator.whole_query()),
     }
 }

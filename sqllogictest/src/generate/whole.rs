@@ -38,7 +38,7 @@ impl Generator<'_> {
     }
 
     /// Groups by the numbers of output columns, and orders by their numbers and names.
-    pub(super) fn numbered_groups(&mut self) -> Tree {
+    pub(super) fn group_by_ordinals(&mut self) -> Tree {
         let from = self.from(1);
         self.scopes.push(scope(&from.fields));
         let [first, second, count] = self.with_outer_rows(from.rows, |generator| {
