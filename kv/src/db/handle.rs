@@ -170,8 +170,8 @@ impl Db {
         Arc::clone(&self.node.gateway.scratch)
     }
 
-    /// Whether other nodes may lead ranges; false for a standalone store.
-    pub fn has_peers(&self) -> bool {
+    /// Whether other nodes may lead ranges: true even in a cluster of one node, false for a standalone store.
+    pub fn can_have_peers(&self) -> bool {
         self.node.router.peers.is_some()
     }
 

@@ -131,8 +131,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Adds a PRIMARY KEY or UNIQUE constraint to a table that is being created. Skips an unnamed one without
-    /// options that repeats an earlier key.
+    /// Adds a PRIMARY KEY or UNIQUE constraint to a table that is being created. Skips an unnamed one that
+    /// repeats an earlier key, unless it has INCLUDE or NULLS NOT DISTINCT.
     async fn add_initial_key(
         &mut self,
         table: &mut TableDesc,

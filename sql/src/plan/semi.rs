@@ -1,8 +1,8 @@
 //! Rewrites correlated EXISTS and IN subqueries as semi and anti joins.
 //!
-//! The rewrite applies only if the correlation is in filters above the subquery's joins and aggregates; the
-//! caller also requires a hashable condition. All other subqueries stay expressions. NOT IN is never
-//! rewritten: its NULL semantics differ from an anti join's.
+//! The rewrite applies only if the correlation is in filters and projections above the subquery's joins and
+//! aggregates; the caller also requires a hashable condition. All other subqueries stay expressions. NOT IN
+//! is never rewritten: its NULL semantics differ from an anti join's.
 
 use std::collections::BTreeSet;
 
