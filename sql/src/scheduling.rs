@@ -81,7 +81,7 @@ pub fn poll<T>(place: Place, poll: impl FnOnce() -> Poll<T>) -> (Poll<T>, bool) 
 }
 
 /// Runs blocking code with moves disabled: a blocking wait cannot change threads.
-pub(crate) fn pinned<T>(body: impl FnOnce() -> T) -> T {
+pub(crate) fn with_moves_disabled<T>(body: impl FnOnce() -> T) -> T {
     let _restore = Restore(STATE.replace(INITIAL_STATE));
     body()
 }
@@ -182,7 +182,7 @@ mod tests {
             move_to_pool().await;
             assert_eq!(here(), Some(Place::Pool));
             move_to_pool().await;
-            pinned(|| assert_eq!(here(), None));
+            with_moves_disabled(|| assert_eq!(here(), None));
             return_to_session_thread().await;
             assert_eq!(here(), Some(Place::SessionThread));
             std::thread::sleep(LONG);

@@ -9,13 +9,14 @@ use pontoon_raft::transport::{Envelope, Request};
 /// A traffic class. Each has its own connection to each node, to avoid head-of-line blocking.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Class {
-    /// Small and urgent: votes, transfers of leadership, heartbeats.
+    /// Small and urgent: votes, transfers of leadership, heartbeats, quiescence, and a leader's notice to a
+    /// follower that the follower has lost acknowledged entries (`LogLost`).
     Control,
     /// Raft log entries.
     Log,
     /// Requests of the key-value layer.
     Data,
-    /// Snapshots and query plan fragments.
+    /// Raft snapshots and all requests of the SQL layer, such as query plan fragments.
     Bulk,
 }
 

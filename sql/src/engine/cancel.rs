@@ -56,7 +56,7 @@ fn ambiguous_commit_error() -> SqlError {
 /// move to another thread meanwhile.
 pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     use tokio::runtime::{Handle, RuntimeFlavor};
-    scheduling::pinned(|| match Handle::try_current() {
+    scheduling::with_moves_disabled(|| match Handle::try_current() {
         Ok(handle) if handle.runtime_flavor() == RuntimeFlavor::MultiThread => {
             tokio::task::block_in_place(|| handle.block_on(future))
         }
