@@ -4,7 +4,8 @@ use sqlparser::ast::{AccessExpr, Expr, ObjectNamePart, Spanned};
 
 use crate::parse::lexer::char_position;
 
-/// The position in characters, from 1; 0 if unknown.
+/// The position in characters, from 1; 0 if unknown. Tokens without a position in the AST are skipped:
+/// `NOT x` and `(x)` have the position of `x`.
 pub(crate) fn of(e: &Expr) -> usize {
     crate::parse::depth::with_stack(|| match e {
         Expr::Identifier(i) => char_position(i.span.start),

@@ -8,7 +8,8 @@
 //! There are three kinds of retry. A *rerun* repeats a statement in the same transaction, after locking a row
 //! has advanced the read timestamp. A *restart* repeats the transaction's first statement in a new KV
 //! transaction after a conflict. A *replay* handles a later conflict: it repeats the earlier statements too,
-//! and succeeds only if their results are unchanged.
+//! and succeeds only if their results are unchanged. In a restart or a replay the new KV transaction inherits
+//! the old one's locks, except after a deadlock ([`Session::prepare_retry`]).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
