@@ -148,7 +148,7 @@ impl Replica {
         push: Push,
         may_roll_back: bool,
     ) -> Result<Evaluated<Status>, Refusal> {
-        self.holds_all(Some(primary), None)?;
+        self.check_serves_first_and_last(Some(primary), None)?;
         if let Some(outcome) = self.txn_outcome(primary, start)? {
             return Ok(Evaluated::Done(Status::Ended(outcome)));
         }
@@ -192,7 +192,7 @@ impl Replica {
     /// being written later.
     pub async fn probe(&self, key: &Bytes, start: Timestamp) -> Result<Probe, Refusal> {
         let evaluate = || {
-            self.holds_all(Some(key), None)?;
+            self.check_serves_first_and_last(Some(key), None)?;
             if let Some(intent) = self.state().intents.get(key, start)? {
                 let from = match intent.mark {
                     CommitProtocolMark::Async { from, .. } => from,
@@ -221,7 +221,7 @@ impl Replica {
     /// [`Error::Conflict`] when it was rolled back.
     pub async fn finish_prewrites(&self, primary: &Bytes, start: Timestamp) -> Result<(), Refusal> {
         let evaluate = || {
-            self.holds_all(Some(primary), None)?;
+            self.check_serves_first_and_last(Some(primary), None)?;
             let Some(intent) = self.state().intents.get(primary, start)? else {
                 let reason = ConflictReason::ConcurrentUpdate;
                 return Err(Error::Conflict { reason }.into());
@@ -249,7 +249,7 @@ impl Replica {
     /// Removes the record of a transaction that has no intents any more.
     pub async fn remove_record(&self, primary: &Bytes, start: Timestamp) -> Result<(), Refusal> {
         let evaluate = || {
-            self.holds_all(Some(primary), None)?;
+            self.check_serves_first_and_last(Some(primary), None)?;
             if self.record(primary, start)?.is_none() {
                 return Ok(Evaluated::Done(()));
             }

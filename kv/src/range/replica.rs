@@ -549,7 +549,9 @@ impl Replica {
         let (Some(guard), Some(leadership)) = (guard, self.leadership()) else {
             return Ok(Attempt::Again);
         };
-        let moved = self.holds_all(keys.first(), keys.last()).is_err()
+        let moved = self
+            .check_serves_first_and_last(keys.first(), keys.last())
+            .is_err()
             || !request
                 .reads
                 .iter()

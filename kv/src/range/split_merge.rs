@@ -200,7 +200,7 @@ impl Replica {
     pub async fn decide_merge(&self, attempt: &AbortMerge) -> Result<MergeOutcome, Refusal> {
         let keys: Arc<[Bytes]> = Arc::from([attempt.start.clone()]);
         let evaluate = || {
-            self.holds_all(Some(&attempt.start), None)?;
+            self.check_serves_first_and_last(Some(&attempt.start), None)?;
             Ok(match self.recorded_merge_outcome(attempt)? {
                 Some(merge_outcome) => Evaluated::Done(merge_outcome),
                 None => {

@@ -234,7 +234,7 @@ impl Replica {
     ) -> Result<Evaluated<Prewritten>, Refusal> {
         let (state, start) = (self.state(), request.start);
         let writes = &request.writes;
-        self.holds_all(writes.keys().next(), writes.keys().next_back())?;
+        self.check_serves_first_and_last(writes.keys().next(), writes.keys().next_back())?;
         self.check_not_fenced(request)?;
         let mut min_commit = Timestamp::ZERO;
         let mut intents = Vec::with_capacity(request.writes.len());
@@ -319,7 +319,7 @@ impl Replica {
 
     /// Fails with [`Refusal::Moved`] unless the range serves `first` and `last`, and so all keys between
     /// them. `None` is not checked.
-    pub(super) fn holds_all(
+    pub(super) fn check_serves_first_and_last(
         &self,
         first: Option<&Bytes>,
         last: Option<&Bytes>,
@@ -406,7 +406,7 @@ impl Replica {
     ) -> Result<Outcome, Refusal> {
         debug_assert!(keys.contains(primary), "the primary key is among the keys");
         let evaluate = || {
-            self.holds_all(keys.first(), keys.last())?;
+            self.check_serves_first_and_last(keys.first(), keys.last())?;
             if let Some(outcome) = self.txn_outcome(primary, start)? {
                 return Ok(Evaluated::Done(outcome));
             }
@@ -500,7 +500,7 @@ impl Replica {
         keys: &[Bytes],
     ) -> Result<Evaluated<Option<Bytes>>, Refusal> {
         // After a merge, only the surviving range may write these rows.
-        self.holds_all(keys.first(), keys.last())?;
+        self.check_serves_first_and_last(keys.first(), keys.last())?;
         let (mut writes, mut removed, mut visible_at) = (Vec::new(), Vec::new(), Timestamp::MAX);
         let mut last = keys.last().cloned();
         match outcome {
