@@ -122,7 +122,7 @@ fn a_request_that_would_be_undone_is_refused() {
 }
 
 #[test]
-fn a_merge_needs_unpinned_neighbours_on_the_same_nodes() {
+fn a_merge_needs_neighbours_on_the_same_nodes_and_no_manual_split() {
     let mut model = Model::new(3, 4);
     model.settle();
     let why = |model: &Model, left: usize, right| {

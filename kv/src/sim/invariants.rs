@@ -30,6 +30,8 @@ fn check_versions(engine: &dyn Engine, span: &Span) -> Result<(), Violation> {
             "history is keyed by commit timestamp",
         )?;
         let newest = mvcc::newest(engine, &key)?;
+        // A GC marker is not a version: it leads garbage collection to a key whose newest version is a
+        // tombstone, and has that tombstone's timestamp.
         ensure(
             header.is_gc_marker || newest.is_some_and(|newest| newest.commit > commit),
             "a version in history has a newer one",

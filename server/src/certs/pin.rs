@@ -59,7 +59,7 @@ impl Pin {
         Arc::clone(&self.config)
     }
 
-    /// Whether a server has presented a CA other than the token's.
+    /// Whether a server has presented a certificate chain without the token's CA.
     pub(crate) fn saw_other_authority(&self) -> bool {
         self.verifier.saw_other_authority.load(Ordering::Relaxed)
     }

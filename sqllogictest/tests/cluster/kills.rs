@@ -2,6 +2,8 @@
 //! writes resume soon, and ranges led by other nodes stay readable.
 //!
 //! `PONTOON_KILLS=n` sets the number of kills. The test prints how long writes and reads were unavailable.
+//! It asserts the median write outage and the read pauses only from [`MEDIAN_SAMPLES_MIN`] kills on, which is
+//! more than the default. Read pauses count only if the leader of range 1, which issues timestamps, survives.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -112,7 +114,7 @@ fn read(load: &Load, number: usize) {
     }
 }
 
-/// The leader of range 1, which issues all timestamps, and the rows that each node leads.
+/// The leader of range 1, which issues all timestamps, and for each node a few rows of each range it leads.
 fn leaderships(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64>>) {
     let sql = "SELECT leader_node, start_key, range_id FROM pontoon_internal.ranges \
                WHERE range_id = 1 OR (table_name = 'apart' AND start_key LIKE '%index 1, %')";
