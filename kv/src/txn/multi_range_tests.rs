@@ -75,6 +75,7 @@ async fn decide(db: &Db, start: Timestamp, primary: &str) -> Outcome {
     let primary = key(primary);
     let keys = Arc::from([primary.clone()]);
     let replica = db.node().router.ranges.at(&primary).unwrap();
+    // The last argument lists the spans of the other intents, which the record stores; the tests omit them.
     let decided = replica.decide(&primary, start, commit, &keys, &[]);
     decided.await.unwrap()
 }
@@ -101,7 +102,8 @@ async fn many_keys_of_several_ranges_are_read_in_the_order_asked() {
     for (name, value) in [("a", "1"), ("i", "2"), ("x", "3"), ("y", "4")] {
         put(&db, name, value).await;
     }
-    // Blocking intents: abandoned ones in the middle of a range, and one of a younger transaction.
+    // Abandoned intents in the middle of a range block the reader; the intent of a younger transaction does
+    // not.
     let (abandoned, reader) = (begin(&db).await.start_timestamp(), begin(&db).await);
     for name in ["b", "y"] {
         leave_intent(&db, abandoned, "b", name).await.unwrap();
@@ -170,6 +172,7 @@ async fn all_ranges_commit_at_one_timestamp_and_intents_are_cleaned_up() {
         assert_eq!(get(&before, name).await, None);
         assert_eq!(get(&after, name).await.as_deref(), Some("new"));
         let replica = db.node().router.ranges.at(&key(name)).unwrap();
+        // The newest commit of the key. `Timestamp::MAX` bounds the commits to wait for, not the result.
         let written = replica.last_written(&key(name), Timestamp::MAX).await;
         assert_eq!(written.unwrap(), Some(done.timestamp));
     }
