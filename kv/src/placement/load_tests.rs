@@ -1,4 +1,6 @@
 //! Tests of load-based rebalancing, on the cluster model of [`super::tests`].
+//!
+//! The model's first range is the system range: `skip(1)` leaves it out, while `Model::counts` includes it.
 
 use std::collections::BTreeMap;
 
@@ -160,8 +162,8 @@ fn load_rebalancing_respects_placement_constraints() {
     let shapes: Vec<Shape> = (0..6).map(|_| (vec![1, 2, 3], 5_000)).collect();
     let mut model = Model::with_load(5, &shapes);
     for n in 1..=5 {
-        let node_store = if n <= 3 { "eu" } else { "us" };
-        model.node(n).0.row.locality = vec![("region".into(), node_store.into())];
+        let region = if n <= 3 { "eu" } else { "us" };
+        model.node(n).0.row.locality = vec![("region".into(), region.into())];
     }
     let start = |n: usize| keys::table_span(100 + n as u32).start;
     for (n, range) in model.planner_input.ranges.iter_mut().enumerate() {

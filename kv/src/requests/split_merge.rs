@@ -28,7 +28,8 @@ impl Evaluate for SplitRange {
     }
 }
 
-/// Stops the range from serving reads and writes, so that it can be merged into its left neighbour.
+/// Stops the range from serving reads and writes, so that it can be merged into its left neighbour. The
+/// reply describes the frozen range: its descriptor, members, safe point and size.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Freeze(pub(crate) Frozen);
 

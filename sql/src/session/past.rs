@@ -180,6 +180,7 @@ impl Session {
         params: &[Datum],
         types: &[Oid],
     ) -> Result<Timestamp, SqlError> {
+        // `catalog_now` does not begin the session's KV transaction, so its read timestamp can still be set.
         let (runner, catalog) = self.catalog_now().await?;
         let now = self.shared.engine.db.now().await?;
         let eval = runner.eval(&catalog);

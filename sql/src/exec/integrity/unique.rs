@@ -36,6 +36,8 @@ pub(super) async fn check(
         // advance the read timestamp, but these keys are only prefixes of entries and have no versions.
         cx.txn.lock(&starts, LockStrength::Update, wait).await?;
         let spans: Vec<Span> = starts.iter().map(|start| Span::prefix(start)).collect();
+        // `guard` advances the read timestamp if the spans have newer versions, so that the scans count them.
+        // `keep` adds the spans to the reads that the commit validates.
         cx.txn.guard(&spans).await?.keep();
         for (event, span) in batch.iter().zip(spans) {
             let (mut scan, mut entries) = (reader.scan(span, two.clone()), 0);
