@@ -228,6 +228,7 @@ impl Txn {
     pub async fn guard(&self, spans: &[Span]) -> Result<SpanGuard, Error> {
         self.inner.state.lock().reads.end_statement();
         let (mut reads, read) = (ReadSet::default(), self.read_timestamp());
+        // Private keys hold the session's temporary tables, which no concurrent transaction writes.
         for span in spans.iter().filter(|s| private_index(&s.start).is_none()) {
             reads.add_range(span.clone(), read);
         }
@@ -255,6 +256,7 @@ impl Txn {
     async fn are_current(&self, reads: &[ReadEntry]) -> Result<bool, Error> {
         let gateway = self.gateway();
         let now = gateway.router.timestamps.now().await?;
+        // `false`: waits for conflicting transactions instead of aborting the younger ones.
         let validated = gateway.router.validate(reads, self.inner.start, now, false);
         match validated.boxed().await {
             Ok(()) => Ok(true),

@@ -22,7 +22,8 @@ use crate::types::statistics::StatementStatistics;
 pub(super) enum Reply {
     /// Rows. An empty page also acknowledges a request that has no result.
     Page(Page),
-    /// The fragment failed with an error that local execution would also raise.
+    /// The fragment failed with an error that local execution would also raise, or because a fragment that
+    /// it reads from was lost ([`UNFINISHED`]).
     Failed(Failure),
     /// The node does not run the fragment.
     Refused(String),

@@ -100,7 +100,8 @@ pub(super) fn for_each(
     Ok(())
 }
 
-/// Byte length of the leading separator: the first character and all following that cannot start a token.
+/// Byte length of the leading separator: the first character, and all up to the next letter, digit or one of
+/// `<-+&/`. A `.` or `~` does not end it, although either can start a path.
 fn separator_len(text: &str) -> usize {
     let starts = |(_, c): &(usize, char)| is_alphanumeric(*c) || "<-+&/".contains(*c);
     text.char_indices()

@@ -16,7 +16,7 @@ fn int(n: usize) -> Datum {
 /// A call on one partition, with its arguments.
 struct Call<'a> {
     partition: &'a Partition,
-    /// The evaluated arguments of each input row, of all partitions; `None` where FILTER rejects the row.
+    /// The evaluated arguments of each row of all partitions. Never `None`: FILTER is for aggregates.
     args: &'a [Option<Values>],
     arg_count: usize,
 }
