@@ -11,10 +11,11 @@
 //! Join        rows <-- gather <-- join per partition <-- shuffle of both sides by join key
 //! ```
 //!
-//! A fragment ([`PlanFragment`]) consists of a table, key spans and operators. The remote node runs it in a separate
-//! transaction at the gateway transaction's read timestamp. Its reads use normal routing, so placement
-//! affects only speed: ranges may move, and the gateway runs a fragment whose node does not respond. The
-//! gateway records the reads for validation.
+//! A fragment ([`PlanFragment`]) consists of a table, key spans and operators. The remote node runs it in a
+//! separate transaction at the gateway transaction's read timestamp. Its reads use normal routing, so
+//! placement affects only speed: ranges may move, and the gateway runs a fragment whose node does not start
+//! it. A fragment that cannot fall back this way is *lost*: the gateway reruns the whole plan locally, or
+//! fails the statement if the plan has produced rows. The gateway records the reads for validation.
 //!
 //! [`FragmentStats`] collects fragment statistics for EXPLAIN (DIST). The transport between nodes
 //! ([`SqlTransport`]) also carries requests for their sessions and statement statistics.
@@ -25,11 +26,14 @@
 //! * `draft`: the parallel part of a plan, before nodes are assigned. `Distribution`: the same, afterwards.
 //! * `portable`: decides which expressions evaluate identically on every node.
 //! * `Placement`: a fragment and its node. `Top`: a fragment's top-N. `Measured`: its execution statistics.
+//! * `PlacedFragment`: a `Placement` prepared for execution: a local physical plan, or a `RemoteFragment`.
 //! * `Cursors`: the fragments that this node runs for other nodes.
 //! * `lease`: renews the leases of remote fragments; a node stops a fragment whose lease expires.
 //! * `produce`, `fetch`: the sending and the receiving side of a fragment's result pages.
 //! * `in_order`: concatenates the rows of fragments. `is_lost`: whether an error reports a lost fragment.
 //! * `Shuffled`: a shuffle with the operators that consume its partitions.
+//! * `BackendsRequest`: lists or signals a node's sessions.
+//! * `SessionsRequest`: counts a node's sessions in one database, and may terminate them.
 //! * `ForgetSequenceRequest`: makes a node drop its reserved values of a sequence after `setval`.
 
 mod distributed_scan;
