@@ -32,6 +32,7 @@ const LARGE: &[&str] = &[
     "SELECT cardinality(string_to_array(repeat('a,', 20000000), ','))",
     "SELECT cardinality(('{' || repeat('1,', 20000000) || '1}')::int[])",
     "SELECT jsonb_array_length(('[' || repeat('1,', 20000000) || '1]')::jsonb)",
+    "SELECT length(jsonb_pretty((repeat('[', 500) || repeat('1,', 400000) || 1 || repeat(']', 500))::jsonb))",
 ];
 
 /// Statements that would hold gigabytes of short rows. `WIDE` stands for 1,000 columns.

@@ -122,10 +122,12 @@ impl Json {
             out.push('\n');
             out.extend(std::iter::repeat_n(' ', depth * 4));
         };
+        let mut output_check = OutputCheck::new(out);
         match self {
             Self::Array(items) => {
                 out.push('[');
                 for (i, item) in items.iter().enumerate() {
+                    output_check.checkpoint(out);
                     if i > 0 {
                         out.push(',');
                     }
@@ -138,6 +140,7 @@ impl Json {
             Self::Object(pairs) => {
                 out.push('{');
                 for (i, (key, value)) in pairs.iter().enumerate() {
+                    output_check.checkpoint(out);
                     if i > 0 {
                         out.push(',');
                     }
