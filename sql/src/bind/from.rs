@@ -587,7 +587,7 @@ impl Binder<'_> {
             return Err(crate::parse::depth::too_deep());
         }
         self.count_view()?;
-        let query = crate::parse::query_text(text)?;
+        let query = crate::parse::parse_query(text)?;
         let ctes = std::mem::take(&mut self.ctes);
         let view_edits = self.view_edits.take();
         self.view_depth += 1;

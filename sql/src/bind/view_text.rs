@@ -21,7 +21,7 @@ use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
-use crate::parse::{natural_joins, query_text};
+use crate::parse::{natural_joins, parse_query};
 use crate::types::Oid;
 
 /// The stored form of a view's query.
@@ -250,7 +250,7 @@ fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize
 
 /// Validates the query of a view and returns its stored form.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
-    let query = query_text(sql)?;
+    let query = parse_query(sql)?;
     let mut binder = Binder::new(cx);
     binder.view_edits = Some(Box::new(ViewEdits {
         natural_joins: natural_joins(sql)?,

@@ -16,7 +16,7 @@ use crate::engine::run::{Runner, output_of, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{CreateTableAs, Refresh};
-use crate::parse::{Statement, query_text};
+use crate::parse::{Statement, parse_query};
 
 /// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);
@@ -118,7 +118,7 @@ impl Ddl {
         let new = self.change.put_table(new)?;
         self.change.drop_storage(old.storage)?;
         if let Some(text) = old.view.as_ref().filter(|_| refresh.with_data) {
-            self.fill(&new, query_text(text)?, &source).await?;
+            self.fill(&new, parse_query(text)?, &source).await?;
         }
         Ok("REFRESH MATERIALIZED VIEW")
     }

@@ -22,7 +22,8 @@ use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::remote::{
-    BackendsRequest, ForgetSequenceRequest, LocalSessions, SessionsRequest, StatisticsRequest,
+    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions,
+    StatisticsRequest,
 };
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
@@ -69,7 +70,7 @@ impl Drop for Registration {
 
 impl LocalSessions for Engine {
     /// Counts a database's sessions that are not terminated. Terminates them first if the request says so.
-    fn count(&self, request: SessionsRequest) -> usize {
+    fn count(&self, request: DatabaseSessionsRequest) -> usize {
         let sessions = self.sessions.by_database.lock();
         let sessions = sessions.range((request.database, 0)..=(request.database, u64::MAX));
         let mut count = 0;
@@ -124,7 +125,10 @@ impl Engine {
 
     /// Counts a database's sessions that are not terminated, on all nodes that answer. Terminates them first
     /// if the request says so.
-    pub(crate) async fn count_or_terminate_everywhere(&self, request: SessionsRequest) -> usize {
+    pub(crate) async fn count_or_terminate_everywhere(
+        &self,
+        request: DatabaseSessionsRequest,
+    ) -> usize {
         let local_count = self.count(request);
         let Some(sql_peers) = self.runtime.sql_peers() else {
             return local_count;

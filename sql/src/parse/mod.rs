@@ -7,7 +7,7 @@
 //! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
 //! * `normal`: removes constants for `pg_stat_statements`. `past`: `AS OF SYSTEM TIME`.
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
-//! * `expression`, `query_text`: parse a standalone expression or query, such as a view's.
+//! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
 //! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text.
 
 mod command;
@@ -36,6 +36,6 @@ pub mod user_type;
 mod utility;
 
 pub(crate) use split::natural_joins;
-pub use split::{expression, query_text, split};
+pub use split::{expression, parse_query, split};
 pub use statement::{Parsed, Statement};
 pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

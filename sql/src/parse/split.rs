@@ -1,5 +1,5 @@
 //! The parser's entry points. [`split`] splits a query string at semicolons, checks the nesting depth and
-//! parses each statement; [`expression`] and [`query_text`] parse SQL stored in the catalog.
+//! parses each statement; [`expression`] and [`parse_query`] parse SQL stored in the catalog.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -101,7 +101,7 @@ pub fn expression(sql: &str) -> Result<Expr, SqlError> {
 }
 
 /// Parses a standalone query, such as a view's.
-pub fn query_text(sql: &str) -> Result<Box<Query>, SqlError> {
+pub fn parse_query(sql: &str) -> Result<Box<Query>, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
     run(sql, &tokens, super::query::query)

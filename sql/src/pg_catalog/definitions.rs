@@ -10,7 +10,7 @@ use crate::catalog::desc::{
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::catalog::type_scope::with_type_names;
 use crate::parse::statement::{Deferral, ReferentialAction};
-use crate::parse::{keywords, query_text};
+use crate::parse::{keywords, parse_query};
 use crate::types::registry::EvalContext;
 
 /// An identifier as PostgreSQL prints it.
@@ -48,7 +48,8 @@ pub(super) fn view_definition(
         eval,
         virtual_table: super::find,
     };
-    let bound = query_text(text).and_then(|query| Binder::new(&cx).without_folding().query(&query));
+    let bound =
+        parse_query(text).and_then(|query| Binder::new(&cx).without_folding().query(&query));
     let names = || view.live_columns().map(|(_, column)| column.name.as_str());
     if bound.is_ok_and(|bound| !bound.output.iter().map(|c| &*c.name).eq(names())) {
         let (alias, list) = (

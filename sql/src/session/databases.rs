@@ -19,7 +19,7 @@ use crate::engine::context::{DATABASE_OWNER, SharedSession, now_micros};
 use crate::engine::node::{Engine, SessionStart};
 use crate::engine::termination::Cause;
 use crate::error::{SqlError, SqlState};
-use crate::exec::remote::SessionsRequest;
+use crate::exec::remote::DatabaseSessionsRequest;
 use crate::parse::statement::DatabaseCommand;
 use crate::settings::values::Settings;
 
@@ -130,7 +130,7 @@ impl Session {
         if fails_anyway {
             return Ok(());
         }
-        let request = SessionsRequest {
+        let request = DatabaseSessionsRequest {
             database: database.oid,
             terminates,
         };

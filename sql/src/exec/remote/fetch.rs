@@ -53,7 +53,7 @@ pub struct RemoteFragment {
 }
 
 /// A local or remote fragment.
-pub enum PlacedFragment {
+pub enum PreparedFragment {
     /// Local.
     Local(Arc<dyn ExecutionPlan>),
     /// Remote.
@@ -131,7 +131,7 @@ pub fn in_order(
     executor: &Executor,
     distributed: &DistributedScan,
     schema: SchemaRef,
-    fragments: Vec<PlacedFragment>,
+    fragments: Vec<PreparedFragment>,
 ) -> Arc<dyn ExecutionPlan> {
     let read_state = SharedReadState::new(executor, distributed, Arc::clone(&schema));
     let fragments = Arc::new(fragments);
@@ -142,8 +142,8 @@ pub fn in_order(
             let (read_state, fragments) = (state_for_open.clone(), Arc::clone(&fragments));
             async move {
                 match fragments.get(n) {
-                    Some(PlacedFragment::Local(exec)) => execute(&read_state, exec),
-                    Some(PlacedFragment::Remote(remote)) => open(&read_state, remote).await,
+                    Some(PreparedFragment::Local(exec)) => execute(&read_state, exec),
+                    Some(PreparedFragment::Remote(remote)) => open(&read_state, remote).await,
                     None => Ok(stream::empty().boxed()),
                 }
             }

@@ -26,14 +26,14 @@
 //! * `draft`: the parallel part of a plan, before nodes are assigned. `Distribution`: the same, afterwards.
 //! * `portable`: decides which expressions evaluate identically on every node.
 //! * `Placement`: a fragment and its node. `Top`: a fragment's top-N. `Measured`: its execution statistics.
-//! * `PlacedFragment`: a `Placement` prepared for execution: a local physical plan, or a `RemoteFragment`.
+//! * `PreparedFragment`: a `Placement` prepared for execution: a local physical plan, or a `RemoteFragment`.
 //! * `Cursors`: the fragments that this node runs for other nodes.
 //! * `lease`: renews the leases of remote fragments; a node stops a fragment whose lease expires.
 //! * `produce`, `fetch`: the sending and the receiving side of a fragment's result pages.
 //! * `in_order`: concatenates the rows of fragments. `is_lost`: whether an error reports a lost fragment.
 //! * `Shuffled`: a shuffle with the operators that consume its partitions.
 //! * `BackendsRequest`: lists or signals a node's sessions.
-//! * `SessionsRequest`: counts a node's sessions in one database, and may terminate them.
+//! * `DatabaseSessionsRequest`: counts a node's sessions in one database, and may terminate them.
 //! * `ForgetSequenceRequest`: makes a node drop its reserved values of a sequence after `setval`.
 
 mod distributed_scan;
@@ -58,12 +58,13 @@ pub use distribution::{
     Distribution, RequestedResult, Shuffled, distribution, explain_distribution,
 };
 pub use exchange_input::exchange_input;
-pub use fetch::{PlacedFragment, RemoteFragment, gather, in_order, is_lost};
+pub use fetch::{PreparedFragment, RemoteFragment, gather, in_order, is_lost};
 pub use fragment::{ExchangeInput, PlanFragment};
 pub use operators::{AggregateStage, Top};
 pub use serve::{Cursors, FragmentId};
 pub(crate) use sessions::{
-    BackendsRequest, ForgetSequenceRequest, LocalSessions, SessionsRequest, StatisticsRequest,
+    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions,
+    StatisticsRequest,
 };
 pub use shuffle::shuffle;
 pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};

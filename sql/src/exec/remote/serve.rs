@@ -24,7 +24,8 @@ use crate::threads::LongThreads;
 
 use super::produce::{PageResult, Progress, produce};
 use super::sessions::{
-    BackendsRequest, ForgetSequenceRequest, LocalSessions, SessionsRequest, StatisticsRequest,
+    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions,
+    StatisticsRequest,
 };
 use super::wire::{Page, Reply, decode, encode};
 use crate::exec::remote::fragment::PlanFragment;
@@ -57,7 +58,7 @@ pub(super) enum PeerRequest {
     /// merge.
     IsAggregateSmall(FragmentId),
     /// Counts or terminates the sessions of a database.
-    Sessions(SessionsRequest),
+    Sessions(DatabaseSessionsRequest),
     /// Lists session activity, or signals a session.
     Backends(BackendsRequest),
     /// Fetches or resets statement statistics.

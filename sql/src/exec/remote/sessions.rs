@@ -13,7 +13,7 @@ use crate::types::statistics::{StatementFilter, StatementStatistics};
 /// The receiving node's sessions. Implemented by [`crate::engine::Engine`].
 pub(crate) trait LocalSessions: Sync {
     /// Counts the sessions of a database that are not terminated; terminates them first if asked.
-    fn count(&self, request: SessionsRequest) -> usize;
+    fn count(&self, request: DatabaseSessionsRequest) -> usize;
     /// Lists the matching client sessions, and signals them if requested.
     fn backends(&self, request: BackendsRequest) -> Vec<Backend>;
     /// Returns the statistics of the node's statements; a reset request returns an empty list.
@@ -63,13 +63,13 @@ impl BackendsRequest {
 
 /// Asks how many sessions of a node use a database.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct SessionsRequest {
+pub(crate) struct DatabaseSessionsRequest {
     pub(crate) database: Oid,
     /// Also terminates them.
     pub(crate) terminates: bool,
 }
 
-impl SessionsRequest {
+impl DatabaseSessionsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<usize> {
         match send(sql_peers, node, PeerRequest::Sessions(self)).await? {

@@ -226,10 +226,10 @@ fn remote_fragment(
     }
 }
 
-type PlacedFragment = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
+type Producer = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 
 /// The producers of a side, including the local one.
-fn fragments_of(side: &DistributedScan) -> Vec<PlacedFragment> {
+fn fragments_of(side: &DistributedScan) -> Vec<Producer> {
     let local = side.local_fragment();
     let local = (!local.spans.is_empty()).then_some((side.sql_peers.me, local, None));
     let remote = side.remote_fragments().into_iter();
@@ -250,7 +250,7 @@ fn fragments_of(side: &DistributedScan) -> Vec<PlacedFragment> {
 async fn open_producer(
     sql_peers: &SqlPeers,
     runtime: &Runtime,
-    (node, fragment, fragment_stats): PlacedFragment,
+    (node, fragment, fragment_stats): Producer,
     side: usize,
 ) -> Result<OpenProducer, SqlError> {
     let id = runtime.next_fragment_id();

@@ -21,7 +21,7 @@ use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
 use crate::exec::query::{column_positions, is_large};
 use crate::exec::remote::{
-    self, DistributedScan, Distribution, PlacedFragment, Placement, RemoteFragment,
+    self, DistributedScan, Distribution, Placement, PreparedFragment, RemoteFragment,
     RequestedResult, Top,
 };
 use crate::exec::rows::{Env, Executor, Slots};
@@ -398,9 +398,9 @@ async fn gather_ordered(
         placed.push(match placement.node {
             None => {
                 let part = placement.fragment;
-                PlacedFragment::Local(part.lowered(&executor.cx, &distributed.rows_read).await?)
+                PreparedFragment::Local(part.lowered(&executor.cx, &distributed.rows_read).await?)
             }
-            Some(node) => PlacedFragment::Remote(
+            Some(node) => PreparedFragment::Remote(
                 remote_fragment(executor, distributed, node, placement).await?,
             ),
         });
