@@ -18,6 +18,7 @@ pub struct Coordinator {
     pub(crate) router: Arc<Router>,
     /// The state that this node's transactions share.
     pub(crate) gateway: Arc<Gateway>,
+    /// Holds this node's copy of the cluster metadata, and serves its changes to the nodes that watch it.
     pub(crate) metadata: Arc<MetadataWatch>,
     pub(crate) store: Arc<Store>,
     /// The cluster id; 0 until it is assigned.
