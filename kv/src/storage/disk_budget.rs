@@ -164,7 +164,8 @@ pub struct DiskBudget {
     filling_for: AtomicU64,
     /// Samples in a row that have found the reserve used up, not counting those with a busy engine.
     used_up_for: AtomicU64,
-    /// Bytes above the floor that a rejected commit needs; reset to 0 once they are free.
+    /// Bytes above the floor that a rejected commit needs (at most the reserve), plus the recovery margin;
+    /// reset to 0 once they are free.
     wanted: AtomicU64,
     metadata: Allowance,
     deletes: Allowance,

@@ -40,6 +40,7 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
                 "too many statements in one query string",
             ));
         }
+        // Periodically checks the memory limit of the process as the list of statements grows.
         memory_limit::track_allocation(size_of::<Parsed>())?;
         depth::check(part)?;
         // AS OF SYSTEM TIME is parsed apart; the grammar sees the remaining tokens.

@@ -59,7 +59,7 @@ pub enum Statement {
     Delete(Box<Delete>),
     /// A statement that changes the catalog.
     Ddl(SchemaChange),
-    /// ALTER TABLE | INDEX ... SPLIT AT.
+    /// ALTER TABLE | INDEX ... SPLIT AT, UNSPLIT AT or UNSPLIT ALL: adds or removes range split points.
     SplitAt(Box<SplitAt>),
     /// BEGIN or START TRANSACTION, with its command tag.
     Begin(TransactionModes, &'static str),
