@@ -222,10 +222,12 @@ impl Engine for RowCache {
         self.engine.flush()
     }
 
+    /// The memory that the engine's flushed memtables still hold. Cached rows do not count.
     fn stale_bytes(&self) -> u64 {
         self.engine.stale_bytes()
     }
 
+    /// Frees the engine's flushed memtables and compacted SSTables. Cached rows stay.
     fn release_stale(&self) -> Result<(), Error> {
         self.engine.release_stale()
     }

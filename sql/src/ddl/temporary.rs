@@ -18,7 +18,8 @@ fn invalid(message: &'static str) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
-/// Whether all targets of a statement are temporary objects.
+/// Whether all targets of a statement are temporary objects, so that it needs no catalog lock. Always false
+/// for COMMENT and for statements on types, whatever their target.
 pub(super) fn changes_only_temporary(
     statement: &SchemaChange,
     catalog: &CatalogSnapshot,
