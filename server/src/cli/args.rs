@@ -99,6 +99,7 @@ pub(crate) struct WatchCommand {
         value_parser = Topic::ALL.map(Topic::name)
     )]
     pub(crate) topics: Vec<String>,
+    // A revision is an MVCC timestamp of the cluster metadata; each printed change begins with its own.
     /// Start with the changes after this revision instead of the current state.
     #[arg(long, value_name = "REVISION", default_value_t = 0)]
     pub(crate) since: u64,
