@@ -19,11 +19,11 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 /// An anomaly as a script.
 struct Script {
     name: &'static str,
-    /// Session and statement, in order. Each session begins before its first step, and commits at the end
-    /// unless it has a `commit` or `rollback` step.
+    /// Session and statement, in order. All sessions begin their transactions before the first step; each
+    /// needs a `commit` or `rollback` step to end its transaction.
     steps: &'static [(usize, &'static str)],
-    /// The results that constitute the anomaly, by step number from 0, as rows joined by spaces. All sessions
-    /// must have committed or rolled back explicitly. The number after the last step means the final table.
+    /// The results that constitute the anomaly, by step number from 0, as rows joined by spaces. They count
+    /// only if every step succeeds. The number after the last step means the final table.
     seen: &'static [(usize, &'static str)],
 }
 
@@ -196,7 +196,7 @@ const SCRIPTS: &[Script] = &[
     },
 ];
 
-/// A statement's rows, or the SQLSTATE of its error.
+/// A statement's rows, or the SQLSTATE of its error (`ROLLBACK` for the COMMIT of a failed transaction).
 type StepResult = Result<String, String>;
 
 /// A session that executes statements in order on a background thread.

@@ -134,7 +134,7 @@ impl Deferred {
         }
     }
 
-    /// Discards the events before the session reruns the transaction's statements, which record them again.
+    /// Discards the events before a restart or replay of the transaction, whose statements record them again.
     pub(crate) fn forget_events(&self) {
         self.0.lock().lists.clear();
     }

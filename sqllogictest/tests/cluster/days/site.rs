@@ -1,4 +1,5 @@
-//! [`Site`]: the machines of a cluster, and what an operator does with them.
+//! [`Site`]: the machines of a cluster, and what an operator does with them. The `days` tests run
+//! operational fault scenarios on a site, in random order and under write load.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -101,7 +102,8 @@ impl Site {
         machine
     }
 
-    /// Waits until each node reports all nodes alive and writable, and each range has its voters on them.
+    /// Waits until each node reports all nodes alive and writable, and each range has three live voters that
+    /// are caught up.
     pub(super) fn wait_until_healthy(&mut self) {
         let healthy = format!("all {} nodes answer\n", self.count());
         for machine in &mut self.machines {
@@ -111,6 +113,7 @@ impl Site {
                 machine.node.admin_page("/health?scope=write").unwrap()
             });
         }
+        // In `moves`, 'missing' is a span of keys that no range leader reports.
         let unhealthy = "SELECT '[' || concat_ws(', ', \
             (SELECT string_agg(m::text, ' ') FROM pontoon_internal.moves m WHERE what IN ('stuck', 'missing')), \
             (SELECT string_agg(r::text, ' ') FROM (SELECT range_id, array_agg(entries_behind) FROM pontoon_internal.replicas \
