@@ -335,7 +335,9 @@ fn reload_state(
     let records = count_records(&*state.engine, &descriptor.span).map_err(storage_error)?;
     state.records.store(records, Ordering::Release);
     *state.descriptor.write() = descriptor;
+    // The rows have changed, so garbage collection must not skip this range.
     state.changes.fetch_add(1, Ordering::AcqRel);
+    // The rows may include cluster metadata (nodes, placement rules): signal its caches and waiters.
     state.count_metadata_write();
     let term = applied.position.map_or(0, |position| position.term);
     *state.applied.lock() = applied;
