@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 use crate::coordinator::TermState;
-use crate::metadata::MetadataWatch;
+use crate::metadata::MetadataService;
 use crate::routing::Router;
 use crate::shell::Runtime;
 use crate::store::Store;
@@ -19,7 +19,7 @@ pub struct Coordinator {
     /// The state that this node's transactions share.
     pub(crate) gateway: Arc<Gateway>,
     /// Holds this node's copy of the cluster metadata, and serves its changes to the nodes that watch it.
-    pub(crate) metadata: Arc<MetadataWatch>,
+    pub(crate) metadata: Arc<MetadataService>,
     pub(crate) store: Arc<Store>,
     /// The cluster id; 0 until it is assigned.
     pub(crate) cluster: AtomicU64,

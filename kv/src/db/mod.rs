@@ -3,7 +3,7 @@
 //! ```text
 //! Db --> Node --> Coordinator     heartbeats; on the leader of range 1, liveness and placement
 //!             |-> Store           this node's replicas, their engine and their disk
-//!             |-> MetadataWatch   a copy of the cluster metadata
+//!             |-> MetadataService   a copy of the cluster metadata
 //!             |-> Gateway         open transactions and their locks
 //!             \-> Router          requests to range leaders and to other nodes
 //! ```

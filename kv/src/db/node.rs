@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use crate::coordinator::{self, Coordinator};
 use crate::db::NodeParts;
 use crate::error::Error;
-use crate::metadata::{self, MetadataWatch};
+use crate::metadata::{self, MetadataService};
 use crate::range::SYSTEM_RANGE;
 use crate::routing::{OracleService, Router};
 use crate::shell::Runtime;
@@ -25,7 +25,7 @@ pub struct Node {
     /// The replicas of this node.
     pub store: Arc<Store>,
     /// The cluster metadata.
-    pub metadata: Arc<MetadataWatch>,
+    pub metadata: Arc<MetadataService>,
     /// The transactions that run on this node.
     pub gateway: Arc<Gateway>,
     /// Requests to ranges and nodes.

@@ -14,7 +14,7 @@ use crate::cluster::{CoordinatorHint, NodeRow, Peers, ViewCache};
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::fault::Planted;
-use crate::metadata::MetadataWatch;
+use crate::metadata::MetadataService;
 use crate::oracle::TimestampSource;
 use crate::range::{COMMAND_BYTES_MAX, Descriptor, LocalReplicas, ReplicaEvent, finish_installing};
 use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
@@ -186,7 +186,7 @@ impl NodeParts {
             runtime: router.runtime.clone(),
             router: Arc::clone(router),
             gateway: Gateway::new(router, Arc::clone(&self.engine), Arc::clone(&self.scratch)),
-            metadata: MetadataWatch::new(router),
+            metadata: MetadataService::new(router),
             host: opener.host.clone(),
             oracle,
             volume_bytes: volume_bytes.unwrap_or_default(),

@@ -435,7 +435,9 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
         old.get(&key("k")).await,
         Err(Error::HistoryGone { .. })
     ));
-    assert!(node.gateway.active.len() == 1 && user.state().changes.load(Ordering::SeqCst) > 0);
+    assert!(
+        node.gateway.active.len() == 1 && user.state().applied_batches.load(Ordering::SeqCst) > 0
+    );
 }
 
 #[tokio::test]

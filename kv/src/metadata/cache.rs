@@ -19,7 +19,7 @@ use crate::cluster::{
 };
 use crate::error::Error;
 use crate::keys::Span;
-use crate::metadata::MetadataWatch;
+use crate::metadata::MetadataService;
 use crate::range::{Replica, into_error};
 use crate::timestamp::Timestamp;
 
@@ -104,7 +104,7 @@ impl MetadataCache {
 }
 
 /// Watches the cluster metadata until the node is dropped.
-pub(crate) async fn follow(metadata: Weak<MetadataWatch>) {
+pub(crate) async fn follow(metadata: Weak<MetadataService>) {
     loop {
         let Some(strong) = metadata.upgrade() else {
             return;
@@ -125,7 +125,7 @@ pub(crate) async fn follow(metadata: Weak<MetadataWatch>) {
 }
 
 #[cfg(test)]
-impl MetadataWatch {
+impl MetadataService {
     /// The node keys and split keys in the local copy.
     pub(crate) fn known_keys(&self) -> (Vec<Bytes>, Vec<Bytes>) {
         let copy = self.cache.lock();
@@ -134,7 +134,7 @@ impl MetadataWatch {
     }
 }
 
-impl MetadataWatch {
+impl MetadataService {
     /// How long old row versions in a span are kept, in milliseconds; for ever until the rules are known.
     pub(crate) fn retention_ms(&self, span: &Span) -> u64 {
         let copy = self.cache.lock();

@@ -4,7 +4,7 @@
 //! watch updates (`cache`).
 //!
 //! * A *watch* delivers the changes since a timestamp; each request waits up to `WAIT_MAX` for one.
-//! * [`MetadataWatch`]: the per-node component that serves watches and holds the copy.
+//! * [`MetadataService`]: the per-node component that serves watches and holds the copy.
 //! * `follow`: the task that updates the node's copy.
 //! * A *pinned split* is a range boundary that automatic merging keeps.
 
@@ -16,4 +16,4 @@ mod watch;
 
 pub(crate) use cache::{MetadataCache, follow};
 pub(crate) use serve::WAIT_MAX;
-pub use watch::MetadataWatch;
+pub use watch::MetadataService;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::cluster::{Answer, Call, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 use crate::fault::Fault;
 use crate::keys::Span;
-use crate::metadata::MetadataWatch;
+use crate::metadata::MetadataService;
 use crate::mvcc::KeyChange;
 use crate::range::{ChangePage, Refusal, Replica};
 use crate::routing::{PushPolicy, unexpected_response};
@@ -32,7 +32,7 @@ pub(super) const CHANGES_MAX: usize = 1_000;
 /// The delay of the injected late-subscription fault.
 const LATE_SUBSCRIPTION_DELAY: Duration = Duration::from_millis(20);
 
-impl MetadataWatch {
+impl MetadataService {
     /// Sends one watch request to the coordinator, which may be this node.
     ///
     /// # Errors

@@ -1,5 +1,5 @@
-//! [`MetadataWatch`]: a node's access to the cluster metadata: nodes, range addresses, settings and placement
-//! rules. A *watch* is a long poll for its changes, which the leader of range 1 answers.
+//! [`MetadataService`]: a node's access to the cluster metadata: nodes, range addresses, settings and
+//! placement rules. A *watch* is a long poll for its changes, which the leader of range 1 answers.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use crate::routing::Router;
 use crate::shell::Runtime;
 
 /// Answers the watches of nodes (`serve.rs`), and keeps this node's copy of the metadata (`cache.rs`).
-pub struct MetadataWatch {
+pub struct MetadataService {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     /// This node's watched copy of the cluster metadata.
     pub(crate) cache: Mutex<MetadataCache>,
 }
 
-impl MetadataWatch {
+impl MetadataService {
     pub(crate) fn new(router: &Arc<Router>) -> Arc<Self> {
         Arc::new(Self {
             runtime: router.runtime.clone(),

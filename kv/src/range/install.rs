@@ -336,9 +336,9 @@ fn reload_state(
     state.records.store(records, Ordering::Release);
     *state.descriptor.write() = descriptor;
     // The rows have changed, so garbage collection must not skip this range.
-    state.changes.fetch_add(1, Ordering::AcqRel);
+    state.applied_batches.fetch_add(1, Ordering::AcqRel);
     // The rows may include cluster metadata (nodes, placement rules): signal its caches and waiters.
-    state.count_metadata_write();
+    state.signal_cluster_metadata_write();
     let term = applied.position.map_or(0, |position| position.term);
     *state.applied.lock() = applied;
     state.latches.complete_before(term);

@@ -364,7 +364,7 @@ impl RangeMachine {
                 state.report_event(ReplicaEvent::Child(child, locks));
             }
         }
-        state.changes.fetch_add(1, Ordering::AcqRel);
+        state.applied_batches.fetch_add(1, Ordering::AcqRel);
         *state.applied.lock() = applied;
         for (term, request) in effects.requests {
             state.latches.complete(term, request);
@@ -398,7 +398,7 @@ impl RangeMachine {
                 // Metadata and user keys never share a range, so the first user key ends the search.
                 let mut metadata = keys.take_while(|key| &key[..] < keys::USER_MIN);
                 if metadata.any(|key| keys::is_watched(key)) {
-                    state.count_metadata_write();
+                    state.signal_cluster_metadata_write();
                 }
                 notifies_watches = !state.planted.has(Fault::SkipWatchEvents);
             }

@@ -91,7 +91,7 @@ pub struct RangeState {
     removed: std::sync::atomic::AtomicBool,
     /// Counts applied batches and installed snapshots, so that garbage collection can skip an unchanged
     /// range.
-    pub(crate) changes: AtomicU64,
+    pub(crate) applied_batches: AtomicU64,
     /// Counts changes to the rows that bypass the log: snapshots, erasures and closing the replica.
     pub(crate) rows_epoch: AtomicU64,
     /// Counts possible changes of cluster metadata, after each is readable and before its latches are
@@ -192,7 +192,7 @@ impl RangeState {
             load: Load::default(),
             closed: AtomicU64::new(0),
             removed: std::sync::atomic::AtomicBool::new(false),
-            changes: AtomicU64::new(0),
+            applied_batches: AtomicU64::new(0),
             rows_epoch: AtomicU64::new(0),
             metadata_writes: EventCounter::default(),
         }))
@@ -368,7 +368,7 @@ impl RangeState {
     }
 
     /// Signals that cluster metadata may have changed.
-    pub(crate) fn count_metadata_write(&self) {
+    pub(crate) fn signal_cluster_metadata_write(&self) {
         self.metadata_writes.add();
     }
 

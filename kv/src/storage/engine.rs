@@ -159,11 +159,11 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// An upper bound of the bytes of flushed writes that are still in memory. May block on the disk.
-    fn stale_bytes(&self) -> u64 {
+    fn flushed_memtable_bytes(&self) -> u64 {
         0
     }
 
-    /// Frees the [`Self::stale_bytes`] and the compacted table files that no snapshot reads. Writes
+    /// Frees the [`Self::flushed_memtable_bytes`] and the compacted table files that no snapshot reads. Writes
     /// nothing, so it works on a full disk. Blocks on the disk.
     fn release_stale(&self) -> Result<(), Error> {
         Ok(())

@@ -476,7 +476,7 @@ impl Engine for FjallEngine {
         Ok(())
     }
 
-    fn stale_bytes(&self) -> u64 {
+    fn flushed_memtable_bytes(&self) -> u64 {
         let Spaces { kv, history, meta } = &self.spaces;
         let stale = |space: &Keyspace| {
             // A version of a tree is its set of memtables and tables at one time. Former versions keep

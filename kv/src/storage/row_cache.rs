@@ -223,8 +223,8 @@ impl Engine for RowCache {
     }
 
     /// The memory that the engine's flushed memtables still hold. Cached rows do not count.
-    fn stale_bytes(&self) -> u64 {
-        self.engine.stale_bytes()
+    fn flushed_memtable_bytes(&self) -> u64 {
+        self.engine.flushed_memtable_bytes()
     }
 
     /// Frees the engine's flushed memtables and compacted SSTables. Cached rows stay.

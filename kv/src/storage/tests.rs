@@ -64,9 +64,9 @@ fn flushed_writes_are_freed_unless_a_snapshot_reads_them() {
     engine.release_stale().unwrap();
     assert!(snapshot.get(Space::Kv, b"a").unwrap().unwrap() == value);
     drop(snapshot);
-    assert!(engine.stale_bytes() >= 1 << 20);
+    assert!(engine.flushed_memtable_bytes() >= 1 << 20);
     engine.release_stale().unwrap();
-    assert!(engine.stale_bytes() < 1 << 20);
+    assert!(engine.flushed_memtable_bytes() < 1 << 20);
     assert!(engine.get(Space::Kv, b"a").unwrap().unwrap() == value);
 }
 

@@ -28,7 +28,7 @@ const STEP_ENTRIES: usize = 512;
 #[derive(Debug, Default)]
 struct GcState {
     /// The replica's count of applied batches and installed snapshots at the last pass.
-    changes: u64,
+    applied_batches: u64,
     /// When the range was first found quiescent with changes since that pass.
     quiescent_since: Option<Duration>,
     /// When a pass last found changes. One retention period later the versions that they replaced have
@@ -40,7 +40,8 @@ impl GcState {
     /// Whether there may be garbage. A quiescent range is woken only when its changes are older
     /// than `retention`.
     fn is_due(&mut self, replica: &Replica, now: Duration, retention: Duration) -> bool {
-        let changed = replica.state().changes.load(Ordering::Acquire) != self.changes;
+        let changed =
+            replica.state().applied_batches.load(Ordering::Acquire) != self.applied_batches;
         if changed && replica.group().is_quiescent() {
             return now.saturating_sub(*self.quiescent_since.get_or_insert(now)) >= retention;
         }
@@ -100,7 +101,7 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
                 tracing::debug!(%error, "garbage collection postponed");
             }
             // Advancing the safe point counts as a change too.
-            gc_state.changes = replica.state().changes.load(Ordering::Acquire);
+            gc_state.applied_batches = replica.state().applied_batches.load(Ordering::Acquire);
             gc_state.quiescent_since = None;
         }
     }

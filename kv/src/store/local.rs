@@ -10,7 +10,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinHandle;
 
 use crate::error::Error;
-use crate::metadata::MetadataWatch;
+use crate::metadata::MetadataService;
 use crate::range::{Replica, ReplicaEvent, SYSTEM_RANGE};
 use crate::routing::{OracleService, Router};
 use crate::shell::{Runtime, Volume};
@@ -26,7 +26,7 @@ pub struct Store {
     pub(crate) router: Arc<Router>,
     /// The shared state of the transactions that run on this node.
     pub(crate) gateway: Arc<Gateway>,
-    pub(crate) metadata: Arc<MetadataWatch>,
+    pub(crate) metadata: Arc<MetadataService>,
     pub(crate) host: Host,
     pub(crate) oracle: Arc<OracleService>,
     /// Size of the file system; 0 if unknown.

@@ -49,7 +49,7 @@ pub(super) async fn maintain_memtables(store: Weak<Store>) {
             if let Err(error) = engine.flush_shadowed() {
                 tracing::warn!("could not flush overwritten rows, so scans stay slow: {error}");
             }
-            let stale = engine.stale_bytes();
+            let stale = engine.flushed_memtable_bytes();
             if stale >= STALE_BYTES_MIN
                 && stale.abs_diff(stale_before) < STEADY_BYTES_MAX
                 && let Err(error) = engine.release_stale()

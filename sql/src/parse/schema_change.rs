@@ -240,7 +240,7 @@ pub struct AlterTable {
 /// ALTER TABLE | INDEX ... SPLIT AT and UNSPLIT: adds or removes manual range boundaries at values of the
 /// leading key columns.
 #[derive(Debug, Clone)]
-pub struct SplitAt {
+pub struct AlterSplitPoints {
     /// TABLE, INDEX.
     pub kind: ObjectKind,
     /// The table or index.

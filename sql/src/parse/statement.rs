@@ -60,7 +60,7 @@ pub enum Statement {
     /// A statement that changes the catalog.
     Ddl(SchemaChange),
     /// ALTER TABLE | INDEX ... SPLIT AT, UNSPLIT AT or UNSPLIT ALL: adds or removes range split points.
-    SplitAt(Box<SplitAt>),
+    AlterSplitPoints(Box<AlterSplitPoints>),
     /// BEGIN or START TRANSACTION, with its command tag.
     Begin(TransactionModes, &'static str),
     /// COMMIT, END.
@@ -182,7 +182,7 @@ impl Statement {
             | Self::Fetch(..)
             | Self::Close(..) => StatementClass::Short,
             Self::Ddl(..)
-            | Self::SplitAt(..)
+            | Self::AlterSplitPoints(..)
             | Self::CreatePostgresRole
             | Self::CreateStatementsExtension { .. }
             | Self::AlterPostgresRole

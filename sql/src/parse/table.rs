@@ -10,8 +10,8 @@ use super::object::{sequence_options, with_data};
 use super::primary::call;
 use super::query::{query, with_clause};
 use super::statement::{
-    AlterAction, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs, IdentityDef,
-    IndexElement, LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitAt, SplitPoints,
+    AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs,
+    IdentityDef, IndexElement, LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitPoints,
     Statement, TableElement, Triggers,
 };
 use super::storage::{as_temporary, index_options, on_commit, parenthesized, storage_options};
@@ -381,7 +381,7 @@ pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Stateme
             None
         };
         if let Some(points) = points {
-            return Ok(Statement::SplitAt(Box::new(SplitAt {
+            return Ok(Statement::AlterSplitPoints(Box::new(AlterSplitPoints {
                 kind,
                 name,
                 if_exists,

@@ -58,7 +58,7 @@ impl Engine {
         let [statement] = statements.as_slice() else {
             return Err(not_a_split_statement());
         };
-        let Statement::SplitAt(_) = &statement.statement else {
+        let Statement::AlterSplitPoints(_) = &statement.statement else {
             return Err(not_a_split_statement());
         };
         session.run(statement, true).await?;

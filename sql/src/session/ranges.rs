@@ -20,7 +20,7 @@ use crate::exec;
 use crate::result::Outcome;
 use sqlparser::ast::Query;
 
-use crate::parse::statement::{ObjectKind, SplitAt, SplitPoints};
+use crate::parse::statement::{AlterSplitPoints, ObjectKind, SplitPoints};
 use crate::table::key;
 use crate::types::Datum;
 
@@ -30,7 +30,7 @@ const POINTS_MAX: usize = 10_000;
 impl Session {
     /// ALTER TABLE | INDEX ... SPLIT AT and UNSPLIT. Not transactional: completed splits persist if the
     /// statement fails midway.
-    pub(super) async fn split_at(&mut self, split: &SplitAt) -> Result<Outcome, SqlError> {
+    pub(super) async fn split_at(&mut self, split: &AlterSplitPoints) -> Result<Outcome, SqlError> {
         let tag = match split.kind {
             ObjectKind::Index => "ALTER INDEX",
             _ => "ALTER TABLE",
@@ -134,7 +134,7 @@ impl Target {
     fn find(
         runner: &Runner,
         catalog: &CatalogSnapshot,
-        split: &SplitAt,
+        split: &AlterSplitPoints,
     ) -> Result<Option<Self>, SqlError> {
         let (schema, name) = names::split(catalog, &split.name)?;
         let schema = schema.as_deref();

@@ -98,7 +98,7 @@ impl Session {
             Statement::Copy(copy) => self.copy(copy, is_whole_txn).await,
             Statement::Explain(explain) => self.explain(explain, &work, params).await,
             Statement::Maintenance(statement) => self.maintain(statement).await,
-            Statement::SplitAt(split) => self.split_at(split).await,
+            Statement::AlterSplitPoints(split) => self.split_at(split).await,
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
             Statement::Unlisten(_) => done("UNLISTEN"),

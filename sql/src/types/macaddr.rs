@@ -86,8 +86,8 @@ fn is_space(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
 }
 
-/// Reads a hexadecimal number of at most `chars_max` characters, and returns it with the rest of the text. As in
-/// C's `scanf`, which PostgreSQL uses, white space, a sign and `0x` may precede the digits.
+/// Reads a hexadecimal number of at most `chars_max` characters, and returns it with the rest of the text. As
+/// in C's `scanf`, which PostgreSQL uses, white space, a sign and `0x` may precede the digits.
 fn scan_hex(text: &str, chars_max: usize) -> Option<(i64, &str)> {
     let text = text.trim_start_matches(is_space);
     let field = text.get(..text.floor_char_boundary(chars_max))?;
