@@ -43,7 +43,7 @@ pub(super) async fn watch(store: Weak<Store>, volume: Arc<dyn Volume>) {
 
 impl Store {
     /// Samples the disk, and deletes or restores the ballast. If space is short, has the Raft logs
-    /// truncated early and notifies the other nodes.
+    /// truncated early and unused log and engine files removed, and notifies the other nodes.
     pub(crate) async fn sample_disk(&self, volume: &Arc<dyn Volume>) {
         let (engine, volume) = (Arc::clone(&self.engine), Arc::clone(volume));
         let (disk_budget, log) = (Arc::clone(&self.disk_budget), Arc::clone(&self.log));
@@ -68,6 +68,7 @@ impl Store {
         self.host
             .keep_logs_short(self.disk_budget.stats().is_nearly_full);
         if self.disk_budget.is_low() {
+            // Removes unused files only; old MVCC versions are left to garbage collection.
             self.reclaim.request_trim();
         }
         self.exchange_full_notices();

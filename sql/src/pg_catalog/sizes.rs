@@ -124,7 +124,8 @@ pub(super) fn tablespace_size(
     }
 }
 
-/// A row for each table and index of the database, and one for the remaining data of dropped ones.
+/// A row for each permanent table of the database and each of its secondary indexes, and one for the
+/// remaining data of dropped tables and indexes in all databases.
 pub(super) fn sizes(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     let row = |kind: &str, table: Option<&TableDesc>, index: Option<&str>, bytes: StoredBytes| {
         vec![

@@ -136,6 +136,7 @@ impl Database {
             broadcast_max: 8 << 20,
             fragment_stats: None,
             deferred: Arc::default(),
+            // Row changes that foreign keys and deferrable unique keys check; `execute` sets it if needed.
             events: None,
         }
     }
