@@ -1,4 +1,4 @@
-//! Passes each request from another node to the component that handles it.
+//! Passes each request, from another node or from this one, to the component that handles it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::txn::as_millis;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Handles a request from another node.
+    /// Handles a request from another node or from this one.
     pub async fn answer(&self, call: Call) -> Result<Answer, Refusal> {
         match call {
             Call::Range {
@@ -60,6 +60,7 @@ impl Node {
                 replica,
                 membership,
             } => self.close_replica(range, replica, membership).await,
+            // A membership change, leadership transfer, split or merge of a range that this node leads.
             Call::Change(change) => Box::pin(self.store.change(change))
                 .await
                 .map(|()| Answer::Done),
