@@ -94,12 +94,19 @@ fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
             p.advance();
             Ok(TableElement::Like(like(p)?))
         }
-        Some("constraint" | "primary" | "unique" | "check" | "foreign" | "exclude")
-            if !matches!(p.ahead(1), Token::Comma | Token::RParen) =>
-        {
+        _ if starts_constraint(p) && !matches!(p.ahead(1), Token::Comma | Token::RParen) => {
             Ok(TableElement::Constraint(table_constraint(p)?))
         }
         _ => Ok(TableElement::Column(Box::new(column(p)?))),
+    }
+}
+
+/// Whether a table constraint is next. `exclude` is not reserved, and can also name a column.
+fn starts_constraint(p: &Parser<'_>) -> bool {
+    match p.word() {
+        Some("constraint" | "primary" | "unique" | "check" | "foreign") => true,
+        Some("exclude") => matches!(p.ahead(1), Token::LParen) || p.word_at(1) == Some("using"),
+        _ => false,
     }
 }
 
@@ -413,19 +420,15 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
     match p.word() {
         Some("add") => {
             p.advance();
-            match p.word() {
-                Some("constraint" | "primary" | "unique" | "check" | "foreign" | "exclude") => {
-                    Ok(AlterAction::AddConstraint(table_constraint(p)?))
-                }
-                _ => {
-                    p.eat(&["column"]);
-                    let if_not_exists = p.eat(&["if", "not", "exists"]);
-                    Ok(AlterAction::AddColumn {
-                        if_not_exists,
-                        column: Box::new(column(p)?),
-                    })
-                }
+            if starts_constraint(p) {
+                return Ok(AlterAction::AddConstraint(table_constraint(p)?));
             }
+            p.eat(&["column"]);
+            let if_not_exists = p.eat(&["if", "not", "exists"]);
+            Ok(AlterAction::AddColumn {
+                if_not_exists,
+                column: Box::new(column(p)?),
+            })
         }
         Some("drop") => {
             p.advance();
