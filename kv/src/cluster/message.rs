@@ -50,7 +50,7 @@ pub enum Call {
         membership: Option<LogPosition>,
     },
     /// Changes the membership, leader or bounds of a range that the node leads.
-    Change(RangeChange),
+    ChangeRange(RangeChange),
     /// Requests the cluster overview; other nodes forward this to the coordinator.
     Overview,
     /// Sets a node's lifecycle state on behalf of an operator.

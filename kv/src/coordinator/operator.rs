@@ -201,7 +201,10 @@ impl Coordinator {
         };
         self.term_state.begin_change(begun, now);
         async move {
-            let done = strong.router.call_node(leader, Call::Change(change)).await;
+            let done = strong
+                .router
+                .call_node(leader, Call::ChangeRange(change))
+                .await;
             strong.term_state.end_change(number);
             done.map(|_| ())
         }

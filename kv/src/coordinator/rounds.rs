@@ -190,7 +190,7 @@ impl Coordinator {
                 why: why.to_owned(),
             };
             self.term_state.begin_change(begun, now);
-            self.spawn_call(node, Call::Change(change), Some(range));
+            self.spawn_call(node, Call::ChangeRange(change), Some(range));
         }
     }
 

@@ -61,7 +61,7 @@ impl Node {
                 membership,
             } => self.close_replica(range, replica, membership).await,
             // A membership change, leadership transfer, split or merge of a range that this node leads.
-            Call::Change(change) => Box::pin(self.store.change(change))
+            Call::ChangeRange(change) => Box::pin(self.store.change_range(change))
                 .await
                 .map(|()| Answer::Done),
             Call::AwaitFrozen(frozen) => {

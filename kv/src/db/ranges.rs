@@ -85,7 +85,11 @@ impl Db {
             };
             let leader = node.router.led_by(&left).or_else(|| left.recipient());
             let leader = leader.unwrap_or(node.id());
-            match node.router.call_node(leader, Call::Change(change)).await {
+            match node
+                .router
+                .call_node(leader, Call::ChangeRange(change))
+                .await
+            {
                 Err(Refusal::NotLeader(Some(other))) => {
                     left.try_other_node(other.node_store.node);
                     Err(Refusal::Moved)

@@ -134,7 +134,7 @@ impl Router {
 
     /// Has the node `leader` change a range's bounds, members or leader immediately. For tests and operators.
     pub async fn change_range(&self, change: RangeChange, leader: NodeId) -> Result<(), Error> {
-        let done = self.call_node(leader, Call::Change(change)).await;
+        let done = self.call_node(leader, Call::ChangeRange(change)).await;
         done.map(|_| ()).map_err(into_error)
     }
 }

@@ -29,7 +29,7 @@ fn refuse(message: impl Into<String>) -> Refusal {
 
 impl Store {
     /// Applies a change to a range that this node leads.
-    pub(crate) async fn change(&self, change: RangeChange) -> Result<(), Refusal> {
+    pub(crate) async fn change_range(&self, change: RangeChange) -> Result<(), Refusal> {
         let Some(replica) = self.router.ranges.of(change.range) else {
             return Err(Refusal::Moved);
         };

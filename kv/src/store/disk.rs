@@ -68,8 +68,7 @@ impl Store {
         self.host
             .keep_logs_short(self.disk_budget.stats().is_nearly_full);
         if self.disk_budget.is_low() {
-            // Removes unused files only; old MVCC versions are left to garbage collection.
-            self.reclaim.request_trim();
+            self.reclaim.request_file_removal();
         }
         self.exchange_full_notices();
     }

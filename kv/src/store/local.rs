@@ -78,7 +78,7 @@ impl Store {
         let (runtime, store) = (&self.runtime, || Arc::downgrade(self));
         [
             runtime.spawn(disk::watch(store(), volume)),
-            runtime.spawn(reclaim::trim_files(store())),
+            runtime.spawn(reclaim::remove_unused_files(store())),
             runtime.spawn(reclaim::reclaim_on_low_space(store())),
         ]
     }

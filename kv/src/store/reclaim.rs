@@ -34,7 +34,7 @@ pub(crate) struct Reclaim {
     /// Spans to erase, with the safe point that their replicas must have reached.
     to_erase: Mutex<BTreeMap<Span, Timestamp>>,
     erase_requested: Notify,
-    trim_requested: Notify,
+    file_removal_requested: Notify,
     /// Number of jobs inside `Store::with_space`.
     running: AtomicUsize,
     /// Held while the engine compacts to free space: the spare space suffices for one rewrite.
@@ -50,8 +50,8 @@ impl Reclaim {
     }
 
     /// Schedules the removal of unused Raft log and engine files.
-    pub(super) fn request_trim(&self) {
-        self.trim_requested.notify_one();
+    pub(super) fn request_file_removal(&self) {
+        self.file_removal_requested.notify_one();
     }
 
     /// Whether a job runs, which may use the ballast.
@@ -62,9 +62,9 @@ impl Reclaim {
 
 /// Removes unused files on request, until the node is dropped. The log and the engine otherwise
 /// free them during later writes, which a full disk rejects.
-pub(super) async fn trim_files(store: Weak<Store>) {
+pub(super) async fn remove_unused_files(store: Weak<Store>) {
     while let Some(reclaim) = store.upgrade().map(|store| Arc::clone(&store.reclaim)) {
-        reclaim.trim_requested.notified().await;
+        reclaim.file_removal_requested.notified().await;
         let Some(store) = store.upgrade() else { return };
         store.log.shrink();
         let engine = Arc::clone(&store.engine);
