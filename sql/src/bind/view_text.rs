@@ -30,8 +30,8 @@ pub struct ViewText {
     pub sql: String,
     /// The tables, views and sequences in its FROM clauses.
     pub reads: Vec<Oid>,
-    /// The relations that it reads or names in literals, and the indexes of the primary keys whose presence
-    /// in GROUP BY permits ungrouped columns.
+    /// The relations that it reads, the permanent tables, views and sequences that it names in literals, and
+    /// the indexes of the primary keys whose presence in GROUP BY permits ungrouped columns.
     pub depends: Vec<Oid>,
     /// The table OID and attnum of each column that it names by position, as in `FROM t AS q (i, j)`.
     pub aliased_columns: BTreeSet<(Oid, i16)>,
@@ -86,7 +86,8 @@ impl ViewEdits {
         );
     }
 
-    /// Replaces a wildcard by its columns. `star` spans the whole select item, or is the keyword of `TABLE t`.
+    /// Replaces a wildcard by its columns. `star` spans the whole select item, or is the keyword of
+    /// `TABLE t`.
     pub(super) fn expand_star(
         &mut self,
         star: &TokenWithSpan,

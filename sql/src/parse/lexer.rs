@@ -601,7 +601,8 @@ fn unicode_escapes(text: &str, start: usize) -> Result<String, SqlError> {
     String::from_utf16(&out).map_err(|_| bad())
 }
 
-/// Appends an escaped code point as UTF-16, where two surrogates form a pair; `None` if it is zero or too large.
+/// Appends an escaped code point as UTF-16, where two surrogates form a pair; `None` if it is zero or too
+/// large.
 pub(crate) fn push_code_point(code: u32, out: &mut Vec<u16>) -> Option<()> {
     match u16::try_from(code) {
         Ok(0) => return None,
