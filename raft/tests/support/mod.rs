@@ -4,7 +4,7 @@
 #![allow(
     dead_code,
     unreachable_pub,
-    reason = "each test binary uses a part of it"
+    reason = "the unit tests and the integration tests each use a part of it"
 )]
 
 use std::collections::BTreeMap;

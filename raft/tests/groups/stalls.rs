@@ -1,14 +1,11 @@
 //! A store that stalls apply, on a multi-threaded runtime as in production.
 
-#![cfg(test)]
-
-mod support;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_raft::{GroupId, Timing};
-use support::Cluster;
+
+use crate::support::{self, Cluster};
 
 /// More than the runtime has threads.
 const GROUPS: u64 = 12;

@@ -1,9 +1,5 @@
 //! Single-replica mode: acknowledged writes survive a restart on a real disk, and a simulated power failure.
 
-#![cfg(test)]
-
-mod support;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +9,8 @@ use pontoon_raft::{
     Committed, GroupId, Host, HostConfig, LogEngine, MemoryNetwork, MemorySpool, OpenError,
     ProposeError, ReplicaId, StoreId,
 };
-use support::{Cluster, Data, Events, peer, simulate};
+
+use crate::support::{self, Cluster, Data, Events, peer, simulate};
 
 const GROUP: GroupId = GroupId(1);
 

@@ -1,14 +1,11 @@
 //! Links that fail in one direction, with production timers.
 
-#![cfg(test)]
-
-mod support;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_raft::{GroupId, Link, NodeId, Timing};
-use support::{Cluster, simulate};
+
+use crate::support::{Cluster, simulate};
 use tokio::time::{sleep, timeout};
 
 const GROUP: GroupId = GroupId(1);

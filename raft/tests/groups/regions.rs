@@ -1,14 +1,11 @@
 //! High-latency links between members, with production timers.
 
-#![cfg(test)]
-
-mod support;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_raft::{GroupId, Link, MemberChange, ReplicaId, Timing};
-use support::{Cluster, peer, simulate};
+
+use crate::support::{Cluster, peer, simulate};
 
 const GROUP: GroupId = GroupId(1);
 /// Longer than anything here should take.

@@ -1,13 +1,10 @@
 //! A follower that takes no entries, as on a full disk.
 
-#![cfg(test)]
-
-mod support;
-
 use std::time::Duration;
 
 use bytes::Bytes;
-use support::{Cluster, simulate};
+
+use crate::support::{Cluster, simulate};
 
 #[test]
 fn a_paused_follower_stores_nothing_disturbs_no_leader_and_catches_up() {

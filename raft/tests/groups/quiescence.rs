@@ -1,16 +1,13 @@
 //! Idle groups quiesce, and wake on demand.
 
-#![cfg(test)]
-
-mod support;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_raft::{BarrierError, GroupId, Link, ProposeError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{Cluster, peer, simulate};
+
+use crate::support::{Cluster, peer, simulate};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -292,7 +289,7 @@ fn torment(seed: u64) {
                     .collect();
                 assert!(
                     contents.iter().all(|one| *one == contents[0]),
-                    "seed {seed}: who rests has applied everything"
+                    "seed {seed}: a quiescent replica has applied its whole log"
                 );
                 let mut commands = contents[0].commands.iter().map(|(_, command)| command);
                 for text in &acknowledged[at] {

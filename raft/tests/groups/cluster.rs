@@ -1,9 +1,5 @@
 //! Three replicas in one process on a simulated clock, network and disk.
 
-#![cfg(test)]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -15,7 +11,8 @@ use pontoon_raft::{
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{Cluster, peer, simulate};
+
+use crate::support::{Cluster, peer, simulate};
 
 const GROUP: GroupId = GroupId(1);
 
