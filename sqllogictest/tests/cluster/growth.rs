@@ -199,8 +199,9 @@ fn cluster_rebalances_when_nodes_are_added_removed_and_replaced() {
     );
     let initialised = psql(&cluster.nodes[1], "pgbench")
         .args(["-i", "-q", "-s", "2"])
-        .output();
-    assert!(initialised.unwrap().status.success());
+        .output()
+        .unwrap();
+    assert!(initialised.status.success(), "{initialised:?}");
     wait_for_balance(&cluster, 0, &[1, 2, 3], &[], "three nodes balance");
     let ranges = client
         .scalar("SELECT count(*) FROM pontoon_internal.ranges")
