@@ -126,6 +126,7 @@ fn parse_eui64(text: &str) -> Option<Eui64> {
     let (mut octets, mut separator) = (Vec::new(), None);
     let mut rest = text.trim_start_matches(is_space).as_bytes();
     while let [high, low, after @ ..] = rest
+        && octets.len() <= size_of::<Eui64>()
         && !rest.iter().all(|byte| is_space(char::from(*byte)))
     {
         octets.push(u8::try_from(digit(high)? << 4 | digit(low)?).ok()?);
@@ -204,11 +205,6 @@ fn bitwise<const N: usize>(
     Ok(octets)
 }
 
-fn three_way<const N: usize>(args: &[Datum]) -> Value {
-    let order = argument::<N>(args, 0)?.cmp(&argument(args, 1)?);
-    Ok(Datum::Int4(order as i32))
-}
-
 fn send<const N: usize>(args: &[Datum]) -> Value {
     Ok(Datum::Bytea(argument::<N>(args, 0)?.to_vec().into()))
 }
@@ -222,7 +218,6 @@ const EUI48_FUNCTIONS: &[Scalar] = &[
     ("macaddr_or", |_, args| {
         bitwise(args, |a, b| a | b).map(macaddr)
     }),
-    ("macaddr_cmp", |_, args| three_way::<6>(args)),
     ("macaddr_send", |_, args| send::<6>(args)),
     ("macaddr8tomacaddr", |_, args| {
         narrow(argument(args, 0)?).map(macaddr)
@@ -238,7 +233,6 @@ const EUI64_FUNCTIONS: &[Scalar] = &[
     ("macaddr8_or", |_, args| {
         bitwise(args, |a, b| a | b).map(macaddr8)
     }),
-    ("macaddr8_cmp", |_, args| three_way::<8>(args)),
     ("macaddr8_send", |_, args| send::<8>(args)),
     ("macaddrtomacaddr8", |_, args| {
         argument(args, 0).map(widen).map(macaddr8)

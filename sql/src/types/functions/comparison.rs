@@ -130,6 +130,8 @@ fn pattern_lt(cx: &dyn EvalContext, args: &[Datum]) -> Value {
 
 /// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
+    ("macaddr_cmp", three_way),
+    ("macaddr8_cmp", three_way),
     ("btint2cmp", three_way),
     ("btint4cmp", three_way),
     ("btint8cmp", three_way),
