@@ -29,8 +29,8 @@ use pontoon_raft::log_store::{LogOptions, RaftLog};
 use pontoon_raft::shell::{SystemClock, entropy_seed};
 use pontoon_raft::{
     AppliedState, Entry, EntryPayload, Group, GroupId, Host, HostConfig, HostEvents, LogEngine,
-    LogPosition, MemoryNetwork, MemorySpool, Peer, Place, ReplicaId, SpooledSnapshot, StateMachine,
-    StorageError, StoreId,
+    LogPosition, MemoryNetwork, MemorySpool, NodeStore, Peer, ReplicaId, SpooledSnapshot,
+    StateMachine, StorageError, StoreId,
 };
 
 #[derive(Default)]
@@ -152,9 +152,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let begun = Instant::now();
     let log = RaftLog::open(&log_directory, options, Box::new(|error| panic!("{error}")))?;
     println!("log created in {:?}", begun.elapsed());
-    let node_store = Place {
+    let node_store = NodeStore {
         store: StoreId(1),
-        ..Place::default()
+        ..NodeStore::default()
     };
     let host = Host::open(
         HostConfig::new(node_store),

@@ -91,7 +91,7 @@ impl CoordinatorHint {
 
 #[cfg(test)]
 mod tests {
-    use pontoon_raft::{Peer, Place};
+    use pontoon_raft::{NodeStore, Peer};
 
     use super::*;
     use crate::cluster::View;
@@ -99,9 +99,9 @@ mod tests {
     fn view_cache(members: &[u64], seeds: &[&str]) -> ViewCache {
         let view_cache = ViewCache::default();
         let member = |node: &u64| Peer {
-            node_store: Place {
+            node_store: NodeStore {
                 node: NodeId(*node),
-                ..Place::default()
+                ..NodeStore::default()
             },
             ..Peer::default()
         };

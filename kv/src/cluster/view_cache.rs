@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use pontoon_raft::{LogPosition, NodeId, Peer, Place};
+use pontoon_raft::{LogPosition, NodeId, NodeStore, Peer};
 
 use crate::cluster::row::{NodeState, NodeStatus, View, decode_row, encode_row};
 use crate::error::Error;
@@ -61,7 +61,7 @@ impl ViewCache {
     }
 
     /// The node id and store id of a node.
-    pub fn node_store(&self, node: NodeId) -> Option<Place> {
+    pub fn node_store(&self, node: NodeId) -> Option<NodeStore> {
         let view = self.view.read();
         let mut places = view.nodes.iter().map(|known| known.row.node_store);
         places.find(|node_store| node_store.node == node)

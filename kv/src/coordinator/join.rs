@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pontoon_raft::{NodeId, Place, StoreId};
+use pontoon_raft::{NodeId, NodeStore, StoreId};
 
 use crate::cluster::{
     Answer, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View,
@@ -79,7 +79,7 @@ impl Coordinator {
                         Some(node_id) => node_id,
                         None => *node_id.insert(self.allocate_node_id(&known).await?),
                     };
-                    let node_store = Place {
+                    let node_store = NodeStore {
                         node: NodeId(node_id),
                         store: StoreId(node_id),
                     };
@@ -191,7 +191,7 @@ fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option
     match candidates.find(|row| row.store_nonce == candidate.row.store_nonce) {
         Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.node_store.node)),
         Some(row) => Ok(Some(row.clone())),
-        None if candidate.row.node_store == Place::default() => Ok(None),
+        None if candidate.row.node_store == NodeStore::default() => Ok(None),
         None => Err(Denial::OtherCluster),
     }
 }

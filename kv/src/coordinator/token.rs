@@ -184,7 +184,7 @@ fn busy() -> Error {
 mod tests {
     use std::sync::Arc;
 
-    use pontoon_raft::{NodeId, Place, StoreId};
+    use pontoon_raft::{NodeId, NodeStore, StoreId};
 
     use super::*;
     use crate::cluster::{Denial, Joined, NodeRow, NodeState};
@@ -272,7 +272,7 @@ mod tests {
         let node = node().await;
         let gone = NodeRow {
             store_nonce: 5,
-            node_store: Place {
+            node_store: NodeStore {
                 node: NodeId(4),
                 store: StoreId(4),
             },

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pontoon_raft::log_store::{LogOptions, RaftLog, SimDisk};
 use pontoon_raft::shell::SystemClock;
 use pontoon_raft::{
-    HostEvents, MemorySpool, NodeId, Peer, Place, ReplicaId, StorageError, StoreId,
+    HostEvents, MemorySpool, NodeId, NodeStore, Peer, ReplicaId, StorageError, StoreId,
 };
 
 use crate::cluster::NodeRow;
@@ -44,7 +44,7 @@ pub(crate) async fn start_in_memory(
     config: DbConfig,
     disk: Option<(Arc<dyn Volume>, Reserve)>,
 ) -> Result<Arc<Node>, Error> {
-    let node_store = Place {
+    let node_store = NodeStore {
         node: NodeId(1),
         store: StoreId(1),
     };

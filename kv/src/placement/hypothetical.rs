@@ -1,6 +1,6 @@
 //! Hypothetical range states, with which the placement planner checks that it would not undo a replica move.
 
-use pontoon_raft::{NodeId, Peer, Place, ReplicaId};
+use pontoon_raft::{NodeId, NodeStore, Peer, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::plan::Plan;
@@ -80,14 +80,14 @@ pub(super) fn keeps_members(plan: &Plan<'_>, range: RangeReport) -> bool {
 }
 
 /// A replica location on `node`, with a placeholder for the store id.
-pub(super) fn node_store(node: NodeId) -> Place {
-    Place {
+pub(super) fn node_store(node: NodeId) -> NodeStore {
+    NodeStore {
         node,
-        ..Place::default()
+        ..NodeStore::default()
     }
 }
 
-pub(super) fn peer(replica: ReplicaId, node_store: Place) -> Peer {
+pub(super) fn peer(replica: ReplicaId, node_store: NodeStore) -> Peer {
     Peer {
         replica,
         node_store,

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pontoon_raft::{Entry, EntryPayload, LogPosition, Membership, Place, ReplicaId, StateMachine};
+use pontoon_raft::{
+    Entry, EntryPayload, LogPosition, Membership, NodeStore, ReplicaId, StateMachine,
+};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::keys::{Span, meta};
@@ -90,7 +92,7 @@ impl TestReplica {
         let membership = Membership {
             position: Some(MEMBERS_AT),
             configs: vec![BTreeSet::from([ReplicaId(1)])],
-            members: BTreeMap::from([(ReplicaId(1), Place::default())]),
+            members: BTreeMap::from([(ReplicaId(1), NodeStore::default())]),
         };
         self.apply_payloads(vec![EntryPayload::Membership(membership.encode())]);
     }

@@ -11,8 +11,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_raft::log_store::{LogOptions, PlantedBug, RaftLog, SimDisk};
 use pontoon_raft::{
-    Group, GroupId, HostEvents, Link, MemoryNetwork, MemorySpool, NodeId, Peer, Place, ReplicaId,
-    SimClock, StorageError, StoreId, Timing,
+    Group, GroupId, HostEvents, Link, MemoryNetwork, MemorySpool, NodeId, NodeStore, Peer,
+    ReplicaId, SimClock, StorageError, StoreId, Timing,
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -128,7 +128,7 @@ fn peer(node: usize) -> Peer {
     let id = node as u64 + 1;
     Peer {
         replica: ReplicaId(id),
-        node_store: Place {
+        node_store: NodeStore {
             node: NodeId(id),
             store: StoreId(id),
         },

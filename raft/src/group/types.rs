@@ -13,7 +13,7 @@ use openraft_rt::deterministic_rng::DeterministicRng;
 
 use super::proposal::ProposalResponder;
 use super::runtime::OrderedTokio;
-use crate::membership::Place;
+use crate::membership::NodeStore;
 
 /// A command as openraft carries it.
 #[derive(Clone, PartialEq, Eq)]
@@ -46,13 +46,13 @@ pub(crate) type Runtime = DeterministicRng<OrderedTokio>;
 pub(crate) struct Types;
 
 type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
-type Payload = openraft::EntryPayload<Command, u64, Place>;
+type Payload = openraft::EntryPayload<Command, u64, NodeStore>;
 
 impl RaftTypeConfig for Types {
     type D = Command;
     type R = CommandReply;
     type NodeId = u64;
-    type Node = Place;
+    type Node = NodeStore;
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<LeaderId>;
@@ -73,7 +73,7 @@ impl RaftTypeConfig for Types {
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<Types>;
 pub(crate) type RaftVote = openraft::type_config::alias::VoteOf<Types>;
 pub(crate) type RaftEntry = openraft::type_config::alias::EntryOf<Types>;
-pub(crate) type RaftMembership = openraft::Membership<u64, Place>;
+pub(crate) type RaftMembership = openraft::Membership<u64, NodeStore>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub(crate) type Raft = openraft::Raft<Types, super::machine::Machine>;
 pub(crate) type Metrics = openraft::RaftMetrics<Types>;

@@ -9,7 +9,7 @@ use pontoon_kv::cluster::{
     Answer as CallAnswer, Call, JoinRequest, NodeRow, NodeState, NodeStatus, PeerError, Peers,
     Recipient, Secret, View,
 };
-use pontoon_raft::{NodeId, Place, StoreId};
+use pontoon_raft::{NodeId, NodeStore, StoreId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -136,7 +136,7 @@ async fn a_watch_requires_a_cluster_certificate() {
     // A decommissioned node gets a specific error.
     let decommissioned = NodeStatus {
         row: NodeRow {
-            node_store: Place {
+            node_store: NodeStore {
                 node: ME,
                 store: StoreId(ME.0),
             },
@@ -287,7 +287,7 @@ async fn a_decommissioned_node_is_refused() {
     let network = network_of(&peer.address, me());
     now(&network).await.unwrap();
     let row = NodeRow {
-        node_store: Place {
+        node_store: NodeStore {
             node: ME,
             store: StoreId(1),
         },

@@ -19,8 +19,8 @@ use pontoon_raft::transport::{
     AppendReply, AppendRequest, Envelope, Refusal, Reply, Request as RaftRequest, Vote,
 };
 use pontoon_raft::{
-    Entry, EntryPayload, GroupId, LogPosition, NodeId, Peer, Place, ReplicaId, StoreId, Transport,
-    TransportError,
+    Entry, EntryPayload, GroupId, LogPosition, NodeId, NodeStore, Peer, ReplicaId, StoreId,
+    Transport, TransportError,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -223,7 +223,7 @@ pub(super) fn network_of(peer: &str, identity: Identity) -> Network {
 fn envelope(body: RaftRequest) -> Envelope {
     let at = |node| Peer {
         replica: ReplicaId(1),
-        node_store: Place {
+        node_store: NodeStore {
             node,
             store: StoreId(1),
         },
