@@ -19,6 +19,7 @@ use crate::cluster::{
     Call, ChangeKind, OperatorAction, OperatorRequest, RangeChange, RangeReport, RunningChange,
 };
 use crate::coordinator::Coordinator;
+use crate::coordinator::state::Leading;
 use crate::error::Error;
 use crate::placement::{self, PlacementConfig, PlannerInput};
 use crate::range::Refusal;
@@ -112,13 +113,12 @@ impl Coordinator {
         &self,
         operator_request: OperatorRequest,
     ) -> Result<(), Refusal> {
-        let (system, leadership) = self.router.coordinating()?;
-        let (number, now) = (operator_request.range, self.runtime.monotonic());
-        self.term_state.enter_term(leadership.term, now);
+        let Leading { system, term, now } = self.lead()?;
+        let number = operator_request.range;
         // Refresh the local report without waiting for a heartbeat.
         self.term_state.note(self.store.report(), now);
         let mut planner_input = self.planner_input(now);
-        let metadata = self.metadata.metadata(&system, leadership.term).await?;
+        let metadata = self.metadata.metadata(&system, term).await?;
         (_, planner_input.manual_splits, planner_input.rules) = metadata;
         self.apply_operator_requests(&mut planner_input, now);
         let mut ranges = planner_input.ranges.iter();

@@ -13,6 +13,7 @@ use crate::cluster::{
     RunningChange, View,
 };
 use crate::coordinator::Coordinator;
+use crate::coordinator::state::Leading;
 use crate::error::Error;
 use crate::placement::PlannerInput;
 use crate::placement::{self, Step};
@@ -77,23 +78,16 @@ impl PlanVersion {
 impl Coordinator {
     /// Records a heartbeat and returns the current cluster view.
     pub(crate) fn receive_report(&self, report: Report) -> Result<View, Refusal> {
-        let (system, leadership) = self.router.coordinating()?;
-        let now = self.runtime.monotonic();
-        self.term_state.enter_term(leadership.term, now);
+        let Leading { system, now, .. } = self.lead()?;
         self.term_state.note(report, now);
         Ok(self.view_of(&system))
     }
 
     /// One round of the coordinator.
     async fn run_round(&self, last_plan: &mut Option<PlanVersion>) -> Result<(), Error> {
-        let Some(system) = self.router.system_replica() else {
+        let Ok(Leading { system, term, now }) = self.lead() else {
             return Ok(());
         };
-        let Some(leadership) = system.leadership() else {
-            return Ok(());
-        };
-        let now = self.runtime.monotonic();
-        self.term_state.enter_term(leadership.term, now);
         // Later reports of this node arrive as ordinary heartbeats.
         if !self
             .term_state
@@ -103,7 +97,7 @@ impl Coordinator {
         }
         // Sample the counter before reading the metadata, so that no write is missed.
         let metadata_writes = system.state().metadata_writes.count();
-        let (mut rows, splits, rules) = self.metadata.metadata(&system, leadership.term).await?;
+        let (mut rows, splits, rules) = self.metadata.metadata(&system, term).await?;
         if !rows
             .iter()
             .any(|row| row.node_store == self.router.me.node_store)
@@ -122,7 +116,7 @@ impl Coordinator {
             return Ok(());
         }
         let version = PlanVersion {
-            term: leadership.term,
+            term,
             metadata_writes,
             report_changes: self.term_state.report_changes(),
             at: now,
@@ -205,7 +199,7 @@ impl Coordinator {
 
     /// Returns the cluster overview from the coordinator, which may be another node.
     pub async fn overview(&self) -> Result<Overview, Refusal> {
-        let Ok((system, leadership)) = self.router.coordinating() else {
+        let Ok(Leading { system, now, .. }) = self.lead() else {
             return match self
                 .router
                 .call_coordinator(Call::Overview, OVERVIEW_TIMEOUT)
@@ -216,8 +210,6 @@ impl Coordinator {
             };
         };
         // Refresh the local report without waiting for a heartbeat.
-        let now = self.runtime.monotonic();
-        self.term_state.enter_term(leadership.term, now);
         self.term_state.note(self.store.report(), now);
         // A new coordinator must load the node rows first, or it would report an empty cluster.
         while !self.term_state.knows_nodes() {
@@ -312,9 +304,7 @@ impl Coordinator {
 
     /// The time since this node, as the coordinator, received a heartbeat from `node`.
     pub(crate) fn time_since_heartbeat(&self, node: NodeId) -> Result<Duration, Refusal> {
-        let (_, leadership) = self.router.coordinating()?;
-        let now = self.runtime.monotonic();
-        self.term_state.enter_term(leadership.term, now);
+        let now = self.lead()?.now;
         Ok(self.term_state.time_since_report(node, now))
     }
 }

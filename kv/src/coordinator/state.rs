@@ -2,9 +2,11 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use crate::coordinator::TermState;
 use crate::metadata::MetadataService;
+use crate::range::{Refusal, Replica};
 use crate::routing::Router;
 use crate::shell::Runtime;
 use crate::store::Store;
@@ -26,6 +28,15 @@ pub struct Coordinator {
     pub(crate) term_state: TermState,
 }
 
+/// This node's leadership of the system range at one moment.
+pub(super) struct Leading {
+    /// The local replica of the system range.
+    pub(super) system: Arc<Replica>,
+    pub(super) term: u64,
+    /// On the monotonic clock.
+    pub(super) now: Duration,
+}
+
 impl Coordinator {
     pub(crate) fn new(store: &Arc<Store>, cluster: u64) -> Arc<Self> {
         Arc::new_cyclic(|weak_self| Self {
@@ -38,5 +49,14 @@ impl Coordinator {
             cluster: AtomicU64::new(cluster),
             term_state: TermState::default(),
         })
+    }
+
+    /// Begins work as the coordinator: checks that this node leads the system range, and discards the
+    /// [`TermState`] of an earlier term.
+    pub(super) fn lead(&self) -> Result<Leading, Refusal> {
+        let (system, leadership) = self.router.coordinating()?;
+        let (term, now) = (leadership.term, self.runtime.monotonic());
+        self.term_state.enter_term(term, now);
+        Ok(Leading { system, term, now })
     }
 }
