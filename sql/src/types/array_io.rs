@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::array::ArrayValue;
 use super::datum::Datum;
-use super::io;
+use super::io::{self, is_space};
 use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, TypeInfo};
 use crate::error::{SqlError, SqlState};
@@ -117,7 +117,7 @@ impl Parser<'_> {
     }
 
     fn space(&mut self) {
-        while self.peek().is_some_and(|b| b.is_ascii_whitespace()) {
+        while self.peek().is_some_and(is_space) {
             self.at += 1;
         }
     }
@@ -275,7 +275,7 @@ impl Parser<'_> {
                     }
                     Some((_, c)) => {
                         value.push(c);
-                        if !c.is_ascii_whitespace() {
+                        if !is_space(c) {
                             trimmed_len = value.len();
                         }
                     }
@@ -356,9 +356,9 @@ fn quote_from(start: usize, out: &mut String) {
     let text = out.get(start..).unwrap_or("");
     let needs_quotes = text.is_empty()
         || text.eq_ignore_ascii_case("null")
-        || text.bytes().any(|b| {
-            matches!(b, b'{' | b'}' | b',' | b'"' | b'\\') || b.is_ascii_whitespace() || b == 0x0b
-        });
+        || text
+            .bytes()
+            .any(|b| matches!(b, b'{' | b'}' | b',' | b'"' | b'\\') || is_space(b));
     if needs_quotes {
         let mut escaped = String::with_capacity(text.len());
         let escape = |c| matches!(c, '\\' | '"').then_some('\\');
@@ -419,7 +419,7 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
         let needs_quotes = text.is_empty()
             || text
                 .bytes()
-                .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || b.is_ascii_whitespace());
+                .any(|b| matches!(b, b'(' | b')' | b',' | b'"' | b'\\') || is_space(b));
         if needs_quotes {
             // Quotes double with each level of nested records, so the text can grow exponentially. Reserves
             // two copies of twice its length.

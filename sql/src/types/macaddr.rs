@@ -6,6 +6,7 @@ use super::binary::fixed;
 use super::body::{Args, Scalar, Value};
 use super::datum::Datum;
 use super::fault::{invalid_input, wrong_argument};
+use super::io::is_space;
 use super::oid::Oid;
 use super::other::{OtherValue, TypeOps};
 use crate::error::{SqlError, SqlState};
@@ -82,10 +83,6 @@ const NOTATIONS: &[Notation] = &[
     Notation::new("", 6, 2),
 ];
 
-fn is_space(c: char) -> bool {
-    c.is_ascii_whitespace() || c == '\x0b'
-}
-
 /// Reads a hexadecimal number of at most `chars_max` characters, and returns it with the rest of the text. As
 /// in C's `scanf`, which PostgreSQL uses, white space, a sign and `0x` may precede the digits.
 fn scan_hex(text: &str, chars_max: usize) -> Option<(i64, &str)> {
@@ -127,7 +124,7 @@ fn parse_eui64(text: &str) -> Option<Eui64> {
     let mut rest = text.trim_start_matches(is_space).as_bytes();
     while let [high, low, after @ ..] = rest
         && octets.len() <= size_of::<Eui64>()
-        && !rest.iter().all(|byte| is_space(char::from(*byte)))
+        && !rest.iter().all(|byte| is_space(*byte))
     {
         octets.push(u8::try_from(digit(high)? << 4 | digit(low)?).ok()?);
         rest = match after {

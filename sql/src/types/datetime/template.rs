@@ -1,6 +1,7 @@
 //! Tokenizes the date/time templates of `to_char`, `to_date` and `to_timestamp`.
 
 use crate::interrupt::InterruptCounter;
+use crate::types::io::is_space;
 
 /// A template keyword.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -288,7 +289,7 @@ pub(super) fn tokenize(template: &str) -> Vec<Piece<'_>> {
         }
         let mut chars = rest.chars();
         out.extend(chars.next().map(|c| {
-            if is_separator(c) || c.is_ascii_whitespace() {
+            if is_separator(c) || is_space(c) {
                 Piece::Separator(c)
             } else {
                 Piece::Text(c)

@@ -7,6 +7,7 @@ use super::template_day::{Calendar, Fields};
 use super::words::{DAYS, MONTHS};
 use super::zone::Zone;
 use crate::error::{SqlError, SqlState};
+use crate::types::io::is_space;
 
 /// The parsed date, time and zone.
 #[derive(Debug)]
@@ -95,7 +96,7 @@ impl Reader<'_> {
     }
 
     fn spaces(&mut self) {
-        while self.peek().is_some_and(|c| c.is_ascii_whitespace()) {
+        while self.peek().is_some_and(is_space) {
             self.skip();
             self.skipped += 1;
         }
@@ -107,10 +108,7 @@ impl Reader<'_> {
             return self.skip();
         }
         self.skipped -= 1;
-        if self
-            .peek()
-            .is_some_and(|c| c.is_ascii_whitespace() || is_separator(c))
-        {
+        if self.peek().is_some_and(|c| is_space(c) || is_separator(c)) {
             self.skip();
             self.skipped += 1;
         }
@@ -197,7 +195,7 @@ impl Reader<'_> {
                 return Ok(i as i64);
             }
         }
-        let shown = self.rest.split(|c: char| c.is_ascii_whitespace()).next();
+        let shown = self.rest.split(is_space).next();
         Err(invalid_value(
             shown.unwrap_or(""),
             word,

@@ -2,6 +2,7 @@
 //! second, and the splitting of a text into fields.
 
 use crate::error::{SqlError, SqlState};
+use crate::types::io::is_space;
 
 /// English month names.
 pub(super) const MONTHS: [&str; 12] = [
@@ -159,7 +160,7 @@ pub(super) fn split(text: &str) -> Option<Vec<Field>> {
         };
         let digit = |b: u8| b.is_ascii_digit();
         let shape = match at(i) {
-            b if b.is_ascii_whitespace() || b == 0x0b => {
+            b if is_space(b) => {
                 i += 1;
                 continue;
             }
@@ -218,7 +219,7 @@ pub(super) fn split(text: &str) -> Option<Vec<Field>> {
             }
             b'+' | b'-' => {
                 i += 1;
-                run(&mut i, &|b| b.is_ascii_whitespace());
+                run(&mut i, &is_space);
                 if at(i).is_ascii_digit() || at(i) == b'.' {
                     run(&mut i, &|b| digit(b) || matches!(b, b':' | b'.' | b'-'));
                     Shape::Signed

@@ -3,9 +3,15 @@
 use crate::error::{SqlError, SqlState};
 use crate::types::fault::{invalid_input, text_out_of_range};
 
+/// White space as PostgreSQL's input functions skip it (C's `isspace`). Unlike Rust's ASCII white space, it
+/// includes the vertical tab.
+pub(crate) fn is_space(c: impl Into<char>) -> bool {
+    matches!(c.into(), ' ' | '\t'..='\r')
+}
+
 /// Input of the integer types: digits with a sign, space around allowed. `ty` names the type in errors.
 pub fn parse_integer(text: &str, ty: &str, min: i64, max: i64) -> Result<i64, SqlError> {
-    let trimmed = text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
+    let trimmed = text.trim_matches(is_space);
     let digits = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return Err(invalid_input(ty, text));
@@ -18,7 +24,7 @@ pub fn parse_integer(text: &str, ty: &str, min: i64, max: i64) -> Result<i64, Sq
 
 /// Input of `float8`, or of `float4` if `ty` is "real".
 pub fn parse_float(text: &str, ty: &str) -> Result<f64, SqlError> {
-    let trimmed = text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
+    let trimmed = text.trim_matches(is_space);
     let unsigned = trimmed.strip_prefix(['+', '-']).unwrap_or(trimmed);
     let negative = trimmed.starts_with('-');
     match unsigned.as_bytes().first() {

@@ -7,6 +7,7 @@ use num_bigint::BigInt;
 use super::value::{MAX_INTEGER_DIGITS, MAX_SCALE, Numeric, overflow, pow10};
 use crate::error::{SqlError, SqlState};
 use crate::types::fault::invalid_input;
+use crate::types::io::is_space;
 
 /// Digits that always fit an `i128`.
 const SMALL_DIGITS: usize = 38;
@@ -18,7 +19,7 @@ impl Numeric {
     /// PostgreSQL's input.
     pub fn parse(text: &str) -> Result<Self, SqlError> {
         let bad = || invalid_input("numeric", text);
-        let trimmed = text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
+        let trimmed = text.trim_matches(is_space);
         let (negative, body) = match trimmed.as_bytes().first() {
             Some(b'-') => (true, trimmed.get(1..).unwrap_or("")),
             Some(b'+') => (false, trimmed.get(1..).unwrap_or("")),
