@@ -15,6 +15,7 @@ use std::thread;
 use std::time::Duration;
 
 use pontoon_sql::memory_limit;
+use tokio::sync::Notify;
 
 pub(crate) use huge_pages::pause_huge_pages;
 
@@ -24,6 +25,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The interval between two purges. Several fit into the time that a statement waits for memory before it
 /// fails.
 const PURGE_EVERY: Duration = Duration::from_millis(200);
+/// The number of purges between two calls on [`COLLECT`]: 15 seconds.
+const PURGES_PER_COLLECTION: u32 = 75;
+
+/// Wakes the tasks of [`collect_thread_heap`]. They have no timer of their own, because a thread with a
+/// pending timer sets and cancels a kernel timer whenever it waits, which a session thread does after every
+/// statement.
+static COLLECT: Notify = Notify::const_new();
 
 /// Sets the memory limit of the process.
 pub(crate) fn limit(bytes: usize) {
@@ -39,10 +47,13 @@ pub(crate) fn prepare() {
     let purger = thread::Builder::new().name("pontoon-purge".to_owned());
     let _ = purger.spawn(|| {
         loop {
-            thread::sleep(PURGE_EVERY);
-            let used = memory_limit::used_bytes().unwrap_or(0);
-            huge_pages::sample(used, processor_time().unwrap_or_default());
-            purge();
+            for _ in 0..PURGES_PER_COLLECTION {
+                thread::sleep(PURGE_EVERY);
+                let used = memory_limit::used_bytes().unwrap_or(0);
+                huge_pages::sample(used, processor_time().unwrap_or_default());
+                purge();
+            }
+            COLLECT.notify_waiters();
         }
     });
 }
@@ -91,13 +102,12 @@ fn purge() {
 /// A page stays with its thread when other threads free its blocks. mimalloc looks for such pages once in
 /// `SLOW_ALLOCATIONS` allocations on its slow path, which an idle thread never reaches.
 pub(crate) async fn collect_thread_heap() {
-    const COLLECT_EVERY: Duration = Duration::from_secs(15);
     /// The default of mimalloc's option `generic_collect`.
     const SLOW_ALLOCATIONS: usize = 10_000;
     /// Blocks above 1 KiB always take the slow path.
     const SLOW_BYTES: usize = 2 << 10;
     loop {
-        tokio::time::sleep(COLLECT_EVERY).await;
+        COLLECT.notified().await;
         for _ in 0..SLOW_ALLOCATIONS {
             drop(std::hint::black_box(Vec::<u8>::with_capacity(SLOW_BYTES)));
         }
