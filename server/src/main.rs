@@ -1,26 +1,6 @@
-//! The binary `pontoon`: runs a node, or an operator's command against a running cluster.
-//!
-//! [`cli`] runs the commands and builds the node's configuration, [`node`] opens and shuts down the data
-//! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
-//! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster.
-
-// Nested async state machines exceed the default recursion limit.
-#![recursion_limit = "256"]
-
-mod admin;
-mod allocator;
-mod certs;
-mod cli;
-mod diagnosis;
-mod health;
-pub(crate) mod metrics;
-mod node;
-mod pgwire;
-mod rpc;
-
-/// The version of this binary.
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+//! The binary `pontoon`. Its code is a library, which Cargo compiles beside `pontoon-sql`; a binary has to
+//! wait until all its dependencies are finished.
 
 fn main() -> std::process::ExitCode {
-    cli::run()
+    pontoon::run()
 }

@@ -18,4 +18,4 @@ mod units;
 mod verify;
 mod watch;
 
-pub(crate) use run::run;
+pub use run::run;

@@ -16,7 +16,7 @@ use crate::allocator;
 use crate::node::{BoundNode, Failure, Node, NodeConfig, PeerMode};
 
 /// Runs the command of the process.
-pub(crate) fn run() -> ExitCode {
+pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
     match execute(arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
