@@ -5,6 +5,7 @@
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
+//! * `comparable`: types that share their sort keys.
 //! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
@@ -14,6 +15,7 @@ mod aggregate;
 mod call;
 mod cast;
 mod coerce;
+pub(crate) mod comparable;
 mod conflict;
 mod context;
 mod cte;

@@ -5,6 +5,7 @@
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types. `advisory`: encodes the key of an advisory lock as bytes.
+//! * `pretty`: removes redundant parentheses from printed expressions.
 //! * `placement`: derives the number and location of a table's replicas from its storage parameters.
 //! * `Catalogs`: a node's catalog caches, one per database in use.
 
@@ -18,6 +19,7 @@ pub(crate) mod named_relations;
 pub(crate) mod names;
 pub(crate) mod oids;
 pub(crate) mod placement;
+pub(crate) mod pretty;
 pub(crate) mod rows;
 mod stored_only;
 pub mod temporary;

@@ -2,12 +2,12 @@
 //! expression references. The catalog stores an expression as canonical text: SQL with every operation in
 //! parentheses.
 
-use super::pretty::pretty;
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::pretty::{is_wrapped, pretty};
 use crate::catalog::type_scope::with_type_names;
 use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::parse::{keywords, parse_query};
@@ -193,31 +193,6 @@ pub(super) fn parenthesized(expr: &str) -> String {
     } else {
         format!("({expr})")
     }
-}
-
-/// Whether the first parenthesis closes at the end.
-fn is_wrapped(expr: &str) -> bool {
-    if !expr.starts_with('(') || !expr.ends_with(')') {
-        return false;
-    }
-    let mut depth = 0usize;
-    let mut quote = None;
-    for (i, c) in expr.char_indices() {
-        match (quote, c) {
-            (Some(q), _) if c == q => quote = None,
-            (Some(_), _) => {}
-            (None, '\'' | '"') => quote = Some(c),
-            (None, '(') => depth += 1,
-            (None, ')') => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 && i + 1 < expr.len() {
-                    return false;
-                }
-            }
-            (None, _) => {}
-        }
-    }
-    depth == 0
 }
 
 /// Continuations of multi-word type names.

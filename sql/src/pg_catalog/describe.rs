@@ -7,7 +7,6 @@ use super::definitions::{
     qualified, quoted, view_definition,
 };
 use super::objects::PG_DATABASE;
-use super::pretty::pretty;
 use super::registered::PG_TYPE;
 use super::registered::arguments;
 use super::relations::PG_CLASS;
@@ -18,6 +17,7 @@ use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
 use crate::catalog::named_relations::{name_parts, to_show, visible_name};
 use crate::catalog::names;
+use crate::catalog::pretty::pretty;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::{SqlError, SqlState};
 use crate::types::NoUserTypes;

@@ -12,7 +12,7 @@
 //! * `registered`: the rows of types, functions, operators and casts.
 //! * `objects`: the rows of schemas, databases, comments, collations and similar objects.
 //! * `key_text`, `NamedSpan`: keys and key spans of the key-value store, formatted for display.
-//! * `pretty`: removes redundant parentheses from printed expressions. `row`: builds catalog rows.
+//! * `row`: builds catalog rows.
 //! * `session_views`: pg_settings, pg_stat_database and pg_timezone_names. `lock_mode`: `pg_locks.mode`.
 
 mod activity;
@@ -25,7 +25,6 @@ mod information_schema;
 mod key_text;
 mod locks;
 mod objects;
-mod pretty;
 mod registered;
 mod relations;
 mod roles;

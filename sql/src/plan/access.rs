@@ -11,13 +11,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pontoon_kv::{Key, Span};
 
-use crate::bind::tree::{CastKind, ColId, Expr};
+use crate::bind::comparable::{comparable, is_int, strip_casts};
+use crate::bind::tree::{ColId, Expr};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::SqlError;
 use crate::eval::{Row, eval};
 use crate::table::key;
 use crate::types::registry::{Comparison, EvalContext};
-use crate::types::{Datum, Oid, TypeOps};
+use crate::types::{Datum, Oid};
 
 use super::free;
 use super::node::{Access, KeyAccess, KeyRange, KeyTerm};
@@ -33,38 +34,6 @@ enum ColumnConstraint {
     Term(KeyTerm),
     Low(Expr, bool),
     High(Expr, bool),
-}
-
-fn is_int(oid: Oid) -> bool {
-    matches!(oid, Oid::INT2 | Oid::INT4 | Oid::INT8)
-}
-
-fn is_text(oid: Oid) -> bool {
-    matches!(oid, Oid::TEXT | Oid::VARCHAR)
-}
-
-/// Whether equal values of the two types have the same sort key (order-preserving byte encoding), for
-/// integers after conversion to one width.
-pub fn comparable(a: Oid, b: Oid) -> bool {
-    a == b || (is_int(a) && is_int(b)) || share_keys(a, b)
-}
-
-/// Whether both types encode their sort keys alike, as text and varchar do, or inet and cidr.
-fn share_keys(a: Oid, b: Oid) -> bool {
-    is_text(a) && is_text(b) || TypeOps::share_bytes(a, b)
-}
-
-/// Strips casts that do not change the sort key.
-pub fn strip_casts(expr: &Expr) -> &Expr {
-    match expr {
-        Expr::Cast {
-            arg,
-            kind: CastKind::Binary,
-            ty,
-            ..
-        } if share_keys(ty.oid, arg.ty().oid) => strip_casts(arg),
-        other => other,
-    }
 }
 
 /// The descriptor position of the column that a condition constrains, and how, if a key can enforce it.

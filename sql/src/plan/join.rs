@@ -4,11 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use super::access;
 use super::build::{RowEstimates, build, empty_if_false, extract, filter, ids};
 use super::disjunction;
 use super::free;
 use super::node::{Access, JoinKey, JoinType, Op, Plan};
+use crate::bind::comparable::{comparable, strip_casts};
 use crate::bind::tree::{ColId, Expr, JoinKind, Rel};
 use crate::interrupt;
 use crate::types::registry::Comparison;
@@ -248,8 +248,8 @@ pub(super) fn equality(
         return None;
     };
     let [a, b] = args.as_slice() else { return None };
-    let (a, b) = (access::strip_casts(a), access::strip_casts(b));
-    if a.has_subquery() || b.has_subquery() || !access::comparable(a.ty().oid, b.ty().oid) {
+    let (a, b) = (strip_casts(a), strip_casts(b));
+    if a.has_subquery() || b.has_subquery() || !comparable(a.ty().oid, b.ty().oid) {
         return None;
     }
     let (in_a, in_b) = (a.columns(), b.columns());

@@ -51,7 +51,7 @@ enum Place {
 }
 
 /// The pretty form of a canonical expression.
-pub(super) fn pretty(expr: &str) -> String {
+pub(crate) fn pretty(expr: &str) -> String {
     crate::parse::depth::with_stack(|| {
         let mut rest = expr;
         let tokens = tokens(&mut rest);
@@ -293,6 +293,31 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
     if cast_end == Some(tokens.len()) {
         out.push(')');
     }
+}
+
+/// Whether the first parenthesis closes at the end.
+pub(crate) fn is_wrapped(expr: &str) -> bool {
+    if !expr.starts_with('(') || !expr.ends_with(')') {
+        return false;
+    }
+    let mut depth = 0usize;
+    let mut quote = None;
+    for (i, c) in expr.char_indices() {
+        match (quote, c) {
+            (Some(q), _) if c == q => quote = None,
+            (Some(_), _) => {}
+            (None, '\'' | '"') => quote = Some(c),
+            (None, '(') => depth += 1,
+            (None, ')') => {
+                depth = depth.saturating_sub(1);
+                if depth == 0 && i + 1 < expr.len() {
+                    return false;
+                }
+            }
+            (None, _) => {}
+        }
+    }
+    depth == 0
 }
 
 #[cfg(test)]
