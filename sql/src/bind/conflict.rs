@@ -5,14 +5,20 @@ use std::sync::Arc;
 use sqlparser::ast::Expr as Ast;
 
 use super::context::Binder;
+use super::implication::implies;
+use super::index::{BoundIndex, normalized};
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
+use super::same::same;
 use super::tree::{Column, ConflictUpdate, Expr, OnConflict};
 use super::write::scope_entry;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
-use crate::parse::lexer::char_position;
 use crate::parse::statement::{ConflictTarget, OnConflict as AstConflict};
+
+/// The names of the parts of a conflict target in errors, in plural and singular.
+const INDEX_KEY: (&str, &str) = ("index expressions", "index expression");
+const INDEX_PREDICATE: (&str, &str) = ("index predicates", "index predicate");
 
 impl Binder<'_> {
     /// Binds the clause. `columns` are those of the proposed row (`excluded`), each with its position in `t`.
@@ -28,7 +34,7 @@ impl Binder<'_> {
             update,
             position,
         } = c;
-        let arbiters = self.arbiters(t, alias, columns, target.as_ref(), *position)?;
+        let arbiters = self.arbiters(t, alias, columns, target.as_ref())?;
         let Some((set, filter)) = update else {
             return Ok(OnConflict {
                 arbiters,
@@ -79,22 +85,14 @@ impl Binder<'_> {
     }
 
     /// Infers the unique indexes of a conflict target. Without a target the list is empty, which means any
-    /// unique index. The target's WHERE is checked and has no effect: it selects among partial indexes, which
-    /// are not supported, and a full index satisfies any predicate, as in PostgreSQL.
+    /// unique index. The target's WHERE selects among partial indexes; a full index satisfies any.
     fn arbiters(
         &mut self,
         t: &Arc<TableDesc>,
         alias: &str,
         columns: &[(usize, Column)],
         target: Option<&ConflictTarget>,
-        position: usize,
     ) -> Result<Vec<Arc<IndexDesc>>, SqlError> {
-        let no_match = || {
-            SqlError::new(
-                SqlState::INVALID_COLUMN_REFERENCE,
-                "there is no unique or exclusion constraint matching the ON CONFLICT specification",
-            )
-        };
         match target {
             None => Ok(Vec::new()),
             Some(ConflictTarget::Constraint(name)) => {
@@ -114,65 +112,55 @@ impl Binder<'_> {
                 }
             }
             Some(ConflictTarget::Columns(exprs, filter)) => {
-                let mut positions = Vec::new();
-                for e in exprs {
-                    match e {
-                        Ast::Identifier(i) => {
-                            let p = t.live_columns().find(|(_, c)| c.name == i.value);
-                            let Some((p, _)) = p else {
-                                return Err(SqlError::new(
-                                    SqlState::UNDEFINED_COLUMN,
-                                    format!("column \"{}\" does not exist", i.value),
-                                )
-                                .at(char_position(i.span.start)));
-                            };
-                            if !positions.contains(&p) {
-                                positions.push(p);
-                            }
-                        }
-                        _ => return Err(no_match().at(position)),
+                let level = Level::new(Namespace::of_table(scope_entry(t, alias, columns)), None);
+                let keys = exprs.iter().map(|e| self.index_sql(e, &level, INDEX_KEY));
+                let keys = keys.collect::<Result<Vec<_>, _>>()?;
+                let filter = filter
+                    .iter()
+                    .map(|e| self.index_sql(e, &level, INDEX_PREDICATE));
+                let filter = filter.collect::<Result<Vec<_>, _>>()?;
+                let positions = columns.iter().map(|(at, c)| (c.id, *at)).collect();
+                let mut found = Vec::new();
+                for index in t.indexes.iter().filter(|index| index.is_unique()) {
+                    let bound = BoundIndex::of(&self.cx, t, index)?.over(&positions);
+                    if bound.is_some_and(|bound| is_inferred(&bound, &keys, &filter)) {
+                        found.push(Arc::clone(index));
                     }
                 }
-                positions.sort_unstable();
-                if let Some(filter) = filter {
-                    self.index_predicate(
-                        filter,
-                        Namespace::of_table(scope_entry(t, alias, columns)),
-                    )?;
-                }
-                let found: Vec<Arc<IndexDesc>> = t
-                    .indexes
-                    .iter()
-                    .filter(|i| i.is_unique())
-                    .filter(|i| {
-                        let mut indexed: Vec<usize> = i.columns.iter().map(|c| c.column).collect();
-                        indexed.sort_unstable();
-                        indexed.dedup();
-                        indexed == positions
-                    })
-                    .map(Arc::clone)
-                    .collect();
                 if found.is_empty() {
-                    Err(no_match())
-                } else {
-                    Ok(found)
+                    return Err(SqlError::new(
+                        SqlState::INVALID_COLUMN_REFERENCE,
+                        "there is no unique or exclusion constraint matching the ON CONFLICT \
+                         specification",
+                    ));
                 }
+                Ok(found)
             }
         }
     }
 
-    /// Checks the WHERE of a conflict target, which may have any type.
-    fn index_predicate(&mut self, filter: &Ast, ns: Namespace) -> Result<(), SqlError> {
-        let level = Level::new(ns, None);
-        level.clause.set(Clause::Plain("index predicates"));
-        let bound = self.expr(filter, &level)?;
+    /// Binds a key or the WHERE of a conflict target, which may have any type.
+    fn index_sql(
+        &mut self,
+        e: &Ast,
+        level: &Level<'_>,
+        (clause, what): (&'static str, &str),
+    ) -> Result<Expr, SqlError> {
+        level.clause.set(Clause::Plain(clause));
+        let bound = self.expr(e, level)?;
         if bound.has_subquery() {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot use subquery in index predicate",
-            )
-            .at(position_of(filter)));
+            let message = format!("cannot use subquery in {what}");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position_of(e)));
         }
-        self.resolve_unknown(bound).map(drop)
+        self.resolve_unknown(bound).map(normalized)
     }
+}
+
+/// Whether the index has exactly the `keys`, in any order, and `filter` implies its predicate.
+fn is_inferred(index: &BoundIndex, keys: &[Expr], filter: &[Expr]) -> bool {
+    let are_all_in =
+        |some: &[Expr], all: &[Expr]| some.iter().all(|a| all.iter().any(|b| same(a, b)));
+    are_all_in(keys, &index.keys)
+        && are_all_in(&index.keys, keys)
+        && index.predicate.iter().all(|wanted| implies(filter, wanted))
 }

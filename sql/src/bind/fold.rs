@@ -87,7 +87,8 @@ fn drop_unused_set_calls(tree: &mut Rel, before: &[ColId]) {
     }
 }
 
-fn expr(e: &mut Expr) {
+/// Folds an expression.
+pub(super) fn expr(e: &mut Expr) {
     with_stack(|| {
         children_mut(e, &mut expr);
         if let Expr::Subquery(s) = e {

@@ -565,13 +565,15 @@ impl Binder<'_> {
             table_oid: None,
             match_marker: None,
         };
-        (
-            Rel::Scan {
-                table: Arc::clone(t),
-                columns,
-            },
-            named,
-        )
+        // A plan is correct without an index that does not bind; writes report the error.
+        let computed = t.indexes.iter().filter(|index| index.is_computed());
+        let indexes = computed.flat_map(|index| super::index::BoundIndex::of(&self.cx, t, index));
+        let scan = Rel::Scan {
+            table: Arc::clone(t),
+            columns,
+            indexes: indexes.collect(),
+        };
+        (scan, named)
     }
 
     /// Expands a view to its query.

@@ -5,6 +5,7 @@
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
+//! * `index`: the expressions of an index. `implication`: whether conditions imply an index's predicate.
 //! * `comparable`: types that share their sort keys.
 //! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
@@ -25,11 +26,13 @@ mod fold;
 mod from;
 mod from_function;
 mod group;
+pub(crate) mod implication;
+pub(crate) mod index;
 mod insert;
 mod json_row;
 mod lock;
 mod names;
-mod output_name;
+pub(crate) mod output_name;
 mod query;
 mod resolve;
 pub(crate) mod same;

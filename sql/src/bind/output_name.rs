@@ -16,6 +16,11 @@ pub(crate) fn of(e: &Expr) -> String {
     infer_name(e).map_or_else(|| UNNAMED.to_owned(), |(name, _)| name)
 }
 
+/// The name of an index's key, as PostgreSQL's FigureIndexColname gives it.
+pub(crate) fn of_index_key(e: &Expr) -> String {
+    infer_name(e).map_or_else(|| "expr".to_owned(), |(name, _)| name)
+}
+
 /// Replaces [`STAR_PLACEHOLDER`] by the name of the bound subquery's column; other names are unchanged.
 pub(crate) fn after_binding(name: &str, bound: &BoundExpr) -> Arc<str> {
     match (name, bound_column(bound)) {

@@ -1,4 +1,4 @@
-//! Expressions that the catalog stores as text: defaults, checks, generated columns. They are
+//! Expressions that the catalog stores as text: defaults, checks, generated columns, indexes. They are
 //! stored in canonical form and bound again where they are used.
 
 use sqlparser::ast::{Expr as Ast, Value};
@@ -67,6 +67,10 @@ pub enum StoredKind<'a> {
     Generated(&'a str, PgType),
     /// USING of ALTER COLUMN TYPE, for a column of this name and its new type.
     Transform(&'a str, PgType),
+    /// A key of an index.
+    IndexKey,
+    /// WHERE of a partial index.
+    IndexPredicate,
 }
 
 /// Validates an expression for storage; returns its bound form and canonical text.
@@ -77,6 +81,37 @@ pub fn canonical(
     table: &str,
     columns: &[Column],
 ) -> Result<(Expr, String), SqlError> {
+    let (bound, what) = bind_unfolded(cx, e, kind, table, columns)?;
+    if bound.has_subquery() {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot use subquery in {what}"),
+        )
+        .at(super::position_of(e)));
+    }
+    let is_of_index = matches!(kind, StoredKind::IndexKey | StoredKind::IndexPredicate);
+    if is_of_index && !super::index::is_indexable(&bound) {
+        let message = format!("functions in {what} must be marked IMMUTABLE");
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+    }
+    let name = |id| {
+        columns
+            .iter()
+            .find(|c| c.id == id)
+            .map_or_else(|| "?".to_owned(), |c| identifier(&c.name))
+    };
+    let text = deparse(&bound, &name, cx.eval)?;
+    Ok((bound, text))
+}
+
+/// Binds an expression as its kind requires; also returns the kind's name in errors.
+fn bind_unfolded(
+    cx: &BindContext<'_>,
+    e: &Ast,
+    kind: StoredKind<'_>,
+    table: &str,
+    columns: &[Column],
+) -> Result<(Expr, &'static str), SqlError> {
     let mut binder = Binder::new(cx).without_folding();
     let mut column_value = |column, ty: PgType, clause| {
         if is_untyped(e) {
@@ -89,7 +124,7 @@ pub fn canonical(
             binder.over_columns(e, table, columns, clause)
         }
     };
-    let (bound, what) = match kind {
+    Ok(match kind {
         StoredKind::Default(column, ty) => {
             let target = Some((ty, Assignee::Default(column)));
             let bound = binder
@@ -122,22 +157,16 @@ pub fn canonical(
             let bound = column_value(column, ty, "transform expressions")?;
             (bound, "transform expression")
         }
-    };
-    if bound.has_subquery() {
-        return Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            format!("cannot use subquery in {what}"),
-        )
-        .at(super::position_of(e)));
-    }
-    let name = |id| {
-        columns
-            .iter()
-            .find(|c| c.id == id)
-            .map_or_else(|| "?".to_owned(), |c| identifier(&c.name))
-    };
-    let text = deparse(&bound, &name, cx.eval)?;
-    Ok((bound, text))
+        StoredKind::IndexKey => {
+            let bound = binder.over_columns(e, table, columns, "index expressions")?;
+            (bound, "index expression")
+        }
+        StoredKind::IndexPredicate => {
+            let bound =
+                binder.condition_over_columns(e, table, columns, "index predicates", "WHERE")?;
+            (bound, "index predicate")
+        }
+    })
 }
 
 fn immutable(e: &Expr) -> bool {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::index::BoundIndex;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::types::elements::ElementSetCache;
 use crate::types::registry::{Comparison, Function};
@@ -342,6 +343,8 @@ pub enum Rel {
         table: Arc<TableDesc>,
         /// Position in the descriptor and the column.
         columns: Vec<(usize, Column)>,
+        /// The table's partial and expression indexes.
+        indexes: Vec<Arc<BoundIndex>>,
     },
     /// A catalog view computed from the catalog snapshot (pg_catalog, information_schema).
     Virtual {

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::database::{Databases, POSTGRES_DATABASE};
 use super::foreign_key::ForeignKeyDesc;
+pub use super::index::IndexColumn;
+use super::index::{BoundCache, IndexSql};
 use super::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
@@ -96,17 +98,6 @@ impl ColumnDesc {
     }
 }
 
-/// A column of an index.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IndexColumn {
-    /// Position of the column in [`TableDesc::columns`].
-    pub column: usize,
-    /// DESC.
-    pub descending: bool,
-    /// NULLS FIRST.
-    pub nulls_first: bool,
-}
-
 /// The kind of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexKind {
@@ -130,7 +121,7 @@ pub struct IndexDesc {
     pub id: u32,
     /// Its name.
     pub name: String,
-    /// Key columns.
+    /// Its keys.
     pub columns: Vec<IndexColumn>,
     /// Its kind.
     pub kind: IndexKind,
@@ -145,6 +136,12 @@ pub struct IndexDesc {
     /// When its constraint is checked.
     #[serde(default, with = "super::stored_only")]
     pub deferral: Deferral,
+    /// WHERE of a partial index, which has entries only for the rows that satisfy it.
+    #[serde(default, with = "super::stored_only")]
+    pub predicate: Option<IndexSql>,
+    /// Its expressions, once they are bound.
+    #[serde(skip)]
+    pub bound: BoundCache,
 }
 
 impl IndexDesc {
@@ -153,7 +150,7 @@ impl IndexDesc {
         self.is_unique() && !self.deferral.is_deferrable()
     }
 
-    /// Positions of its key columns.
+    /// Positions of its key columns. It must have no expression as a key.
     pub fn positions(&self) -> Vec<usize> {
         self.columns.iter().map(|c| c.column).collect()
     }

@@ -2,6 +2,7 @@
 //! transactional store, and the snapshot of them that a transaction sees.
 //!
 //! * `desc`: the descriptors and the snapshot. `descriptor`: how each kind is stored, loaded and removed.
+//! * `index`: the keys of an index, and the predicate of a partial one.
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types. `advisory`: encodes the key of an advisory lock as bytes.
@@ -15,6 +16,7 @@ pub mod database;
 pub mod desc;
 pub(crate) mod descriptor;
 pub mod foreign_key;
+pub mod index;
 pub(crate) mod named_relations;
 pub(crate) mod names;
 pub(crate) mod oids;

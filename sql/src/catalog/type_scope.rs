@@ -188,12 +188,18 @@ impl ColumnDesc {
 }
 
 impl TableDesc {
-    /// The user-defined types of its columns, defaults, checks and view query.
+    /// The user-defined types of its columns, defaults, checks, indexes and view query.
     pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
         let columns = || self.live_columns().map(|(_, column)| column);
         let defaults = columns().flat_map(|column| &column.default);
         let texts = defaults
             .chain(self.checks.iter().map(|check| &check.expr))
+            .chain(
+                self.indexes
+                    .iter()
+                    .flat_map(|i| i.all_sql())
+                    .map(|sql| &sql.text),
+            )
             .chain(&self.view);
         texts
             .flat_map(|sql| types_in(sql))

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 
 use super::decode::{BinaryDecoder, Decoder, Record, Tuple};
 use super::options::{CopyFormat, CopyOptions, Header};
+use crate::bind::index::position_columns;
 use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
@@ -18,7 +19,7 @@ use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::exec::vector::batch_size::BATCH_BYTES;
-use crate::exec::write::{ByPosition, position_columns};
+use crate::exec::write::ByPosition;
 use crate::exec::{self, ExecContext};
 use crate::parse::statement::Name;
 use crate::result::{CopySink, Outcome};

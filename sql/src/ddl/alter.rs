@@ -348,7 +348,7 @@ impl Ddl {
         }
         new.checks = checks;
         let touches = |i: &crate::catalog::desc::IndexDesc| {
-            i.columns.iter().any(|c| c.column == position) || i.include.contains(&position)
+            i.depends_on(position) || i.include.contains(&position)
         };
         let dropped_indexes: Vec<_> = new.indexes.extract_if(.., |i| touches(i)).collect();
         let Some(column) = new.columns.get_mut(position) else {

@@ -9,7 +9,7 @@ use super::create_table::{WantedSequence, check_column_type};
 use super::execute::Ddl;
 use super::expression::serial_default;
 use crate::bind::resolve_type;
-use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
+use crate::catalog::desc::{ColumnDesc, Identity, IndexDesc, TableDesc};
 use crate::catalog::named_relations::to_show;
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
@@ -229,11 +229,16 @@ impl Ddl {
         if !is_assignable(from, ty.oid) {
             return Err(no_assignment_cast(ty, &name.value, using.is_some(), self));
         }
-        let in_place = using.is_none() && needs_no_rewrite(old.ty, ty);
+        let is_in_index_sql =
+            |index: &Arc<IndexDesc>| index.is_computed() && index.depends_on(position);
+        let in_place = using.is_none()
+            && needs_no_rewrite(old.ty, ty)
+            && !table.indexes.iter().any(is_in_index_sql);
         if let Some(column) = new.columns.get_mut(position) {
             column.ty = ty;
         }
         self.rebind_checks(&new)?;
+        self.rebind_indexes(&mut new, position)?;
         if in_place {
             return self.change.put_table(new).map(drop);
         }

@@ -12,6 +12,7 @@ use super::index::ConstraintIndex;
 use super::options;
 use crate::catalog::desc::{CheckDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::foreign_key::ForeignKeyDesc;
+use crate::catalog::index::BoundCache;
 use crate::catalog::names::{self, ident_position};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
@@ -245,21 +246,15 @@ impl Ddl {
             oid: self.new_oid().await?,
             id,
             name,
-            columns: new
-                .columns
-                .iter()
-                .map(|p| IndexColumn {
-                    column: *p,
-                    descending: false,
-                    nulls_first: false,
-                })
-                .collect(),
+            columns: new.columns.iter().copied().map(IndexColumn::at).collect(),
             kind: new.kind,
             constraint: Some(self.new_oid().await?),
             nulls_not_distinct: new.nulls_not_distinct,
             include: new.include,
             comment: None,
             deferral: new.deferral,
+            predicate: None,
+            bound: BoundCache::default(),
         })
     }
 
@@ -402,12 +397,7 @@ impl Ddl {
         let Some(index) = new.indexes.get_mut(position) else {
             return Err(SqlError::internal("an index vanished"));
         };
-        if index.kind != IndexKind::Unique {
-            return Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("\"{}\" is not a unique index", name.value),
-            ));
-        }
+        check_adoptable(index)?;
         if primary && table.primary_key().is_some() {
             return Err(multiple_primary_keys(&table.name));
         }
@@ -572,6 +562,22 @@ impl Ddl {
         new.columns.push(row_id_column());
         self.rewrite(table, new, &[]).await
     }
+}
+
+/// Fails unless ADD CONSTRAINT ... USING INDEX can take this index.
+fn check_adoptable(index: &IndexDesc) -> Result<(), SqlError> {
+    let name = &index.name;
+    let message = if index.kind != IndexKind::Unique {
+        format!("\"{name}\" is not a unique index")
+    } else if index.columns.iter().any(|key| key.expression.is_some()) {
+        format!("index \"{name}\" contains expressions")
+    } else if index.predicate.is_some() {
+        format!("\"{name}\" is a partial index")
+    } else {
+        return Ok(());
+    };
+    let detail = "Cannot create a primary key or unique constraint using such an index.";
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail))
 }
 
 /// `42P16`.

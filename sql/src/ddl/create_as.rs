@@ -162,7 +162,11 @@ fn check_concurrent(view: &TableDesc, with_data: bool) -> Result<(), SqlError> {
         let message = "CONCURRENTLY and WITH NO DATA options cannot be used together";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    if view.indexes.iter().any(|index| index.is_unique()) {
+    if view
+        .indexes
+        .iter()
+        .any(|index| index.is_unique() && !index.is_computed())
+    {
         return Ok(());
     }
     let (schema, name) = (&view.schema_name, &view.name);

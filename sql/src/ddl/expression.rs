@@ -11,6 +11,7 @@ use super::execute::Ddl;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use crate::catalog::index::IndexSql;
 use crate::catalog::named_relations::to_store;
 use crate::catalog::names;
 use crate::engine::node::virtual_table;
@@ -154,6 +155,19 @@ impl Ddl {
         let columns = table_columns(columns);
         let (bound, text) = self.bind_stored(expr, StoredKind::Check, table, &columns)?;
         Ok((text, bound))
+    }
+
+    /// Binds a key expression or the predicate of an index; returns its stored and its bound form.
+    pub(crate) fn bind_index_sql(
+        &mut self,
+        expr: &ast::Expr,
+        kind: StoredKind<'_>,
+        table: &TableDesc,
+    ) -> Result<(IndexSql, Expr), SqlError> {
+        let columns = table_columns(&table.columns);
+        let (bound, text) = self.bind_stored(expr, kind, &table.name, &columns)?;
+        let columns = bound.columns().iter().map(|id| id.0 as usize).collect();
+        Ok((IndexSql { text, columns }, bound))
     }
 
     /// Binds the conversion expression of ALTER COLUMN TYPE; also returns its text.

@@ -93,7 +93,9 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
         let message = "foreign key referenced-columns list must not contain duplicates";
         return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
     }
-    let fits = |index: &&Arc<IndexDesc>| index.is_unique() && sorted(index.positions()) == wanted;
+    let fits = |index: &&Arc<IndexDesc>| {
+        index.is_unique() && !index.is_computed() && sorted(index.positions()) == wanted
+    };
     let fitting = parent.indexes.iter().filter(fits);
     match fitting.min_by_key(|index| index.deferral.is_deferrable()) {
         Some(index) if index.is_always_unique() => Ok((columns, index.oid)),

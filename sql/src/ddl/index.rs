@@ -5,14 +5,19 @@ use std::sync::Arc;
 use sqlparser::ast::Expr;
 
 use super::change::choose_relation_name;
+use super::create_table::check_column_type;
 use super::execute::Ddl;
 use super::options;
+use crate::bind::StoredKind;
+use crate::bind::output_name::of_index_key;
+use crate::bind::tree::Expr as BoundExpr;
 use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
+use crate::catalog::index::{BoundCache, IndexSql, KeyExpression};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{CreateIndex, Deferral};
-use crate::types::NoUserTypes;
-use crate::types::{Oid, format_type};
+use crate::pg_catalog::{opclass, opclass_name};
+use crate::types::{NoUserTypes, Oid, PgType, format_type};
 
 /// The index to create for a PRIMARY KEY or UNIQUE constraint. Columns are positions in the table.
 pub(crate) struct ConstraintIndex {
@@ -58,56 +63,154 @@ fn position_of(table: &TableDesc, name: &str) -> Result<usize, SqlError> {
         .ok_or_else(|| no_column(name))
 }
 
-/// The key columns of a new index. Refuses the kinds of index that are not supported.
-fn key_columns(table: &TableDesc, create: &CreateIndex) -> Result<Vec<IndexColumn>, SqlError> {
-    match create.method.as_deref() {
-        None | Some("btree") => {}
-        Some(method @ ("hash" | "gin" | "gist" | "brin" | "spgist")) => {
+/// Refuses what the access method of a new index lacks. Returns the method if a b-tree replaces it.
+fn check_method(create: &CreateIndex) -> Result<Option<&str>, SqlError> {
+    let method = match create.method.as_deref() {
+        None | Some("btree") => return options::check_index(&create.options).map(|()| None),
+        Some(method @ ("hash" | "brin")) => method,
+        Some(method @ ("gin" | "gist" | "spgist")) => {
             return Err(SqlError::unsupported(format!(
                 "index access method \"{method}\""
             )));
         }
         Some(method) => {
-            return Err(SqlError::new(
-                SqlState::UNDEFINED_OBJECT,
-                format!("access method \"{method}\" does not exist"),
-            ));
+            let message = format!("access method \"{method}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
+    };
+    let keys = &create.columns;
+    let lacking = [
+        (create.unique, "unique indexes"),
+        (!create.include.is_empty(), "included columns"),
+        (method == "hash" && keys.len() > 1, "multicolumn indexes"),
+        (keys.iter().any(|key| key.descending), "ASC/DESC options"),
+        (
+            keys.iter().any(|key| key.nulls_first.is_some()),
+            "NULLS FIRST/LAST options",
+        ),
+    ];
+    if let Some((_, what)) = lacking.iter().find(|(is_used, _)| *is_used) {
+        let message = format!("access method \"{method}\" does not support {what}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    if create.filter.is_some() {
-        return Err(SqlError::unsupported("a partial index"));
+    if !create.options.is_empty() || keys.iter().any(|key| key.class.is_some()) {
+        return Err(SqlError::unsupported(format!(
+            "an operator class or storage parameter of a {method} index"
+        )));
     }
-    let mut columns = Vec::with_capacity(create.columns.len());
-    for element in &create.columns {
-        let Expr::Identifier(ident) = &element.expr else {
-            return Err(SqlError::unsupported("an index on an expression"));
-        };
-        let position = position_of(table, &ident.value)?;
-        if let Some(column) = table.columns.get(position) {
-            check_indexable(column)?;
-        }
-        if let Some(class) = &element.class {
-            let class = names::parts(class).pop().unwrap_or_default();
-            if !class.ends_with("_ops") {
-                return Err(SqlError::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!(
-                        "operator class \"{class}\" does not exist for access method \
-                             \"btree\""
-                    ),
-                ));
-            }
-        }
-        columns.push(IndexColumn {
-            column: position,
-            descending: element.descending,
-            nulls_first: element.nulls_first.unwrap_or(element.descending),
-        });
-    }
-    Ok(columns)
+    Ok(Some(method))
+}
+
+/// `name`, or with the lowest number appended that is not `taken`.
+fn distinct_name(name: &str, taken: &[String]) -> String {
+    let numbered = (1..).map(|number: u32| format!("{name}{number}"));
+    let mut candidates = std::iter::once(name.to_owned()).chain(numbered);
+    candidates
+        .find(|name| !taken.contains(name))
+        .unwrap_or_default()
 }
 
 impl Ddl {
+    /// An ascending key of the default operator class. `name` is its name if it is not a column.
+    fn index_key(
+        &mut self,
+        table: &TableDesc,
+        expr: &Expr,
+        name: &str,
+    ) -> Result<IndexColumn, SqlError> {
+        let key = match expr {
+            Expr::Identifier(ident) => IndexColumn::at(position_of(table, &ident.value)?),
+            Expr::Collate { .. } => return Err(SqlError::unsupported("COLLATE of an index key")),
+            _ => match self.bind_index_sql(expr, StoredKind::IndexKey, table)? {
+                (_, BoundExpr::Column(id, _)) => IndexColumn::at(id.0 as usize),
+                (sql, bound) => {
+                    let (name, ty) = (name.to_owned(), bound.ty().declared());
+                    check_column_type(&name, ty)?;
+                    IndexColumn::of_expression(KeyExpression { name, ty, sql })
+                }
+            },
+        };
+        if let Some((name, ty)) = key.name_and_type(table) {
+            check_indexable(&ColumnDesc::plain(0, name, ty))?;
+        }
+        Ok(key)
+    }
+
+    /// The operator class `name` for a key; `None` if it is the default.
+    fn key_class(
+        &self,
+        table: &TableDesc,
+        key: &IndexColumn,
+        name: &str,
+    ) -> Result<Option<Oid>, SqlError> {
+        let ty = key.ty(table).map_or(Oid::INVALID, |ty| ty.oid);
+        opclass(name, ty, &format_type(PgType::new(ty), self))
+    }
+
+    /// The keys of a new index, and the names of all its columns.
+    fn index_keys(
+        &mut self,
+        table: &TableDesc,
+        create: &CreateIndex,
+    ) -> Result<(Vec<IndexColumn>, Vec<String>), SqlError> {
+        let (mut keys, mut key_names) = (Vec::new(), Vec::new());
+        for element in &create.columns {
+            let name = distinct_name(&of_index_key(&element.expr), &key_names);
+            let mut key = self.index_key(table, &element.expr, &name)?;
+            if let Some(class) = &element.class {
+                let class = names::parts(class).pop().unwrap_or_default();
+                key.class = self.key_class(table, &key, &class)?;
+            }
+            key.descending = element.descending;
+            key.nulls_first = element.nulls_first.unwrap_or(element.descending);
+            keys.push(key);
+            key_names.push(name);
+        }
+        for included in &create.include {
+            key_names.push(distinct_name(&included.value, &key_names));
+        }
+        Ok((keys, key_names))
+    }
+
+    fn index_predicate(&mut self, table: &TableDesc, expr: &Expr) -> Result<IndexSql, SqlError> {
+        Ok(self
+            .bind_index_sql(expr, StoredKind::IndexPredicate, table)?
+            .0)
+    }
+
+    /// Binds again the indexes that depend on the column at `position`, whose type has changed in `table`.
+    pub(super) fn rebind_indexes(
+        &mut self,
+        table: &mut TableDesc,
+        position: usize,
+    ) -> Result<(), SqlError> {
+        let mut indexes = table.indexes.clone();
+        for shared in indexes
+            .iter_mut()
+            .filter(|index| index.depends_on(position))
+        {
+            // A copy, so that the bound form is discarded.
+            let mut index = IndexDesc::clone(shared);
+            for key in &mut index.columns {
+                if let Some(old) = &key.expression {
+                    let expr = crate::parse::expression(&old.sql.text)?;
+                    let new = self.index_key(table, &expr, &old.name)?;
+                    (key.column, key.expression) = (new.column, new.expression);
+                }
+                if let Some(class) = key.class.and_then(opclass_name) {
+                    key.class = self.key_class(table, key, class)?;
+                }
+            }
+            if let Some(old) = &index.predicate {
+                let expr = crate::parse::expression(&old.text)?;
+                index.predicate = Some(self.index_predicate(table, &expr)?);
+            }
+            *shared = Arc::new(index);
+        }
+        table.indexes = indexes;
+        Ok(())
+    }
+
     pub(crate) async fn create_index(
         &mut self,
         create: &CreateIndex,
@@ -115,12 +218,18 @@ impl Ddl {
         const TAG: &str = "CREATE INDEX";
         let table = self.table(&create.table)?;
         self.check_nothing_deferred(&table, TAG)?;
-        options::check_index(&create.options)?;
-        let columns = key_columns(&table, create)?;
-        let mut include = Vec::with_capacity(create.include.len());
-        for ident in &create.include {
-            include.push(position_of(&table, &ident.value)?);
-        }
+        let replaced_method = check_method(create)?;
+        let predicate = create
+            .filter
+            .as_ref()
+            .map(|filter| self.index_predicate(&table, filter))
+            .transpose()?;
+        let (columns, column_names) = self.index_keys(&table, create)?;
+        let include = create
+            .include
+            .iter()
+            .map(|ident| position_of(&table, &ident.value));
+        let include = include.collect::<Result<_, _>>()?;
         let name = match &create.name {
             Some(name) => {
                 if create.if_not_exists
@@ -135,7 +244,16 @@ impl Ddl {
                 self.change.check_free(table.schema, &name.value)?;
                 name.value.clone()
             }
-            None => self.default_index_name(&table, &columns, &include),
+            None => self.default_index_name(&table, &column_names),
+        };
+        if let Some(method) = replaced_method {
+            let message =
+                format!("index \"{name}\" uses access method \"btree\" instead of \"{method}\"");
+            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        }
+        let kind = match create.unique {
+            true => IndexKind::Unique,
+            false => IndexKind::Plain,
         };
         let mut new = TableDesc::clone(&table);
         let index = IndexDesc {
@@ -143,36 +261,23 @@ impl Ddl {
             id: new.next_index,
             name,
             columns,
-            kind: if create.unique {
-                IndexKind::Unique
-            } else {
-                IndexKind::Plain
-            },
+            kind,
             constraint: None,
             nulls_not_distinct: create.nulls_not_distinct,
             include,
             comment: None,
             deferral: Deferral::Never,
+            predicate,
+            bound: BoundCache::default(),
         };
         new.next_index += 1;
         self.publish_index(&table, new, index).await?;
         Ok(TAG)
     }
 
-    fn default_index_name(
-        &self,
-        table: &TableDesc,
-        columns: &[IndexColumn],
-        include: &[usize],
-    ) -> String {
-        let used: Vec<&str> = columns
-            .iter()
-            .map(|c| c.column)
-            .chain(include.iter().copied())
-            .filter_map(|p| table.columns.get(p))
-            .map(|c| c.name.as_str())
-            .collect();
-        let joined = names::index_columns(&used);
+    fn default_index_name(&self, table: &TableDesc, columns: &[String]) -> String {
+        let columns: Vec<&str> = columns.iter().map(String::as_str).collect();
+        let joined = names::index_columns(&columns);
         choose_relation_name(
             &self.change,
             table.schema,

@@ -95,6 +95,13 @@ impl Ddl {
         for check in &mut new.checks {
             check.expr = rename_in_text(&check.expr, &from.value, &to.value)?;
         }
+        for index in new.indexes.iter_mut().filter(|index| index.is_computed()) {
+            let index = Arc::make_mut(index);
+            let keys = index.columns.iter_mut().flat_map(|key| &mut key.expression);
+            for sql in keys.map(|key| &mut key.sql).chain(&mut index.predicate) {
+                sql.text = rename_in_text(&sql.text, &from.value, &to.value)?;
+            }
+        }
         for column in &mut new.columns {
             if let Some(text) = &column.generated {
                 column.generated = Some(rename_in_text(text, &from.value, &to.value)?);

@@ -11,7 +11,7 @@ use super::drop::refuse_drop;
 use super::execute::Ddl;
 use crate::bind::type_named;
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{Relation, TableDesc};
+use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::type_scope::types_in;
@@ -27,6 +27,7 @@ enum TypeUse<'a> {
     Column(&'a str),
     Default(&'a str),
     Check(&'a str),
+    Index(&'a IndexDesc),
 }
 
 /// The parts of `table` that use one of the `types` being dropped, each with that type. Generated columns
@@ -55,7 +56,17 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
             types_in(&check.expr).find(is_dropped)?,
         ))
     });
-    columns.chain(checks).collect()
+    // An index on a dropped column goes with that column.
+    let loses_column = |index: &IndexDesc| {
+        let mut used = table.live_columns().filter(|(at, _)| index.depends_on(*at));
+        used.any(|(_, column)| column.required_types().any(|ty| is_dropped(&ty)))
+    };
+    let indexes = table.indexes.iter().filter(|index| !loses_column(index));
+    let indexes = indexes.filter_map(|index| {
+        let mut used = index.all_sql().flat_map(|sql| types_in(&sql.text));
+        Some((TypeUse::Index(index), used.find(is_dropped)?))
+    });
+    indexes.chain(columns).chain(checks).collect()
 }
 
 impl Ddl {
@@ -239,6 +250,7 @@ impl Ddl {
                         format!("default value for column {name} of table {shown}")
                     }
                     TypeUse::Check(name) => self.constraint_text(table, name),
+                    TypeUse::Index(index) => format!("index {}", index.name),
                 };
                 lines.push((what, self.type_text(ty)));
             }
@@ -281,6 +293,7 @@ impl Ddl {
                     column.default = None;
                 }
             }
+            TypeUse::Index(index) => return self.remove_index(&table, index, true).await,
             TypeUse::Check(name) => new.checks.retain(|check| check.name != name),
         }
         self.change.put_table(new).map(drop)

@@ -249,8 +249,10 @@ impl Printer<'_> {
             ),
             None => self.line(depth, format!("Tid Range Scan on {table}"), Some(rows)),
         }
-        let text = self.conditions(&access.conditions);
-        self.note(depth, format!("Index Cond: {text}"));
+        if !access.conditions.is_empty() {
+            let text = self.conditions(&access.conditions);
+            self.note(depth, format!("Index Cond: {text}"));
+        }
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each operator")]

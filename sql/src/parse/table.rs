@@ -7,7 +7,7 @@ use super::constraint::{self, eat_nulls_not_distinct, include, table_constraint}
 use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr};
 use super::object::{sequence_options, with_data};
-use super::primary::call;
+use super::primary::primary;
 use super::query::{query, with_clause};
 use super::statement::{
     AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs,
@@ -331,11 +331,8 @@ pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement>
 fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
     let e = match p.peek().token {
         Token::LParen => p.parens(expr)?,
-        _ if matches!(p.ahead(1), Token::LParen) => {
-            let name = p.label()?;
-            let name = sqlparser::ast::ObjectName(vec![ObjectNamePart::Identifier(name)]);
-            Expr::Function(call(p, name)?)
-        }
+        // A function call, perhaps qualified or with special syntax.
+        _ if matches!(p.ahead(1), Token::LParen | Token::Period) => primary(p)?,
         _ => Expr::Identifier(p.column_id()?),
     };
     let e = if p.eat(&["collate"]) {

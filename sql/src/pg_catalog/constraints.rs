@@ -268,8 +268,8 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(edges.into_iter().map(edge_row).collect())
 }
 
-/// Adds the dependencies of user-defined types, and those of columns, defaults, checks and views on such
-/// types.
+/// Adds the dependencies of user-defined types, and those of columns, defaults, checks, indexes and views on
+/// such types.
 fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for ty in s.types.values() {
         edges.push((PG_TYPE, ty.oid, 0, PG_NAMESPACE, ty.schema, 0, "n"));
@@ -283,6 +283,13 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
                 .iter()
                 .map(|check| (PG_CONSTRAINT, check.oid, Some(&*check.expr))),
         );
+        for index in &table.indexes {
+            texts.extend(
+                index
+                    .all_sql()
+                    .map(|sql| (PG_CLASS, index.oid, Some(&*sql.text))),
+            );
+        }
         for (_, column) in table.live_columns() {
             let (ty, attnum) = (column.ty.oid, column.attnum);
             texts.push((
@@ -339,7 +346,14 @@ fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
                 edges.push((PG_CLASS, index.oid, 0, PG_CONSTRAINT, constraint, 0, "i"));
             }
             None => {
-                for attnum in key_attnums(table, index) {
+                let used = (0..table.columns.len())
+                    .filter(|at| index.depends_on(*at) || index.include.contains(at));
+                let mut used = attnums(table, used);
+                // Without a column as key, the index depends on the whole table.
+                if key_attnums(table, index).is_empty() {
+                    used.push(0);
+                }
+                for attnum in used {
                     let attnum = i32::from(attnum);
                     edges.push((PG_CLASS, index.oid, 0, PG_CLASS, table.oid, attnum, "a"));
                 }

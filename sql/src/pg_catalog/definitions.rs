@@ -4,7 +4,7 @@
 
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{
-    CatalogSnapshot, CheckDesc, ColumnDesc, IndexDesc, IndexKind, TableDesc,
+    CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::catalog::pretty::{is_wrapped, pretty};
@@ -69,14 +69,17 @@ fn column_name(table: &TableDesc, position: usize) -> String {
         .unwrap_or_default()
 }
 
-/// Column `i` of an index, from 0: a key column with its non-default ordering or, after those, an INCLUDE
-/// column.
-pub(super) fn index_column(table: &TableDesc, index: &IndexDesc, i: usize) -> Option<String> {
-    let Some(key) = index.columns.get(i) else {
-        let position = index.include.get(i.checked_sub(index.columns.len())?)?;
-        return Some(column_name(table, *position));
-    };
-    let mut text = column_name(table, key.column);
+/// A key of an index with its non-default operator class and ordering.
+fn index_key(
+    table: &TableDesc,
+    key: &IndexColumn,
+    is_pretty: bool,
+    cx: &dyn EvalContext,
+) -> String {
+    let mut text = key.text(table, is_pretty, cx);
+    if let Some(class) = key.class.and_then(super::objects::opclass_name) {
+        text.push_str(&format!(" {class}"));
+    }
     if key.descending {
         text.push_str(" DESC");
         if !key.nulls_first {
@@ -85,7 +88,7 @@ pub(super) fn index_column(table: &TableDesc, index: &IndexDesc, i: usize) -> Op
     } else if key.nulls_first {
         text.push_str(" NULLS FIRST");
     }
-    Some(text)
+    text
 }
 
 fn include_clause(table: &TableDesc, index: &IndexDesc) -> String {
@@ -101,12 +104,23 @@ fn include_clause(table: &TableDesc, index: &IndexDesc) -> String {
 }
 
 /// CREATE INDEX. `name` is the table's name as it is to be printed.
-pub(super) fn index_definition(table: &TableDesc, index: &IndexDesc, name: &str) -> String {
-    let keys: Vec<String> = (0..index.columns.len())
-        .filter_map(|i| index_column(table, index, i))
-        .collect();
+pub(super) fn index_definition(
+    (table, index): (&TableDesc, &IndexDesc),
+    name: &str,
+    is_pretty: bool,
+    cx: &dyn EvalContext,
+) -> String {
+    let keys = index
+        .columns
+        .iter()
+        .map(|key| index_key(table, key, is_pretty, cx));
+    let keys: Vec<String> = keys.collect();
+    let predicate = index.predicate.as_ref();
+    let predicate = predicate.map_or_else(String::new, |p| {
+        format!(" WHERE {}", p.shown(is_pretty, cx))
+    });
     format!(
-        "CREATE {}INDEX {} ON {} USING btree ({}){}{}",
+        "CREATE {}INDEX {} ON {} USING btree ({}){}{}{predicate}",
         if index.is_unique() { "UNIQUE " } else { "" },
         quoted(&index.name),
         name,

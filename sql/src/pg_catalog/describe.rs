@@ -3,8 +3,8 @@
 
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
 use super::definitions::{
-    check_constraint, foreign_key_constraint, index_column, index_definition, key_constraint,
-    qualified, quoted, view_definition,
+    check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
+    view_definition,
 };
 use super::objects::PG_DATABASE;
 use super::registered::PG_TYPE;
@@ -51,7 +51,9 @@ pub fn describe(
             let shown = text(0).map(|expr| to_show(&with_type_names(expr, cx), s, search_path));
             text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
-        "pg_get_indexdef" => indexdef(s, search_path, oid(0), number(1), flag(2)),
+        "pg_get_indexdef" => {
+            text_or_null(indexdef(s, cx, search_path, (oid(0), number(1)), flag(2)))
+        }
         "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => {
             let found = text(0).map_or(Some(oid(0)), |name| {
@@ -142,34 +144,31 @@ fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
     })
 }
 
-/// The whole definition (column 0), or one column. `short` omits a schema that is in the search path.
+/// The whole definition (column 0), or one column. The pretty form omits redundant parentheses, and a schema
+/// that is in the search path.
 fn indexdef(
     s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
     search_path: &[String],
-    oid: Oid,
-    column: i64,
-    short: bool,
-) -> Datum {
-    let Some((table, index)) = index(s, oid) else {
-        return NULL;
-    };
+    (oid, column): (Oid, i64),
+    is_pretty: bool,
+) -> Option<String> {
+    let (table, index) = index(s, oid)?;
     if column == 0 {
-        let name = if short {
-            visible_name(s, search_path, table.schema, &table.name)
-        } else {
-            qualified(&table.schema_name, &table.name)
+        let name = match is_pretty {
+            true => visible_name(s, search_path, table.schema, &table.name),
+            false => qualified(&table.schema_name, &table.name),
         };
-        return Datum::text(index_definition(table, index, &name));
+        return Some(index_definition((table, index), &name, is_pretty, cx));
     }
-    let i = usize::try_from(column).ok().and_then(|c| c.checked_sub(1));
     // One column is printed without ordering, as PostgreSQL does.
-    let name = i.and_then(|i| {
-        index_column(table, index, i)?;
-        let keys = index.columns.iter().map(|c| c.column);
-        let position = keys.chain(index.include.iter().copied()).nth(i)?;
-        table.columns.get(position)
-    });
-    name.map_or(NULL, |c| Datum::text(quoted(&c.name)))
+    let keys = index
+        .columns
+        .iter()
+        .map(|key| key.text(table, is_pretty, cx));
+    let included = table.columns_at(&index.include).map(|c| quoted(&c.name));
+    let at = usize::try_from(column - 1).unwrap_or(usize::MAX);
+    Some(keys.chain(included).nth(at).unwrap_or_default())
 }
 
 fn constraintdef(

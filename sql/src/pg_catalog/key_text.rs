@@ -233,7 +233,7 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
     let key = found.into_iter().flat_map(|found| &found.columns);
     key.map_while(|column| {
         Some(KeyColumn {
-            ty: ty(column.column)?,
+            ty: column.ty(table)?,
             descending: column.descending,
             has_null_marker: true,
         })
@@ -310,6 +310,8 @@ mod tests {
             column,
             descending,
             nulls_first: descending,
+            expression: None,
+            class: None,
         };
         TableDesc {
             oid: Oid(20_000),
@@ -332,6 +334,8 @@ mod tests {
                 include: Vec::new(),
                 comment: None,
                 deferral: Default::default(),
+                predicate: None,
+                bound: crate::catalog::index::BoundCache::default(),
             })],
             next_index: 3,
             checks: Vec::new(),

@@ -40,4 +40,5 @@ pub use describe::describe;
 pub use key_text::NamedSpan;
 pub(crate) use key_text::name_spans;
 pub(crate) use locks::lock_mode;
+pub(crate) use objects::{opclass, opclass_name};
 pub use tables::{TABLES, find};

@@ -12,7 +12,7 @@ use crate::catalog::database::LOCALE;
 use crate::catalog::desc::{
     CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, SchemaDesc,
 };
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
@@ -20,6 +20,8 @@ use crate::types::{Datum, Oid};
 pub(super) const PG_DATABASE: u32 = 1262;
 const PG_AM: u32 = 2601;
 const B_TREE: u32 = 403;
+const CIDR: Oid = Oid(650);
+const INET: Oid = Oid(869);
 
 /// oid, name, input type, family, default, key type: the b-tree operator classes of PostgreSQL 15.
 const OPCLASS_TSV: &str = include_str!("opclass.tsv");
@@ -64,6 +66,7 @@ pub(super) fn default_opclass(ty: Oid) -> Oid {
     };
     let base = match ty {
         Oid::VARCHAR => Oid::TEXT,
+        CIDR => INET,
         Oid::REGCLASS | Oid::REGTYPE | Oid::REGPROC => Oid::OID,
         other if other.is_enum() => Oid::ANYENUM,
         other => other,
@@ -71,6 +74,29 @@ pub(super) fn default_opclass(ty: Oid) -> Oid {
     class_of(base)
         .or_else(|| class_of(Oid::ANYARRAY))
         .unwrap_or_default()
+}
+
+/// The name of a b-tree operator class.
+pub(crate) fn opclass_name(class: Oid) -> Option<&'static str> {
+    OPCLASSES.iter().find(|c| c.oid == class).map(|c| c.name)
+}
+
+/// The b-tree operator class `name` for a key of type `ty`, which errors call `ty_name`; `None` if it is the
+/// type's default.
+pub(crate) fn opclass(name: &str, ty: Oid, ty_name: &str) -> Result<Option<Oid>, SqlError> {
+    let Some(class) = OPCLASSES.iter().find(|c| c.name == name) else {
+        let message =
+            format!("operator class \"{name}\" does not exist for access method \"btree\"");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    };
+    let default = default_opclass(ty);
+    let input = OPCLASSES.iter().find(|c| c.oid == default).map(|c| c.input);
+    // `text` and `varchar` are binary-coercible to `bpchar`.
+    if input != Some(class.input) && (input, class.input) != (Some(Oid::TEXT), Oid::BPCHAR) {
+        let message = format!("operator class \"{name}\" does not accept data type {ty_name}");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    Ok((class.oid != default).then_some(class.oid))
 }
 
 pub(super) fn pg_opclass(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

@@ -3,6 +3,7 @@
 //! pg_stat_user_tables.
 
 use super::definitions::{default_text, index_definition, qualified, view_definition};
+use super::objects::default_opclass;
 use super::registered::{collation_of, storage_of, type_facts};
 use super::roles::role_name;
 use super::row::*;
@@ -301,14 +302,16 @@ fn column_row(table: &TableDesc, column: &ColumnDesc) -> Row {
     .row()
 }
 
-/// The table columns of an index: its keys, then those of INCLUDE.
-pub(super) fn index_columns<'a>(
+/// The name and type of each column of an index: its keys, then those of INCLUDE.
+fn index_columns<'a>(
     table: &'a TableDesc,
     index: &'a IndexDesc,
-) -> impl Iterator<Item = &'a ColumnDesc> {
-    let keys = index.columns.iter().map(|c| c.column);
-    keys.chain(index.include.iter().copied())
-        .filter_map(|i| table.columns.get(i))
+) -> impl Iterator<Item = (&'a str, PgType)> {
+    let keys = index
+        .columns
+        .iter()
+        .filter_map(|key| key.name_and_type(table));
+    keys.chain(table.columns_at(&index.include).map(|c| (&*c.name, c.ty)))
 }
 
 /// attnums from 1.
@@ -353,8 +356,8 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 .map(|c| column_row(table, c)),
         );
         for index in &table.indexes {
-            for (attnum, column) in numbered(index_columns(table, index)) {
-                rows.push(Attribute::plain(index.oid, &column.name, column.ty, attnum).row());
+            for (attnum, (name, ty)) in numbered(index_columns(table, index)) {
+                rows.push(Attribute::plain(index.oid, name, ty, attnum).row());
             }
         }
     }
@@ -397,22 +400,25 @@ pub(super) fn pg_index(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
-    let keys: Vec<&ColumnDesc> = index
-        .columns
-        .iter()
-        .filter_map(|c| table.columns.get(c.column))
+    // 0 stands for an expression.
+    let attnum = |position: usize| Datum::Int2(table.columns.get(position).map_or(0, |c| c.attnum));
+    let positions = index.columns.iter().map(|key| key.column);
+    let attnums = positions
+        .chain(index.include.iter().copied())
+        .map(attnum)
         .collect();
-    let attnums = index_columns(table, index)
-        .map(|c| Datum::Int2(c.attnum))
+    let keys = || {
+        index
+            .columns
+            .iter()
+            .filter_map(|key| Some((key, key.ty(table)?.oid)))
+    };
+    let collations = keys().map(|(_, ty)| fixed_oid(collation_of(ty))).collect();
+    let classes = keys()
+        .map(|(key, ty)| Datum::Oid(key.class.unwrap_or_else(|| default_opclass(ty))))
         .collect();
-    let collations = keys
-        .iter()
-        .map(|c| fixed_oid(collation_of(c.ty.oid)))
-        .collect();
-    let classes = keys
-        .iter()
-        .map(|c| Datum::Oid(super::objects::default_opclass(c.ty.oid)))
-        .collect();
+    let expressions = index.columns.iter().flat_map(|key| &key.expression);
+    let expressions: Vec<&str> = expressions.map(|key| &*key.sql.text).collect();
     let options = index
         .columns
         .iter()
@@ -438,8 +444,8 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         vector(Oid::OID, collations),
         vector(Oid::OID, classes),
         vector(Oid::INT2, options),
-        NULL,
-        NULL,
+        text_or_null((!expressions.is_empty()).then(|| expressions.join(", "))),
+        text_or_null(index.predicate.as_ref().map(|sql| &*sql.text)),
     ]
 }
 
@@ -555,7 +561,7 @@ pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-pub(super) fn pg_indexes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_indexes(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for table in stored(s) {
         for index in &table.indexes {
@@ -565,9 +571,10 @@ pub(super) fn pg_indexes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 Datum::text(index.name.as_str()),
                 NULL,
                 Datum::text(index_definition(
-                    table,
-                    index,
+                    (table, index),
                     &qualified(&table.schema_name, &table.name),
+                    false,
+                    cx,
                 )),
             ]);
         }

@@ -65,6 +65,8 @@ fn sample() -> CatalogSnapshot {
         column,
         descending,
         nulls_first: descending,
+        expression: None,
+        class: None,
     };
     let index = |oid: u32, id, name: &str, columns, kind, constraint: Option<u32>| {
         Arc::new(IndexDesc {
@@ -78,6 +80,8 @@ fn sample() -> CatalogSnapshot {
             include: Vec::new(),
             comment: None,
             deferral: Default::default(),
+            predicate: None,
+            bound: crate::catalog::index::BoundCache::default(),
         })
     };
     let table = TableDesc {

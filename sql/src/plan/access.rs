@@ -12,6 +12,9 @@ use bytes::Bytes;
 use pontoon_kv::{Key, Span};
 
 use crate::bind::comparable::{comparable, is_int, strip_casts};
+use crate::bind::implication::implies;
+use crate::bind::index::{BoundIndex, normalized};
+use crate::bind::same::same;
 use crate::bind::tree::{ColId, Expr};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::SqlError;
@@ -28,6 +31,8 @@ pub const UNKNOWN_ROWS: f64 = 1_000.0;
 /// Limit on the product of the IN list lengths over the key columns. The list that exceeds it stays a filter.
 /// An array whose length is unknown at planning counts as five items.
 const COMBINATIONS_MAX: usize = 4_096;
+/// The guessed share of a table's rows that a partial index has.
+const PARTIAL_INDEX_SHARE: f64 = 0.1;
 
 /// The constraint that a condition puts on one column. A bound's flag is true if it is inclusive.
 enum ColumnConstraint {
@@ -36,14 +41,16 @@ enum ColumnConstraint {
     High(Expr, bool),
 }
 
-/// The descriptor position of the column that a condition constrains, and how, if a key can enforce it.
+/// The key that a condition constrains, and how, if an index on it can enforce the condition. `key_of` gives
+/// the number of the key that an expression is.
 fn recognise(
     condition: &Expr,
     scan_columns: &BTreeMap<ColId, usize>,
+    key_of: &dyn Fn(&Expr) -> Option<usize>,
 ) -> Option<(usize, ColumnConstraint)> {
-    let column = |e: &Expr| match strip_casts(e) {
-        Expr::Column(id, ty) => scan_columns.get(id).map(|p| (*p, ty.oid)),
-        _ => None,
+    let column = |e: &Expr| {
+        let e = strip_casts(e);
+        key_of(e).map(|key| (key, e.ty().oid))
     };
     let constant = |e: &Expr| {
         !e.has_subquery()
@@ -63,14 +70,7 @@ fn recognise(
                 (p, oid, right, *comparison)
             } else {
                 let (p, oid) = column(right)?;
-                let flipped = match comparison {
-                    Comparison::Lt => Comparison::Gt,
-                    Comparison::Le => Comparison::Ge,
-                    Comparison::Gt => Comparison::Lt,
-                    Comparison::Ge => Comparison::Le,
-                    same => *same,
-                };
-                (p, oid, left, flipped)
+                (p, oid, left, comparison.flipped())
             };
             let value = strip_casts(value);
             if !constant(value) || !comparable(oid, value.ty().oid) {
@@ -124,32 +124,32 @@ fn recognise(
     }
 }
 
-/// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `scan_columns` has
-/// the descriptor position of each column; `table_rows` is an estimate. Also returns the estimated rows
-/// before the remaining conditions apply.
+/// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `computed` has the
+/// table's partial and expression indexes, and `scan_columns` the descriptor position of each column;
+/// `table_rows` is an estimate. Also returns the estimated rows before the remaining conditions apply.
 pub fn choose(
     table: &Arc<TableDesc>,
+    computed: &[Arc<BoundIndex>],
     scan_columns: &BTreeMap<ColId, usize>,
     conditions: &mut Vec<Expr>,
     table_rows: f64,
 ) -> (Access, f64) {
+    let position_of = |e: &Expr| match e {
+        Expr::Column(id, _) => scan_columns.get(id).copied(),
+        _ => None,
+    };
     let bounds: Vec<Option<(usize, ColumnConstraint)>> = conditions
         .iter()
-        .map(|c| recognise(c, scan_columns))
+        .map(|c| recognise(c, scan_columns, &position_of))
         .collect();
+    let secondary = table.indexes.iter().filter(|i| !key::is_primary(i));
+    let plain = secondary.filter(|i| !i.is_computed());
+    let plain = plain.map(|index| candidate(Some(index), &index.positions(), &bounds, table_rows));
+    let primary = candidate(None, &table.storage_key, &bounds, table_rows);
+    let computed = computed_candidates(table, computed, scan_columns, conditions, table_rows);
     let mut best: Option<(f64, f64, Candidate)> = None;
-    let primary = std::iter::once(None);
-    for index in primary.chain(
-        table
-            .indexes
-            .iter()
-            .filter(|i| !key::is_primary(i))
-            .map(Some),
-    ) {
-        let Some(candidate) = candidate(table, index, &bounds, table_rows) else {
-            continue;
-        };
-        let reads_per_row = if index.is_some() { 2.0 } else { 1.0 };
+    for candidate in primary.into_iter().chain(plain.flatten()).chain(computed) {
+        let reads_per_row = if candidate.index.is_some() { 2.0 } else { 1.0 };
         let cost = candidate.rows * reads_per_row;
         if best.as_ref().is_none_or(|(c, ..)| cost < *c) {
             best = Some((cost, candidate.rows, candidate));
@@ -190,21 +190,53 @@ struct Candidate {
     rows: f64,
 }
 
-/// The access through `index` (`None`: the primary storage), if it enforces any condition. `bounds` has the
-/// result of [`recognise`] for each condition. The selectivities are fixed guesses.
-fn candidate(
+/// The accesses through those of the partial and expression indexes `computed` that the conditions can use.
+///
+/// Invariant: a partial index is read only if the conditions imply its predicate. They still apply to the
+/// rows, unless the keys enforce them.
+fn computed_candidates(
     table: &TableDesc,
+    computed: &[Arc<BoundIndex>],
+    scan_columns: &BTreeMap<ColId, usize>,
+    conditions: &[Expr],
+    table_rows: f64,
+) -> Vec<Candidate> {
+    if computed.is_empty() || conditions.is_empty() {
+        return Vec::new();
+    }
+    let conditions: Vec<Expr> = conditions.iter().cloned().map(normalized).collect();
+    let through = |bound: &Arc<BoundIndex>| {
+        let index = table.indexes.iter().find(|index| index.oid == bound.oid)?;
+        let BoundIndex {
+            keys, predicate, ..
+        } = bound.over(scan_columns)?;
+        let rows = match &predicate {
+            Some(predicate) if !implies(&conditions, predicate) => return None,
+            Some(_) => (table_rows * PARTIAL_INDEX_SHARE).max(1.0),
+            None => table_rows,
+        };
+        let key_of = |e: &Expr| keys.iter().position(|key| same(strip_casts(key), e));
+        let bounds = conditions
+            .iter()
+            .map(|c| recognise(c, scan_columns, &key_of));
+        let numbers: Vec<usize> = (0..keys.len()).collect();
+        candidate(Some(index), &numbers, &bounds.collect::<Vec<_>>(), rows)
+    };
+    computed.iter().filter_map(through).collect()
+}
+
+/// The access through `index` (`None`: the primary storage), if it enforces any condition or is partial.
+/// `bounds` has the result of [`recognise`] for each condition, and `columns` the numbers that it gives to the
+/// index's keys. The selectivities are fixed guesses.
+fn candidate(
     index: Option<&Arc<IndexDesc>>,
+    columns: &[usize],
     bounds: &[Option<(usize, ColumnConstraint)>],
     table_rows: f64,
 ) -> Option<Candidate> {
-    let columns: Vec<usize> = match index {
-        Some(index) => index.columns.iter().map(|c| c.column).collect(),
-        None => table.storage_key.clone(),
-    };
     let (mut equal, mut consumed, mut range) = (Vec::new(), BTreeSet::new(), None);
     let (mut rows, mut alternatives, mut nulls) = (table_rows, 1.0, false);
-    for column in &columns {
+    for column in columns {
         let term = bounds.iter().enumerate().find_map(|(i, b)| match b {
             Some((p, ColumnConstraint::Term(term))) if p == column => Some((i, term)),
             _ => None,
@@ -254,7 +286,7 @@ fn candidate(
         }
         break;
     }
-    if consumed.is_empty() {
+    if consumed.is_empty() && index.is_none_or(|index| index.predicate.is_none()) {
         return None;
     }
     let unique =
@@ -404,20 +436,21 @@ struct KeyColumn {
 
 impl KeyColumn {
     fn of(table: &TableDesc, index: Option<&IndexDesc>, at: usize) -> Result<Self, SqlError> {
-        let (position, descending, nulls_first) = match index {
+        let key = match index {
             Some(index) => index
                 .columns
                 .get(at)
-                .map(|c| (c.column, c.descending, c.nulls_first)),
-            None => table.storage_key.get(at).map(|p| (*p, false, false)),
-        }
-        .ok_or_else(|| SqlError::internal("a key has fewer columns"))?;
-        let column = table
-            .columns
-            .get(position)
-            .ok_or_else(|| SqlError::internal("no such column position"))?;
+                .map(|c| (c.ty(table), c.descending, c.nulls_first)),
+            None => table
+                .storage_key
+                .get(at)
+                .map(|p| (table.columns.get(*p).map(|c| c.ty), false, false)),
+        };
+        let Some((Some(ty), descending, nulls_first)) = key else {
+            return Err(SqlError::internal("a key has fewer columns"));
+        };
         Ok(Self {
-            oid: column.ty.oid,
+            oid: ty.oid,
             secondary: index.is_some(),
             descending,
             nulls_first,

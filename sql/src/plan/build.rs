@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::bind::index::BoundIndex;
 use crate::bind::tree::{ColId, Column, Expr, JoinKind, Rel, RowLock, SortKey};
 use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
@@ -197,9 +198,13 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) ->
     }
     match rel {
         Rel::Unit => with_conditions(Op::Unit, Vec::new(), 1.0, conditions, sizes),
-        Rel::Scan { table, columns } => {
+        Rel::Scan {
+            table,
+            columns,
+            indexes,
+        } => {
             table.check_populated().unwrap_or_else(interrupt::unwind);
-            table_scan(table, columns, conditions, sizes)
+            table_scan(table, columns, indexes, conditions, sizes)
         }
         Rel::Virtual { table, columns } => {
             let op = Op::Virtual {
@@ -312,6 +317,7 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) ->
 fn table_scan(
     table: &Arc<TableDesc>,
     columns: &[(usize, Column)],
+    indexes: &[Arc<BoundIndex>],
     mut conditions: Vec<Expr>,
     sizes: &RowEstimates<'_>,
 ) -> Plan {
@@ -320,7 +326,7 @@ fn table_scan(
     let above = extract(&mut conditions, |c| {
         c.has_subquery() || free::is_volatile(c)
     });
-    let (access, rows) = access::choose(table, &scan_columns, &mut conditions, table_rows);
+    let (access, rows) = access::choose(table, indexes, &scan_columns, &mut conditions, table_rows);
     let rows = (rows * 0.3_f64.powi(i32::try_from(conditions.len()).unwrap_or(3))).max(1.0);
     let scan = TableScan {
         table: Arc::clone(table),

@@ -415,5 +415,5 @@ pub(super) fn join(
 
 /// Whether `plan` is a scan by primary or index key, as the right side of a lookup join must be.
 fn is_lookup(plan: &Plan) -> bool {
-    matches!(&plan.op, Op::Scan(scan) if matches!(scan.access, Access::Key(_)))
+    matches!(&plan.op, Op::Scan(scan) if matches!(&scan.access, Access::Key(key) if !key.conditions.is_empty()))
 }

@@ -162,11 +162,20 @@ impl Target {
         }
     }
 
-    /// Positions of its columns, in the order of its keys.
-    fn positions(&self) -> Vec<usize> {
+    /// Its key columns, in order.
+    fn columns(&self) -> Vec<KeyColumn<'_>> {
+        let column = |(name, ty)| KeyColumn { name, ty };
         match &self.index {
-            Some(index) => index.columns.iter().map(|c| c.column).collect(),
-            None => self.table.storage_key.clone(),
+            Some(index) => {
+                let keys = index.columns.iter();
+                keys.filter_map(|key| key.name_and_type(&self.table))
+                    .map(column)
+                    .collect()
+            }
+            None => {
+                let keys = self.table.columns_at(&self.table.storage_key);
+                keys.map(|key| column((&key.name, key.ty))).collect()
+            }
         }
     }
 
@@ -192,14 +201,7 @@ async fn points(
     target: &Target,
     query: &Query,
 ) -> Result<BTreeSet<Key>, SqlError> {
-    let columns = target.positions().into_iter();
-    let columns = columns.filter_map(|position| target.table.columns.get(position));
-    let columns: Vec<_> = columns
-        .map(|column| KeyColumn {
-            name: &column.name,
-            ty: column.ty,
-        })
-        .collect();
+    let columns = target.columns();
     let bound = {
         let eval = runner.eval(catalog);
         let cx = BindContext {

@@ -12,6 +12,7 @@ use crate::error::SqlError;
 use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use crate::types::io;
 
+mod indexes;
 mod limits;
 mod memory;
 mod past;

@@ -124,10 +124,10 @@ pub fn index_start<'a>(
 ) -> Result<Vec<u8>, SqlError> {
     let mut key = prefix(table.storage, index.id);
     for (value, c) in values.into_iter().zip(&index.columns) {
-        let Some(column) = table.columns.get(c.column) else {
+        let Some(ty) = c.ty(table) else {
             return Err(SqlError::internal("an index column is missing"));
         };
-        append_secondary(value, column.ty.oid, c.descending, c.nulls_first, &mut key);
+        append_secondary(value, ty.oid, c.descending, c.nulls_first, &mut key);
     }
     Ok(key)
 }
@@ -163,50 +163,71 @@ pub fn is_primary(index: &IndexDesc) -> bool {
     index.id == PRIMARY
 }
 
-/// Whether this row's index key omits the row key, so that a duplicate collides with it and violates the
-/// index.
-pub fn omits_row_key(index: &IndexDesc, row: &[Datum]) -> bool {
-    !index.deferral.is_deferrable() && must_be_unique(index, row)
+/// The key values of a row in a secondary index.
+pub struct IndexedRow<'a> {
+    index: &'a IndexDesc,
+    source: Source<'a>,
 }
 
-/// Whether the index forbids another row with the same indexed values: it is unique, and none of them is NULL
-/// or it is NULLS NOT DISTINCT.
-pub fn must_be_unique(index: &IndexDesc, row: &[Datum]) -> bool {
-    index.is_unique()
-        && (index.nulls_not_distinct
-            || index
-                .columns
-                .iter()
-                .all(|c| row.get(c.column).is_some_and(|v| !v.is_null())))
+enum Source<'a> {
+    /// The table's row; all keys are columns.
+    Row(&'a [Datum]),
+    /// A value for each key.
+    Values(Vec<Datum>),
 }
 
-/// The start of the row's key in a secondary index: the [`prefix`] and the indexed values, without the row
-/// key.
-pub fn index_prefix(
-    table: &TableDesc,
-    index: &IndexDesc,
-    row: &[Datum],
-) -> Result<Vec<u8>, SqlError> {
-    if index.columns.iter().any(|c| c.column >= row.len()) {
-        return Err(SqlError::internal("an index column is missing"));
+impl<'a> IndexedRow<'a> {
+    /// For an index without expressions. `row` is in the order of the table's columns.
+    pub fn of_columns(index: &'a IndexDesc, row: &'a [Datum]) -> Self {
+        let source = Source::Row(row);
+        Self { index, source }
     }
-    let values = index.columns.iter().filter_map(|c| row.get(c.column));
-    index_start(table, index, values)
-}
 
-/// The entry of a secondary index for a row.
-pub fn index_entry(
-    table: &TableDesc,
-    index: &IndexDesc,
-    row: &[Datum],
-    row_key: &[u8],
-) -> Result<(Key, Value), SqlError> {
-    let mut key = index_prefix(table, index, row)?;
-    let row_key_suffix = row_key.get(PREFIX_LEN..).unwrap_or_default();
-    if !omits_row_key(index, row) {
-        key.extend_from_slice(row_key_suffix);
+    /// From a value for each key of the index.
+    pub fn of_values(index: &'a IndexDesc, values: Vec<Datum>) -> Self {
+        let source = Source::Values(values);
+        Self { index, source }
     }
-    Ok((Bytes::from(key), Bytes::copy_from_slice(row_key_suffix)))
+
+    /// The value of each key.
+    pub fn values(&self) -> impl Iterator<Item = &Datum> {
+        let keys = self.index.columns.iter().enumerate();
+        keys.map_while(|(at, key)| match &self.source {
+            Source::Row(row) => row.get(key.column),
+            Source::Values(values) => values.get(at),
+        })
+    }
+
+    /// Whether the entry's key omits the row key, so that a duplicate collides with it and violates the
+    /// index.
+    pub fn omits_row_key(&self) -> bool {
+        !self.index.deferral.is_deferrable() && self.must_be_unique()
+    }
+
+    /// Whether the index forbids another row with the same values: it is unique, and none of them is NULL or
+    /// it is NULLS NOT DISTINCT.
+    pub fn must_be_unique(&self) -> bool {
+        self.index.is_unique()
+            && (self.index.nulls_not_distinct || !self.values().any(Datum::is_null))
+    }
+
+    /// The start of the entry's key: the [`prefix`] and the values, without the row key.
+    pub fn prefix(&self, table: &TableDesc) -> Result<Vec<u8>, SqlError> {
+        if self.values().count() < self.index.columns.len() {
+            return Err(SqlError::internal("an index column is missing"));
+        }
+        index_start(table, self.index, self.values())
+    }
+
+    /// The entry of the row with this key.
+    pub fn entry(&self, table: &TableDesc, row_key: &[u8]) -> Result<(Key, Value), SqlError> {
+        let mut key = self.prefix(table)?;
+        let row_key_suffix = row_key.get(PREFIX_LEN..).unwrap_or_default();
+        if !self.omits_row_key() {
+            key.extend_from_slice(row_key_suffix);
+        }
+        Ok((Bytes::from(key), Bytes::copy_from_slice(row_key_suffix)))
+    }
 }
 
 /// The key of the row that an index entry's value points to.

@@ -415,6 +415,8 @@ impl Fixture {
                     column,
                     descending: false,
                     nulls_first: false,
+                    expression: None,
+                    class: None,
                 })
                 .collect();
             desc.indexes.push(Arc::new(IndexDesc {
@@ -434,6 +436,8 @@ impl Fixture {
                 include: Vec::new(),
                 comment: None,
                 deferral: Default::default(),
+                predicate: None,
+                bound: crate::catalog::index::BoundCache::default(),
             }));
         }
         self.catalog.tables.insert(oid, Arc::new(desc));

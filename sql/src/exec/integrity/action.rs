@@ -6,11 +6,12 @@ use super::children::action_of;
 use super::events::{Cause, Event};
 use super::link::Link;
 use crate::bind::Binder;
+use crate::bind::index::position_columns;
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::eval::eval;
 use crate::exec::context::BoundCheck;
-use crate::exec::write::{ByPosition, RowChange, check_row, position_columns};
+use crate::exec::write::{ByPosition, RowChange, check_row};
 use crate::parse::statement::ReferentialAction;
 use crate::types::Datum;
 
@@ -50,11 +51,10 @@ impl ChildChange {
         if !positions.is_empty() {
             set.extend(binder.generated_values(table, &position_columns(table))?);
         }
-        let unique = table.indexes.iter().filter(|index| index.is_unique());
-        let mut unique = unique.flat_map(|index| &index.columns);
+        let mut unique = table.indexes.iter().filter(|index| index.is_unique());
         Ok(Self {
             changes_unique_keys: unique
-                .any(|c| set.iter().any(|(position, _)| *position == c.column)),
+                .any(|index| set.iter().any(|(position, _)| index.depends_on(*position))),
             checks: cx.runtime.checks(table, cx)?,
             set,
         })

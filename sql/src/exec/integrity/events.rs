@@ -186,7 +186,7 @@ impl Events {
             }
             let positions = index.positions();
             let rows = touching(table, &positions, changes).filter_map(|c| c.new.as_ref());
-            for row in rows.filter(|row| key::must_be_unique(index, row)) {
+            for row in rows.filter(|row| key::IndexedRow::of_columns(index, row).must_be_unique()) {
                 self.push(subject, values_at(row, &positions), Vec::new())?;
             }
         }

@@ -158,6 +158,7 @@ impl<'a> Link<'a> {
         let child_path = child
             .indexes
             .iter()
+            .filter(|index| index.predicate.is_none())
             .map(|index| IndexPath::new(index, &desc.columns, is_usable))
             .filter(|path| !path.places.is_empty())
             .max_by_key(|path| (path.places.len(), key::is_primary(path.index)));

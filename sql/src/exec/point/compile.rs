@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::bind::index::BoundIndex;
 use crate::bind::tree::{
     BoundDelete, BoundInsert, BoundQuery, BoundStatement, BoundUpdate, ColId, Column, Expr, Rel,
 };
@@ -31,6 +32,8 @@ struct Shape<'a> {
     table: &'a Arc<crate::catalog::desc::TableDesc>,
     /// The scan's columns, each with its position in the table's descriptor.
     columns: &'a [(usize, Column)],
+    /// The table's partial and expression indexes.
+    indexes: &'a [Arc<BoundIndex>],
     conditions: Vec<Expr>,
     /// The definition of each projected column over the scan's columns.
     defined: BTreeMap<ColId, Expr>,
@@ -38,8 +41,13 @@ struct Shape<'a> {
 
 fn shape(rel: &Rel) -> Option<Shape<'_>> {
     match rel {
-        Rel::Scan { table, columns } => Some(Shape {
+        Rel::Scan {
             table,
+            columns,
+            indexes,
+        } => Some(Shape {
+            table,
+            indexes,
             columns,
             conditions: Vec::new(),
             defined: columns
@@ -93,6 +101,7 @@ impl Shape<'_> {
             self.columns.iter().map(|(p, c)| (c.id, *p)).collect();
         let (access, _) = access::choose(
             self.table,
+            self.indexes,
             &position_of,
             &mut self.conditions,
             access::UNKNOWN_ROWS,

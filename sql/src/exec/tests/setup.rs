@@ -43,6 +43,8 @@ pub(crate) fn index(id: u32, name: &str, columns: &[usize], kind: IndexKind) -> 
                 column: *c,
                 descending: false,
                 nulls_first: false,
+                expression: None,
+                class: None,
             })
             .collect(),
         kind,
@@ -51,6 +53,8 @@ pub(crate) fn index(id: u32, name: &str, columns: &[usize], kind: IndexKind) -> 
         include: Vec::new(),
         comment: None,
         deferral: Default::default(),
+        predicate: None,
+        bound: crate::catalog::index::BoundCache::default(),
     })
 }
 
@@ -310,6 +314,7 @@ impl Ids {
             Rel::Scan {
                 table: Arc::clone(table),
                 columns,
+                indexes: Vec::new(),
             },
             plain,
         )

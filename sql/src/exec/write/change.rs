@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use pontoon_kv::{Key, LockStrength, LockWait, Value};
 
+use super::entries::indexed_row;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
@@ -14,7 +15,7 @@ use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
-use crate::types::{Datum, io};
+use crate::types::{Datum, PgType, io};
 
 /// Row and index keys per batch, for writes that can be split.
 const BATCH_KEYS: usize = 1 << 16;
@@ -77,8 +78,8 @@ struct KeyChanges<'a> {
     /// one is not rewritten; an old row maps to `None`.
     removed: HashMap<Key, Option<Value>>,
     added: Vec<Added<'a>>,
-    /// A row is deleted, or one of its unique keys changes. The locks are then FOR UPDATE instead of FOR NO
-    /// KEY UPDATE.
+    /// A row is deleted, or a key changes that a foreign key could reference. The locks are then FOR UPDATE
+    /// instead of FOR NO KEY UPDATE.
     removes_keys: bool,
 }
 
@@ -103,10 +104,10 @@ impl<'a> KeyChanges<'a> {
             steps.steps(1 + table.indexes.len())?;
             let first_added = keys.added.len();
             if let Some(new) = &change.new {
-                keys.add(table, &layout, new)?;
+                keys.add(table, &layout, new, cx)?;
             }
             if let Some(old) = &change.old {
-                keys.remove(table, old, first_added)?;
+                keys.remove(table, old, first_added, cx)?;
             }
         }
         Ok(keys)
@@ -117,6 +118,7 @@ impl<'a> KeyChanges<'a> {
         table: &'a TableDesc,
         layout: &Layout,
         row: &'a [Datum],
+        cx: &ExecContext,
     ) -> Result<(), SqlError> {
         let row_key = key::row_key(table, row)?;
         key::check_length(table, None, &row_key)?;
@@ -129,10 +131,13 @@ impl<'a> KeyChanges<'a> {
             unique: primary.map(|index| (&**index, row)),
         });
         for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
-            let (key, value) = key::index_entry(table, index, row, &row_key)?;
+            let Some(indexed) = indexed_row(table, index, row, cx)? else {
+                continue;
+            };
+            let (key, value) = indexed.entry(table, &row_key)?;
             key::check_length(table, Some(index), &key)?;
             memory_limit::track_allocation(key.len())?;
-            let unique = key::omits_row_key(index, row).then_some((&**index, row));
+            let unique = indexed.omits_row_key().then_some((&**index, row));
             self.added.push(Added { key, value, unique });
         }
         Ok(())
@@ -144,13 +149,19 @@ impl<'a> KeyChanges<'a> {
         table: &TableDesc,
         row: &[Datum],
         first_added: usize,
+        cx: &ExecContext,
     ) -> Result<(), SqlError> {
-        let mut successors = self.added.iter().skip(first_added).map(|added| &added.key);
+        let successors = self.added.get(first_added..).unwrap_or_default();
+        let is_kept = |key: &Key| successors.iter().any(|added| added.key == *key);
         let row_key = key::row_key(table, row)?;
-        self.removes_keys |= successors.next() != Some(&row_key);
+        self.removes_keys |= !is_kept(&row_key);
         for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
-            let (entry, value) = key::index_entry(table, index, row, &row_key)?;
-            self.removes_keys |= successors.next() != Some(&entry) && index.is_always_unique();
+            let Some(indexed) = indexed_row(table, index, row, cx)? else {
+                continue;
+            };
+            let (entry, value) = indexed.entry(table, &row_key)?;
+            self.removes_keys |=
+                index.is_always_unique() && !index.is_computed() && !is_kept(&entry);
             self.removed.insert(entry, Some(value));
         }
         self.rows.push(row_key.clone());
@@ -199,7 +210,8 @@ pub async fn apply(
         if let Some((index, row)) = a.unique
             && !taken.insert(a.key.clone())
         {
-            let values = values_at(row, &index.positions());
+            let indexed = indexed_row(table, index, row, cx)?;
+            let values: Vec<Datum> = indexed.iter().flat_map(|i| i.values().cloned()).collect();
             return Err(duplicate_key_error(table, index, &values, cx.eval.as_ref()));
         }
     }
@@ -243,17 +255,38 @@ pub(crate) fn values_text(
     values: &[Datum],
     eval: &dyn EvalContext,
 ) -> String {
+    let columns = table.columns_at(positions).map(|c| (c.name.clone(), c.ty));
+    key_text(columns, values, eval)
+}
+
+/// Formats the values of an index's keys for an error detail.
+pub(super) fn index_values_text(
+    table: &TableDesc,
+    index: &IndexDesc,
+    values: &[Datum],
+    eval: &dyn EvalContext,
+) -> String {
+    let keys = index.columns.iter();
+    let keys = keys.map_while(|key| Some((key.text(table, true, eval), key.ty(table)?)));
+    key_text(keys, values, eval)
+}
+
+fn key_text(
+    keys: impl Iterator<Item = (String, PgType)>,
+    values: &[Datum],
+    eval: &dyn EvalContext,
+) -> String {
     let (mut names, mut shown) = (String::new(), String::new());
-    for (column, value) in table.columns_at(positions).zip(values) {
+    for ((name, ty), value) in keys.zip(values) {
         if !names.is_empty() {
             names.push_str(", ");
             shown.push_str(", ");
         }
-        names.push_str(&column.name);
+        names.push_str(&name);
         if value.is_null() {
             shown.push_str("null");
         } else {
-            io::output(value, column.ty, eval, &mut shown);
+            io::output(value, ty, eval, &mut shown);
         }
     }
     format!("Key ({names})=({shown})")
@@ -266,10 +299,7 @@ pub(crate) fn duplicate_key_error(
     values: &[Datum],
     eval: &dyn EvalContext,
 ) -> SqlError {
-    let (name, key) = (
-        &index.name,
-        values_text(table, &index.positions(), values, eval),
-    );
+    let (name, key) = (&index.name, index_values_text(table, index, values, eval));
     let message = format!("duplicate key value violates unique constraint \"{name}\"");
     SqlError::new(SqlState::UNIQUE_VIOLATION, message)
         .with_detail(format!("{key} already exists."))

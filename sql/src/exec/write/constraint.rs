@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::bind::bind_stored_expression;
+use crate::bind::index::position_columns;
 use crate::bind::tree::{ColId, Column, Expr};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
@@ -18,24 +19,6 @@ impl Row for ByPosition<'_> {
     fn column(&self, id: ColId) -> Option<Datum> {
         self.0.get(id.0 as usize).cloned()
     }
-}
-
-/// A table's columns with positions as column ids, for binding stored expressions.
-pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
-    table
-        .live_columns()
-        .map(|(p, c)| {
-            let id = ColId(u32::try_from(p).unwrap_or(u32::MAX));
-            (
-                p,
-                Column {
-                    id,
-                    name: c.name.as_str().into(),
-                    ty: c.ty,
-                },
-            )
-        })
-        .collect()
 }
 
 /// Binds the CHECK constraints of a table.

@@ -20,6 +20,7 @@ use crate::types::Datum;
 use super::batches::BatchedWrite;
 use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
+use super::entries::indexed_row;
 use super::returning::{Returned, outcome};
 use super::row_id::RowIds;
 
@@ -158,19 +159,20 @@ enum ArbiterKeyState {
     Freed,
 }
 
-/// The key of a row in an arbiter index (`None`: the primary key). Returns `None` if a NULL in the key
-/// exempts the row from conflicts.
+/// The key of a row in an arbiter index (`None`: the primary key). Returns `None` if a NULL in the key,
+/// or the predicate of a partial index, exempts the row from conflicts.
 fn arbiter_key(
     table: &TableDesc,
     index: Option<&IndexDesc>,
     row: &[Datum],
+    cx: &ExecContext,
 ) -> Result<Option<Key>, SqlError> {
-    match index {
-        None => key::row_key(table, row).map(Some),
-        Some(index) if key::omits_row_key(index, row) => {
-            Ok(Some(Key::from(key::index_prefix(table, index, row)?)))
-        }
-        Some(_) => Ok(None),
+    let Some(index) = index else {
+        return key::row_key(table, row).map(Some);
+    };
+    match indexed_row(table, index, row, cx)? {
+        Some(indexed) if indexed.omits_row_key() => Ok(Some(indexed.prefix(table)?.into())),
+        _ => Ok(None),
     }
 }
 
@@ -208,7 +210,7 @@ impl<'a> Arbiter<'a> {
         for row in rows {
             steps.steps(indexes.len())?;
             for index in &indexes {
-                keys.extend(arbiter_key(table, index.as_deref(), row)?);
+                keys.extend(arbiter_key(table, index.as_deref(), row, cx)?);
             }
         }
         keys.sort_unstable();
@@ -234,7 +236,7 @@ impl<'a> Arbiter<'a> {
         let mut keys = Vec::with_capacity(self.indexes.len());
         for index in &self.indexes {
             let index = index.as_deref();
-            if let Some(key) = arbiter_key(&self.insert.table, index, row)? {
+            if let Some(key) = arbiter_key(&self.insert.table, index, row, self.cx)? {
                 keys.push((key, index));
             }
         }

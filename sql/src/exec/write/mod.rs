@@ -5,7 +5,7 @@
 //! * `storage`: bulk writes for COPY and schema changes. `insert_rows` writes one batch; `insert_in_batches`
 //!   splits a list of rows into several.
 //! * `ByPosition`: a row as the input of a stored expression, such as a check, which identifies each column
-//!   by its position in the table. `position_columns`: the columns against which such an expression is bound.
+//!   by its position in the table. `entries`: a row's values in partial and expression indexes.
 //! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
@@ -14,6 +14,7 @@
 mod batches;
 mod change;
 mod constraint;
+mod entries;
 mod insert;
 mod returning;
 mod row_id;
@@ -22,7 +23,7 @@ mod update;
 
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, values_at, values_text};
-pub(crate) use constraint::{ByPosition, position_columns};
+pub(crate) use constraint::ByPosition;
 pub use constraint::{bind_checks, check_row};
 pub use insert::{insert, insert_all};
 pub use returning::{Returned, outcome};

@@ -12,8 +12,9 @@ use crate::exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use crate::table::key;
 use crate::types::Datum;
 
-use super::change::{RowChange, apply, rows_per_batch, values_at, values_text};
+use super::change::{RowChange, apply, index_values_text, rows_per_batch};
 use super::constraint::check_row;
+use super::entries::indexed_row;
 use super::row_id::RowIds;
 
 /// Inserts complete rows: one value per live column, in descriptor order and of the column's type. Returns
@@ -76,14 +77,14 @@ pub async fn backfill_index(
         cx.eval.check_cancelled()?;
         for (row_key, value) in batch.iter() {
             let row = layout.datums(value)?;
-            let (entry, value) = key::index_entry(table, index, &row, row_key)?;
+            let Some(indexed) = indexed_row(table, index, &row, cx)? else {
+                continue;
+            };
+            let (entry, value) = indexed.entry(table, row_key)?;
             key::check_length(table, Some(index), &entry)?;
-            if key::must_be_unique(index, &row)
-                && !seen.insert(key::index_prefix(table, index, &row)?)
-            {
-                let columns = index.positions();
-                let values = values_at(&row, &columns);
-                let text = values_text(table, &columns, &values, cx.eval.as_ref());
+            if indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?) {
+                let values: Vec<Datum> = indexed.values().cloned().collect();
+                let text = index_values_text(table, index, &values, cx.eval.as_ref());
                 return Err(SqlError::new(
                     SqlState::UNIQUE_VIOLATION,
                     format!("could not create unique index \"{}\"", index.name),

@@ -60,7 +60,7 @@ fn changes_unique_key(update: &BoundUpdate) -> bool {
     let table = &update.table;
     let is_unique = |position: &usize| {
         let mut unique = table.indexes.iter().filter(|index| index.is_unique());
-        unique.any(|index| index.columns.iter().any(|c| c.column == *position))
+        unique.any(|index| index.depends_on(*position))
     };
     let mut changed = update.set.iter().map(|(position, _)| position);
     changed.any(|position| table.storage_key.contains(position) || is_unique(position))

@@ -70,19 +70,8 @@ delegate_to_catalog! {
     partition_root "pg_partition_root";
 }
 
-/// `pg_get_indexdef(index, column, pretty)`. The catalog omits the table's schema if `pretty` is set, so the
-/// flag is passed on only if the index is visible in the search path.
 fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> Value {
-    let pretty = matches!(a.datum(2), Datum::Bool(true));
-    let visible = cx
-        .catalog()
-        .relation_name(a.oid(0)?)
-        .is_some_and(|(_, _, visible)| visible);
-    let mut args = a.to_vec();
-    if let Some(short) = args.get_mut(2) {
-        *short = Datum::Bool(pretty && visible);
-    }
-    cx.catalog().describe("pg_get_indexdef", &args)
+    cx.catalog().describe("pg_get_indexdef", a)
 }
 
 fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> Value {

@@ -1,0 +1,178 @@
+//! Binds the key expressions and the predicate of an index, and matches them with a statement's expressions.
+//!
+//! Invariant: an index's expressions give the same value for a row in every session and at any time. A write
+//! computes the entry of the old row again in order to remove it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use super::context::BindContext;
+use super::stored::bind_stored_expression;
+use super::tree::{CastKind, ColId, Column, Expr};
+use super::walk::children_mut;
+use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::catalog::index::IndexSql;
+use crate::error::SqlError;
+use crate::parse::depth::with_stack;
+use crate::types::registry::{Function, Volatility};
+use crate::types::{Oid, Representation};
+
+/// The expressions of a partial or expression index. Unless [`Self::over`] has made it, its column ids are
+/// positions in the table's descriptor.
+#[derive(Clone)]
+pub struct BoundIndex {
+    /// OID of the index.
+    pub oid: Oid,
+    /// All keys, also those that are columns.
+    pub keys: Vec<Expr>,
+    /// The predicate of a partial index.
+    pub predicate: Option<Expr>,
+}
+
+/// Omits the column ids, which `same` would take for those of the statement.
+impl fmt::Debug for BoundIndex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "BoundIndex({})", self.oid.0)
+    }
+}
+
+impl BoundIndex {
+    /// Binds an index of `table`, once for each descriptor of the index.
+    pub(crate) fn of(
+        cx: &BindContext<'_>,
+        table: &TableDesc,
+        index: &IndexDesc,
+    ) -> Result<Arc<Self>, SqlError> {
+        if let Some(Ok(bound)) = index.bound.0.get().map(|any| Arc::clone(any).downcast()) {
+            return Ok(bound);
+        }
+        let cx = BindContext {
+            search_path: &[],
+            params: &[],
+            ..*cx
+        };
+        let columns = position_columns(table);
+        let plain: Vec<Column> = columns.iter().map(|(_, c)| c.clone()).collect();
+        let bind = |sql: &IndexSql| bind_stored_expression(&cx, &sql.text, &plain).map(normalized);
+        let keys = index.columns.iter().map(|key| match &key.expression {
+            Some(expression) => bind(&expression.sql),
+            None => match columns.iter().find(|(position, _)| *position == key.column) {
+                Some((_, column)) => Ok(Expr::Column(column.id, column.ty)),
+                None => Err(SqlError::internal("an index column is missing")),
+            },
+        });
+        let bound = Arc::new(Self {
+            oid: index.oid,
+            keys: keys.collect::<Result<_, _>>()?,
+            predicate: index.predicate.as_ref().map(bind).transpose()?,
+        });
+        index.bound.0.get_or_init(|| Arc::<Self>::clone(&bound));
+        Ok(bound)
+    }
+
+    /// The same expressions over a statement's columns, given with their positions; `None` if one is missing.
+    pub(crate) fn over(&self, positions: &BTreeMap<ColId, usize>) -> Option<Self> {
+        let mut moved = self.clone();
+        let mut is_complete = true;
+        for expr in moved.keys.iter_mut().chain(&mut moved.predicate) {
+            for_each_node(expr, &mut |node| {
+                if let Expr::Column(id, _) = node {
+                    match positions.iter().find(|(_, at)| **at == id.0 as usize) {
+                        Some((found, _)) => *id = *found,
+                        None => is_complete = false,
+                    }
+                }
+            });
+        }
+        is_complete.then_some(moved)
+    }
+}
+
+/// A table's columns with positions as column ids, for binding stored expressions.
+pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
+    let live = table.live_columns().map(|(position, desc)| {
+        let column = Column {
+            id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
+            name: desc.name.as_str().into(),
+            ty: desc.ty,
+        };
+        (position, column)
+    });
+    live.collect()
+}
+
+fn for_each_node(expr: &mut Expr, visit: &mut dyn FnMut(&mut Expr)) {
+    with_stack(|| children_mut(expr, &mut |child| for_each_node(child, visit)));
+    visit(expr);
+}
+
+/// The form in which expressions are compared with those of an index: folded, and with casts implicit unless
+/// that changes their result. Stored text spells out the casts that a statement leaves to the binder.
+pub(crate) fn normalized(mut expr: Expr) -> Expr {
+    super::fold::expr(&mut expr);
+    for_each_node(&mut expr, &mut |node| {
+        if let Expr::Cast { explicit, ty, .. } = node {
+            *explicit &= ty.typmod >= 0;
+        }
+    });
+    expr
+}
+
+/// Whether an expression may be part of an index: its value depends on the row alone.
+pub(super) fn is_indexable(expr: &Expr) -> bool {
+    let mut all = match expr {
+        Expr::Call { function, .. }
+        | Expr::ArrayCompare { function, .. }
+        | Expr::IsDistinct {
+            equals: function, ..
+        }
+        | Expr::Extreme { less: function, .. } => is_immutable(function),
+        Expr::Cast { arg, kind, ty, .. } => is_immutable_cast(kind, arg.ty().oid, ty.oid),
+        Expr::Param(..) | Expr::Subquery(_) => false,
+        Expr::Const(..)
+        | Expr::Column(..)
+        | Expr::And(_)
+        | Expr::Or(_)
+        | Expr::Not(_)
+        | Expr::IsNull { .. }
+        | Expr::IsBool { .. }
+        | Expr::Case { .. }
+        | Expr::Coalesce(..)
+        | Expr::Array { .. }
+        | Expr::Subscript { .. }
+        | Expr::Row(..)
+        | Expr::Field { .. } => true,
+    };
+    with_stack(|| expr.for_each_child(&mut |child| all &= is_indexable(child)));
+    all
+}
+
+fn is_immutable(function: &Function) -> bool {
+    function.volatility == Volatility::Immutable
+}
+
+fn is_immutable_cast(kind: &CastKind, from: Oid, to: Oid) -> bool {
+    match kind {
+        CastKind::Function(function) => is_immutable(function),
+        CastKind::Binary | CastKind::Typmod => true,
+        // Settings affect the output of floats and `bytea`, but not their input.
+        CastKind::InOut => {
+            has_fixed_text(from)
+                && (has_fixed_text(to) || matches!(to, Oid::FLOAT4 | Oid::FLOAT8 | Oid::BYTEA))
+        }
+        CastKind::Array(element) => is_immutable_cast(element, from, to),
+    }
+}
+
+/// Whether the text form of a type depends neither on settings nor on the catalog.
+fn has_fixed_text(ty: Oid) -> bool {
+    use Representation as Stored;
+    match Stored::of(ty) {
+        Stored::Bool | Stored::Int2 | Stored::Int4 | Stored::Int8 | Stored::Numeric => true,
+        Stored::Uuid | Stored::Json => true,
+        Stored::Oid => ty == Oid::OID,
+        Stored::Text | Stored::Other(_) => ty.underlying_user_type().is_none(),
+        _ => false,
+    }
+}

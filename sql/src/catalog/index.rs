@@ -1,0 +1,156 @@
+//! The keys of an index, which are columns or expressions, and the predicate of a partial index.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use serde::{Deserialize, Serialize};
+
+use super::desc::{IndexDesc, TableDesc};
+use super::pretty::{is_wrapped, pretty};
+use super::type_scope::with_type_names;
+use crate::parse::keywords::quoted;
+use crate::types::registry::EvalContext;
+use crate::types::{Oid, PgType};
+
+/// [`IndexColumn::column`] of an expression. No table has a column there, so a release without expression
+/// indexes refuses to write to the table.
+const NO_COLUMN: usize = u32::MAX as usize;
+
+/// A key of an index: a column of the table, or an expression.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct IndexColumn {
+    /// Position of the column in [`TableDesc::columns`]; out of range for an expression.
+    pub column: usize,
+    /// DESC.
+    pub descending: bool,
+    /// NULLS FIRST.
+    pub nulls_first: bool,
+    /// The expression, if the key is one.
+    #[serde(default, with = "super::stored_only")]
+    pub expression: Option<KeyExpression>,
+    /// The operator class, unless it is the type's default. All classes of a type order alike, since text has
+    /// only the C collation.
+    #[serde(default, with = "super::stored_only")]
+    pub class: Option<Oid>,
+}
+
+/// An expression as a key of an index.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KeyExpression {
+    /// Its name in pg_attribute.
+    pub name: String,
+    /// Its type.
+    pub ty: PgType,
+    /// The expression.
+    pub sql: IndexSql,
+}
+
+/// An immutable expression over a row: a key, or the predicate of a partial index.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct IndexSql {
+    /// SQL text in canonical form.
+    pub text: String,
+    /// Positions of the columns that it uses.
+    pub columns: Vec<usize>,
+}
+
+impl IndexColumn {
+    /// An ascending key on the column at a position.
+    pub fn at(column: usize) -> Self {
+        Self {
+            column,
+            descending: false,
+            nulls_first: false,
+            expression: None,
+            class: None,
+        }
+    }
+
+    /// An ascending key on an expression.
+    pub fn of_expression(expression: KeyExpression) -> Self {
+        Self {
+            expression: Some(expression),
+            ..Self::at(NO_COLUMN)
+        }
+    }
+
+    /// The name and type of the key in an index of `table`.
+    pub fn name_and_type<'a>(&'a self, table: &'a TableDesc) -> Option<(&'a str, PgType)> {
+        match &self.expression {
+            Some(expression) => Some((&expression.name, expression.ty)),
+            None => table.columns.get(self.column).map(|c| (&*c.name, c.ty)),
+        }
+    }
+
+    /// The type of the key in an index of `table`.
+    pub fn ty(&self, table: &TableDesc) -> Option<PgType> {
+        self.name_and_type(table).map(|(_, ty)| ty)
+    }
+
+    /// The key as CREATE INDEX has it, without operator class and ordering.
+    pub(crate) fn text(&self, table: &TableDesc, is_pretty: bool, cx: &dyn EvalContext) -> String {
+        let Some(expression) = &self.expression else {
+            let column = table.columns.get(self.column);
+            return column.map_or_else(String::new, |c| quoted(&c.name).into_owned());
+        };
+        let is_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '.' | '"');
+        let stored = &expression.sql.text;
+        let arguments = stored.trim_start_matches(is_name);
+        let text = expression.sql.shown(is_pretty, cx);
+        match arguments.len() < stored.len() && is_wrapped(arguments) {
+            true => text,
+            false => format!("({text})"),
+        }
+    }
+}
+
+impl IndexSql {
+    /// The text with the current names of types; `is_pretty` omits redundant parentheses.
+    pub(crate) fn shown(&self, is_pretty: bool, cx: &dyn EvalContext) -> String {
+        let text = with_type_names(&self.text, cx);
+        if is_pretty { pretty(&text) } else { text }
+    }
+}
+
+impl IndexDesc {
+    /// Whether it is partial or has an expression as a key.
+    pub fn is_computed(&self) -> bool {
+        self.all_sql().next().is_some()
+    }
+
+    /// Its key expressions, then its predicate.
+    pub fn all_sql(&self) -> impl Iterator<Item = &IndexSql> {
+        let keys = self.columns.iter().flat_map(|key| &key.expression);
+        keys.map(|key| &key.sql).chain(&self.predicate)
+    }
+
+    /// Whether the column at `position` determines a row's entry, or whether the row has one.
+    pub fn depends_on(&self, position: usize) -> bool {
+        self.columns.iter().any(|key| key.column == position)
+            || self.all_sql().any(|sql| sql.columns.contains(&position))
+    }
+}
+
+/// Holds the bound form of an index's expressions, whose type the binder owns. A copy is empty, because
+/// descriptors are copied in order to be changed.
+#[derive(Default)]
+pub struct BoundCache(pub(crate) OnceLock<Arc<dyn Any + Send + Sync>>);
+
+impl Clone for BoundCache {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl PartialEq for BoundCache {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl fmt::Debug for BoundCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BoundCache")
+    }
+}

@@ -1,0 +1,33 @@
+//! Finds a row's key values in an index: evaluates key expressions and the predicate of a partial index.
+
+use super::constraint::ByPosition;
+use crate::bind::index::BoundIndex;
+use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::error::SqlError;
+use crate::eval::{eval, holds};
+use crate::exec::context::ExecContext;
+use crate::table::key::IndexedRow;
+use crate::types::Datum;
+
+/// `row` as `index` sees it; `None` if a partial index has no entry for it.
+pub(super) fn indexed_row<'a>(
+    table: &TableDesc,
+    index: &'a IndexDesc,
+    row: &'a [Datum],
+    cx: &ExecContext,
+) -> Result<Option<IndexedRow<'a>>, SqlError> {
+    if !index.is_computed() {
+        return Ok(Some(IndexedRow::of_columns(index, row)));
+    }
+    let bound = BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
+    let (input, context) = (ByPosition(row), cx.eval.as_ref());
+    // First the predicate: a key expression may fail for the rows that it excludes.
+    if let Some(predicate) = &bound.predicate
+        && !holds(predicate, &input, context, &[])?
+    {
+        return Ok(None);
+    }
+    let values = bound.keys.iter().map(|key| eval(key, &input, context, &[]));
+    let values = values.collect::<Result<_, _>>()?;
+    Ok(Some(IndexedRow::of_values(index, values)))
+}
