@@ -1,5 +1,7 @@
 //! CREATE TABLE, and the construction of columns, which ALTER TABLE, CREATE TABLE AS and views share.
 
+use std::sync::Arc;
+
 use sqlparser::ast;
 
 use super::change::{choose_relation_name, creation_target};
@@ -250,6 +252,7 @@ impl Ddl {
         self.add_sequences(&mut table, wanted).await?;
         self.add_initial_constraints(&mut table, &constraints)
             .await?;
+        self.copy_indexes(&mut table, &create.elements).await?;
         let table = self.change.put_table(table)?;
         for constraint in &constraints {
             if let ConstraintKind::ForeignKey(def) = &constraint.kind {
@@ -361,6 +364,13 @@ impl Ddl {
         Ok(())
     }
 
+    pub(super) fn like_source(&self, like: &LikeClause) -> Result<Arc<TableDesc>, SqlError> {
+        match self.find(&like.source)? {
+            Some(Relation::View(view)) => Ok(view),
+            _ => self.table(&like.source),
+        }
+    }
+
     /// Appends the columns that a LIKE clause copies, with their identity sequences and constraints.
     fn like(
         &mut self,
@@ -369,10 +379,7 @@ impl Ddl {
         wanted: &mut Vec<WantedSequence>,
         constraints: &mut Vec<Constraint>,
     ) -> Result<(), SqlError> {
-        let source = match self.find(&like.source)? {
-            Some(Relation::View(view)) => view,
-            _ => self.table(&like.source)?,
-        };
+        let source = self.like_source(like)?;
         for (_, column) in source.live_columns() {
             let attnum = next_attnum(&table.columns)?;
             check_column_name(&table.columns, &ast::Ident::new(column.name.clone()))?;
@@ -454,9 +461,8 @@ fn like_constraints(
                     include,
                     nulls_not_distinct: index.nulls_not_distinct,
                 }),
-                IndexKind::Unique | IndexKind::Plain => {
-                    return Err(SqlError::unsupported("LIKE INCLUDING INDEXES of an index"));
-                }
+                // `copy_indexes` adds these.
+                IndexKind::Unique | IndexKind::Plain => {}
             }
         }
     }

@@ -1,4 +1,4 @@
-//! CREATE INDEX and DROP INDEX.
+//! CREATE INDEX and DROP INDEX, and the indexes that LIKE copies or a changed column type affects.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableD
 use crate::catalog::index::{BoundCache, IndexSql, KeyExpression};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{CreateIndex, Deferral};
+use crate::parse::statement::{CreateIndex, Deferral, TableElement};
 use crate::pg_catalog::{opclass, opclass_name};
 use crate::types::{NoUserTypes, Oid, PgType, format_type};
 
@@ -99,6 +99,28 @@ fn check_method(create: &CreateIndex) -> Result<Option<&str>, SqlError> {
         )));
     }
     Ok(Some(method))
+}
+
+/// A copy of an index of `source`, over the columns of the same names in `table`.
+fn over_columns_of(
+    table: &TableDesc,
+    source: &TableDesc,
+    index: &IndexDesc,
+) -> Result<IndexDesc, SqlError> {
+    let mut copy = index.clone();
+    let keys = copy
+        .columns
+        .iter_mut()
+        .flat_map(|key| match &mut key.expression {
+            Some(expression) => expression.sql.columns.as_mut_slice(),
+            None => std::slice::from_mut(&mut key.column),
+        });
+    let predicate = copy.predicate.iter_mut().flat_map(|sql| &mut sql.columns);
+    for position in keys.chain(predicate).chain(&mut copy.include) {
+        let name = source.columns.get(*position).map_or("", |c| &c.name);
+        *position = position_of(table, name)?;
+    }
+    Ok(copy)
 }
 
 /// `name`, or with the lowest number appended that is not `taken`.
@@ -275,7 +297,45 @@ impl Ddl {
         Ok(TAG)
     }
 
+    /// Adds to a new table the indexes without a constraint that its LIKE clauses include.
+    pub(super) async fn copy_indexes(
+        &mut self,
+        table: &mut TableDesc,
+        elements: &[TableElement],
+    ) -> Result<(), SqlError> {
+        for element in elements {
+            let TableElement::Like(like) = element else {
+                continue;
+            };
+            let source = self.like_source(like)?;
+            let indexes = source.indexes.iter();
+            for index in indexes.filter(|index| like.indexes && index.constraint.is_none()) {
+                let mut copy = over_columns_of(table, &source, index)?;
+                let keys = copy
+                    .columns
+                    .iter()
+                    .filter_map(|key| key.name_and_type(table));
+                let included = table.columns_at(&copy.include).map(|column| &*column.name);
+                let mut column_names = Vec::new();
+                for name in keys.map(|(name, _)| name).chain(included) {
+                    column_names.push(distinct_name(name, &column_names));
+                }
+                copy.name = self.default_index_name(table, &column_names);
+                (copy.oid, copy.id) = (self.new_oid().await?, table.next_index);
+                copy.comment = copy.comment.filter(|_| like.comments);
+                table.next_index += 1;
+                table.indexes.push(Arc::new(copy));
+            }
+        }
+        Ok(())
+    }
+
     fn default_index_name(&self, table: &TableDesc, columns: &[String]) -> String {
+        let taken: Vec<String> = table
+            .indexes
+            .iter()
+            .map(|index| index.name.clone())
+            .collect();
         let columns: Vec<&str> = columns.iter().map(String::as_str).collect();
         let joined = names::index_columns(&columns);
         choose_relation_name(
@@ -284,7 +344,7 @@ impl Ddl {
             &table.name,
             Some(&joined),
             "idx",
-            &[],
+            &taken,
         )
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pontoon_kv::ScanOptions;
 
+use crate::bind::index::BoundIndex;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
@@ -68,6 +69,8 @@ pub async fn backfill_index(
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
     let layout = cx.layout(table)?;
+    // Also for an empty table: an index whose stored text does not bind would fail every write.
+    BoundIndex::of(&cx.for_stored_expressions(), table, index)?;
     let mut scan = cx.txn.scan(
         key::index_span(table.storage, key::PRIMARY),
         ScanOptions::default(),
