@@ -226,8 +226,8 @@ fn computed_candidates(
 }
 
 /// The access through `index` (`None`: the primary storage), if it enforces any condition or is partial.
-/// `bounds` has the result of [`recognise`] for each condition, and `columns` the numbers that it gives to the
-/// index's keys. The selectivities are fixed guesses.
+/// `bounds` has the result of [`recognise`] for each condition, and `columns` the numbers that it gives to
+/// the index's keys. The selectivities are fixed guesses.
 fn candidate(
     index: Option<&Arc<IndexDesc>>,
     columns: &[usize],

@@ -415,5 +415,9 @@ pub(super) fn join(
 
 /// Whether `plan` is a scan by primary or index key, as the right side of a lookup join must be.
 fn is_lookup(plan: &Plan) -> bool {
-    matches!(&plan.op, Op::Scan(scan) if matches!(&scan.access, Access::Key(key) if !key.conditions.is_empty()))
+    let Op::Scan(scan) = &plan.op else {
+        return false;
+    };
+    // Without conditions it reads the whole of a partial index.
+    matches!(&scan.access, Access::Key(key) if !key.conditions.is_empty())
 }

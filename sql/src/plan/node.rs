@@ -55,7 +55,8 @@ pub enum JoinType {
 pub struct JoinKey {
     /// Over the left side.
     pub left: Expr,
-    /// Over the right side, of a type that is [`comparable`](crate::bind::comparable::comparable) with the left one.
+    /// Over the right side, of a type that is [`comparable`](crate::bind::comparable::comparable) with the
+    /// left one.
     pub right: Expr,
 }
 
