@@ -392,7 +392,11 @@ mod tests {
         };
         let ended = statement.sync_scope(|| catch_interrupt(count));
         assert_eq!(ended.unwrap_err().state, SqlState::QUERY_CANCELED);
-        assert_eq!(statement.sync_scope(count), 100_000, "nobody catches it");
+        assert_eq!(
+            statement.sync_scope(count),
+            100_000,
+            "no handler catches it"
+        );
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     /// Waits until three nodes lead nearly equal numbers of ranges.
-    fn wait_for_leaders(&self) {
+    fn wait_for_balanced_leaders(&self) {
         let since = Instant::now();
         loop {
             let mut led = BTreeMap::new();
@@ -439,7 +439,7 @@ fn distributed_queries_return_the_same_results_as_local_ones() {
     one.query("ALTER TABLE parts SPLIT AT SELECT n * 1000 FROM generate_series(0, 11) n")
         .unwrap();
     cluster.wait_for_replicas();
-    cluster.wait_for_leaders();
+    cluster.wait_for_balanced_leaders();
     check_cluster_views(&cluster);
     check_explain_dist(&mut cluster.client(0));
     let before = cluster.bulk_messages();

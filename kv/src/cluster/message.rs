@@ -195,8 +195,8 @@ impl Overview {
     /// Number of reported ranges with a member on `node`.
     pub fn memberships_of(&self, node: NodeId) -> usize {
         let is_member = |range: &&RangeReport| {
-            let mut places = range.membership.members.values();
-            places.any(|node_store| node_store.node == node)
+            let mut stores = range.membership.members.values();
+            stores.any(|node_store| node_store.node == node)
         };
         self.ranges.iter().filter(is_member).count()
     }

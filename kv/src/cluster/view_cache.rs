@@ -63,8 +63,8 @@ impl ViewCache {
     /// The node id and store id of a node.
     pub fn node_store(&self, node: NodeId) -> Option<NodeStore> {
         let view = self.view.read();
-        let mut places = view.nodes.iter().map(|known| known.row.node_store);
-        places.find(|node_store| node_store.node == node)
+        let mut stores = view.nodes.iter().map(|known| known.row.node_store);
+        stores.find(|node_store| node_store.node == node)
     }
 
     /// The highest node id.

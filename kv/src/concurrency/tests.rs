@@ -201,7 +201,7 @@ proptest! {
                 Some(guard) => { held.push((*i, guard)); false }
                 None => true,
             });
-            prop_assert!(!held.is_empty(), "nobody makes progress");
+            prop_assert!(!held.is_empty(), "no request makes progress");
             for (n, (a, _)) in held.iter().enumerate() {
                 for (b, _) in &held[n + 1..] {
                     prop_assert!(!conflict(*a, *b), "{} and {}", a, b);

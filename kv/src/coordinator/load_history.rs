@@ -115,7 +115,7 @@ pub(super) mod tests {
         assert_eq!(seen(10, 1, 3_000), (3_000, 1));
         assert_eq!(seen(15, 1, 4_000), (4_000, 1));
         assert_eq!(seen(16, 2, 0), (4_000, 1));
-        let unmeasured = "nobody has measured in between";
+        let unmeasured = "the range was not measured in between";
         assert_eq!(seen(17, 3, 100), (4_000, 1), "{unmeasured}");
         assert_eq!(seen(18, 3, 5_000), (5_000, 3));
         assert_eq!(seen(22, 3, 900), (900, 3));

@@ -421,8 +421,15 @@ pub(super) async fn open(
     let node_store = identity.node_store;
     let log = {
         let engine = Arc::clone(&engine);
-        let within = Arc::clone(&directory);
-        let opened = move || open_log(&within, &*engine, node_store, config.log_segment_bytes);
+        let log_directory = Arc::clone(&directory);
+        let opened = move || {
+            open_log(
+                &log_directory,
+                &*engine,
+                node_store,
+                config.log_segment_bytes,
+            )
+        };
         runtime.blocking(opened).await.ok_or_else(panicked)??
     };
     let me = Peer {
@@ -474,7 +481,7 @@ pub(super) async fn open(
     .await
 }
 
-/// Returns the store's identity: the stored one, or a new one from founding or joining a cluster.
+/// Returns the store's identity: the stored one, or a new one from bootstrapping or joining a cluster.
 async fn establish_identity(
     runtime: &Runtime,
     engine: &dyn Engine,

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::hypothetical::{keeps_members, member, moved, without};
+use crate::placement::hypothetical::{member, moved, needs_no_member_repair, without};
 use crate::placement::merge::{Pair, bytes, nodes};
 use crate::placement::operator;
 use crate::placement::plan::{Plan, PlannerInput, common_tiers};
@@ -139,8 +139,9 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     let is_moving_to = |range: &RangeReport, other: &RangeReport| {
         let learners = range.membership.learners();
         let node = |learner| range.membership.members.get(learner);
-        let mut places = learners.iter().filter_map(node);
-        learners.len() == 1 && places.all(|node_store| nodes(other).contains(&node_store.node))
+        let mut learner_stores = learners.iter().filter_map(node);
+        learners.len() == 1
+            && learner_stores.all(|node_store| nodes(other).contains(&node_store.node))
     };
     let has_no_learner = |range: &RangeReport| range.membership.learners().is_empty();
     match (has_no_learner(left), has_no_learner(right)) {
@@ -189,10 +190,10 @@ fn next_move(
     let from = moving_nodes.difference(&other_nodes).copied();
     let from = from.max_by_key(|node| (count(node), *node))?;
     let learners = moving.membership.learners();
-    let learner_places = learners
+    let learner_stores = learners
         .iter()
         .filter_map(|id| moving.membership.members.get(id));
-    let to = learner_places
+    let to = learner_stores
         .map(|node_store| node_store.node)
         .next()
         .or_else(|| {
@@ -209,5 +210,7 @@ fn is_stable(plan: &Plan<'_>, (moving, other): Pair<'_>, (from, to): (NodeId, No
         return false;
     };
     let after = moved(&before, old, to);
-    keeps_members(plan, before) && keeps_members(plan, after) && keeps_members(plan, other.clone())
+    needs_no_member_repair(plan, before)
+        && needs_no_member_repair(plan, after)
+        && needs_no_member_repair(plan, other.clone())
 }

@@ -37,8 +37,8 @@ impl Model {
     fn nodes_of_all(&self) -> Vec<Vec<u64>> {
         let ranges = self.planner_input.ranges.iter().skip(1);
         let nodes = ranges.map(|range| {
-            let places = range.membership.members.values();
-            let nodes: BTreeSet<u64> = places.map(|node_store| node_store.node.0).collect();
+            let stores = range.membership.members.values();
+            let nodes: BTreeSet<u64> = stores.map(|node_store| node_store.node.0).collect();
             nodes.into_iter().collect()
         });
         nodes.collect()

@@ -61,7 +61,7 @@ pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeRep
 }
 
 /// Whether the planner would keep the range's members, ignoring leadership transfers.
-pub(super) fn keeps_members(plan: &Plan<'_>, range: RangeReport) -> bool {
+pub(super) fn needs_no_member_repair(plan: &Plan<'_>, range: RangeReport) -> bool {
     let mut range = range;
     // Up to two transfers: to an eligible node, then to a preferred one.
     for _ in 0..2 {

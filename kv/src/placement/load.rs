@@ -23,7 +23,7 @@ use pontoon_raft::{NodeId, ReplicaId};
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
 use crate::placement::follow_workload::is_led_by_top_requester;
-use crate::placement::hypothetical::{keeps_members, moved, voter, with_voter};
+use crate::placement::hypothetical::{moved, needs_no_member_repair, voter, with_voter};
 use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
 use crate::range::SYSTEM_RANGE;
 
@@ -369,7 +369,7 @@ impl<'a> Plan<'a> {
         let (incoming, outgoing) = (self.node_states.get(&node)?, self.node_state(range, old)?);
         let after = moved(range, old, node);
         (self.keeps_diversity(range, incoming.status, outgoing.status)
-            && keeps_members(self, after))
+            && needs_no_member_repair(self, after))
         .then_some(outgoing.status.row.node_store.node)
     }
 
@@ -441,8 +441,8 @@ fn nodes_in_change(planner_input: &PlannerInput) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     for range in &planner_input.ranges {
         if !range.membership.learners().is_empty() {
-            let places = range.membership.members.values();
-            nodes.extend(places.map(|node_store| node_store.node));
+            let stores = range.membership.members.values();
+            nodes.extend(stores.map(|node_store| node_store.node));
         }
         if planner_input.changing.contains(&range.descriptor.range) {
             nodes.insert(range.leader.node_store.node);

@@ -15,8 +15,8 @@ fn objection_to(model: &Model, range: &RangeReport, what: OperatorAction) -> Str
 }
 
 fn holds(range: &RangeReport, node: u64) -> bool {
-    let mut places = range.membership.members.values();
-    places.any(|node_store| node_store.node == NodeId(node))
+    let mut stores = range.membership.members.values();
+    stores.any(|node_store| node_store.node == NodeId(node))
 }
 
 /// The index of a user range with a replica on `from` and none on `to`.

@@ -32,9 +32,9 @@ fn constrained_rule(replicas: Option<u8>, locality: &str) -> Rule {
 
 impl Model {
     /// A converged cluster with nodes in these regions and zones, and one range for all user keys.
-    fn with_localities(places: &[(&str, &str)]) -> Self {
-        let mut model = Self::new(places.len() as u64, 2);
-        for (n, (region, zone)) in (1..).zip(places) {
+    fn with_localities(localities: &[(&str, &str)]) -> Self {
+        let mut model = Self::new(localities.len() as u64, 2);
+        for (n, (region, zone)) in (1..).zip(localities) {
             let pair = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
             model.node(n).0.row.locality = [("region", *region), ("zone", *zone)].map(pair).into();
         }

@@ -313,7 +313,7 @@ fn a_dead_voter_is_removed_only_with_a_replacement() {
     assert_eq!(
         model.voter_counts(),
         BTreeSet::from([3]),
-        "there is nobody to replace it"
+        "no node can replace it"
     );
     let placement_config = PlacementConfig::default();
     let why = stuck(
@@ -583,8 +583,8 @@ fn replicas_are_spread_over_zones() {
         .iter()
         .filter(|r| r.descriptor.range > 1)
     {
-        let places = range.membership.members.values();
-        let zones: BTreeSet<u64> = places
+        let stores = range.membership.members.values();
+        let zones: BTreeSet<u64> = stores
             .map(|node_store| (node_store.node.0 - 1) / 2)
             .collect();
         assert_eq!(zones.len(), 3, "{range:?}");

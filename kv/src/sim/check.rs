@@ -22,8 +22,8 @@ pub(super) fn check(history: &[Record]) -> Result<(), String> {
             {
                 return Err(format!("the bank does not add up: {record:?}"));
             }
-            Operation::OnCall { people: 0 } => {
-                return Err(format!("nobody is on call: {record:?}"));
+            Operation::CountOnCall { people: 0 } => {
+                return Err(format!("no person is on call: {record:?}"));
             }
             _ => {}
         }
@@ -205,7 +205,7 @@ mod tests {
                 1,
                 done(1),
             )],
-            vec![record(Operation::OnCall { people: 0 }, 0, 1, done(1))],
+            vec![record(Operation::CountOnCall { people: 0 }, 0, 1, done(1))],
         ];
         for history in histories {
             assert!(check(&history).is_err(), "{history:?}");

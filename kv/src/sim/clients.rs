@@ -69,7 +69,7 @@ pub(super) enum Operation {
         accounts: u64,
     },
     /// Counts the people on call.
-    OnCall {
+    CountOnCall {
         people: u64,
     },
     /// Takes one person off call if both are on call; otherwise puts both on call.
@@ -146,7 +146,7 @@ fn key(table: u32, n: u64) -> Key {
 }
 
 /// The initial split keys, inside the register, bank and on-call tables.
-pub(super) fn splits() -> Vec<Key> {
+pub(super) fn initial_split_keys() -> Vec<Key> {
     vec![
         key(REGISTER_TABLE, 1),
         key(BANK_TABLE, 2),
@@ -156,7 +156,7 @@ pub(super) fn splits() -> Vec<Key> {
 }
 
 /// Keys at which ranges are split while clients work.
-pub(super) fn later_splits() -> Vec<Key> {
+pub(super) fn later_split_keys() -> Vec<Key> {
     vec![
         key(REGISTER_TABLE, 2),
         key(BANK_TABLE, 0),
@@ -288,7 +288,7 @@ impl Client {
                 total: 0,
                 accounts: 0,
             },
-            8 => Operation::OnCall { people: 0 },
+            8 => Operation::CountOnCall { people: 0 },
             9 => Operation::Insert {
                 key: self.history.contended_key(),
                 existed: false,
@@ -331,7 +331,7 @@ impl Client {
     async fn attempt(&mut self, db: &Db, what: &mut Operation) -> Result<Timestamp, Error> {
         let reads = matches!(
             what,
-            Operation::Read { .. } | Operation::Total { .. } | Operation::OnCall { .. }
+            Operation::Read { .. } | Operation::Total { .. } | Operation::CountOnCall { .. }
         );
         let isolation = match what {
             Operation::Insert { .. } => IsolationLevel::RepeatableRead,
@@ -428,7 +428,7 @@ impl Client {
                     txn.put(key, encode(*n))?;
                 }
             }
-            Operation::OnCall { people } => {
+            Operation::CountOnCall { people } => {
                 *people = rows(&txn, keys::table_span(ON_CALL_TABLE))
                     .await?
                     .iter()
@@ -440,17 +440,17 @@ impl Client {
                     .iter()
                     .sum();
                 // One person leaves only if both are on call; otherwise the absent one returns.
-                let who = self.rng.random_range(0..2);
+                let person = self.rng.random_range(0..2);
                 if self.rng.random_bool(0.3) {
                     // The earlier read may be stale by the time the lock is granted.
                     txn.begin_statement(false).await?;
-                    let row = key(ON_CALL_TABLE, who);
+                    let row = key(ON_CALL_TABLE, person);
                     let wait = LockWait::Wait(Some(500));
                     txn.lock(std::slice::from_ref(&row), LockStrength::Update, wait)
                         .await?;
                 }
                 if people == 2 {
-                    txn.put(key(ON_CALL_TABLE, who), encode(0))?;
+                    txn.put(key(ON_CALL_TABLE, person), encode(0))?;
                 } else {
                     txn.put(key(ON_CALL_TABLE, 0), encode(1))?;
                     txn.put(key(ON_CALL_TABLE, 1), encode(1))?;

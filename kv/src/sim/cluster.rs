@@ -27,7 +27,7 @@ use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys::Key;
 use crate::placement::PlacementConfig;
-use crate::sim::clients::splits;
+use crate::sim::clients::initial_split_keys;
 use crate::storage::{MemoryEngine, MemoryScratch};
 
 /// Under `Stress::Large`, the delay between taking a commit timestamp and writing the transaction record:
@@ -48,7 +48,7 @@ pub(super) enum Bug {
     ReuseReplicas,
 }
 
-/// The maximum delay between evaluation and proposal under `Stress::Bounces` and `Stress::LossyNetwork`.
+/// The maximum delay between evaluation and proposal under `Stress::LeaderRoundTrips` and `Stress::LossyNetwork`.
 const PROPOSAL_DELAY_MS: u64 = 1_500;
 
 /// The maximum extra delay of a request or response on a lossy network.
@@ -75,7 +75,7 @@ pub(super) enum Stress {
     /// Replicas move; the cluster has one node more than the replication factor.
     Moves,
     /// Leaders change, and change back at once.
-    Bounces,
+    LeaderRoundTrips,
     /// Messages are delayed and lost, while many transactions contend for the same rows.
     LossyNetwork,
     /// Writes of registers commit as large transactions, and commits pause for [`DECIDES_LATE_MS`].
@@ -169,7 +169,11 @@ fn config(shape: Shape) -> DbConfig {
             dead_after: Duration::from_millis(1_500),
             ..PlacementConfig::default()
         },
-        initial_splits: if shape.split { splits() } else { Vec::new() },
+        initial_splits: if shape.split {
+            initial_split_keys()
+        } else {
+            Vec::new()
+        },
         timing: Timing::fast(),
         quiesce_after_ms: 200,
         retention_ms: 3_000,
@@ -317,7 +321,7 @@ impl Cluster {
     }
 
     /// Whether ranges are split while clients work.
-    pub(super) fn splits(&self) -> bool {
+    pub(super) fn splits_ranges(&self) -> bool {
         self.inner.shape.split
     }
 
@@ -395,7 +399,7 @@ impl Cluster {
     }
 
     /// Adds a replica, transfers leadership or removes a voter in a random range, in the background.
-    pub(super) fn change_random_range(&self) {
+    pub(super) fn change_random_membership_or_leader(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let reports = nodes.iter().flat_map(|db| db.node().store.report().leads);
         let reports: Vec<RangeReport> =
@@ -436,7 +440,7 @@ impl Cluster {
     }
 
     /// Transfers a random range's leadership away and back, in the background.
-    pub(super) fn bounce_leadership(&self) {
+    pub(super) fn transfer_leadership_and_back(&self) {
         let nodes: Vec<Db> = (0..self.nodes()).filter_map(|node| self.db(node)).collect();
         let groups: Vec<Group> = nodes
             .iter()
@@ -612,7 +616,10 @@ impl Cluster {
             late.store(DECIDES_LATE_MS, Ordering::Relaxed);
         }
         for replica in started.router.replicas() {
-            if matches!(self.stress(), Stress::Bounces | Stress::LossyNetwork) {
+            if matches!(
+                self.stress(),
+                Stress::LeaderRoundTrips | Stress::LossyNetwork
+            ) {
                 let delay_ms = &replica.state().proposal_delay_ms;
                 delay_ms.store(PROPOSAL_DELAY_MS, Ordering::Relaxed);
             }

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::keys::Key;
 use crate::range::PrefetchRow;
 use crate::sim::THREE_SPLIT;
-use crate::sim::clients::{Client, History, prefetch, splits};
+use crate::sim::clients::{Client, History, initial_split_keys, prefetch};
 use crate::sim::cluster::{Bug, Cluster};
 use crate::txn::{Txn, TxnOptions};
 
@@ -95,7 +95,7 @@ async fn leader_and_other<'a>(dbs: &'a [Db], row: &Key) -> (&'a Db, &'a Db) {
 
 /// Two keys of different ranges.
 pub(super) fn keys_in_two_ranges() -> (Key, Key) {
-    let keys = splits();
+    let keys = initial_split_keys();
     (keys[0].clone(), keys[2].clone())
 }
 
@@ -273,7 +273,7 @@ fn a_delayed_unlock_of_the_same_session_is_no_deadlock() {
         }
         assert!(
             longest > Duration::from_millis(500),
-            "nobody has looked for a deadlock"
+            "no wait lasted until deadlock detection"
         );
     });
 }

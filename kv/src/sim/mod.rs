@@ -96,7 +96,7 @@ const FOUR_MOVES: Shape = Shape {
 const THREE_BOUNCES: Shape = Shape {
     nodes: 3,
     split: true,
-    stress: Stress::Bounces,
+    stress: Stress::LeaderRoundTrips,
 };
 const THREE_LOSSY: Shape = Shape {
     nodes: 3,
@@ -270,7 +270,10 @@ fn the_same_seed_gives_the_same_history() {
         }
         assert_eq!(one.hash, two.hash, "seed {seed}");
         // These two stresses delay some proposals on purpose, so fewer operations finish.
-        let least = if matches!(shape.stress, Stress::Bounces | Stress::LossyNetwork) {
+        let least = if matches!(
+            shape.stress,
+            Stress::LeaderRoundTrips | Stress::LossyNetwork
+        ) {
             20
         } else {
             50

@@ -12,7 +12,9 @@ use tokio::time::Instant;
 use crate::db::Db;
 use crate::keys::{self, Span};
 use crate::sim::check::check;
-use crate::sim::clients::{Client, End, History, Operation, REGISTERS, later_splits, splits};
+use crate::sim::clients::{
+    Client, End, History, Operation, REGISTERS, initial_split_keys, later_split_keys,
+};
 use crate::sim::cluster::{Bug, Cluster, Shape, Stress};
 use crate::sim::invariants::check_cluster;
 use crate::sim::panics::Panics;
@@ -85,7 +87,7 @@ pub(super) fn simulate<T>(run: impl Future<Output = Result<T, String>>) -> Resul
             outcome = run => outcome,
         }
     });
-    // Tasks of crashed nodes may be left; they must not reach into the next run.
+    // Tasks of crashed nodes may be left; they must not run during the next seed.
     drop(runtime);
     match panics.first() {
         Some(panic) => Err(format!("a task panicked: {panic}")),
@@ -189,35 +191,39 @@ pub(super) async fn faults(cluster: &Cluster, seed: u64, until: Instant) {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0xfa17);
     while Instant::now() < until {
         let stress = cluster.stress();
-        let speedup = if stress == Stress::Bounces { 6 } else { 1 };
+        let speedup = if stress == Stress::LeaderRoundTrips {
+            6
+        } else {
+            1
+        };
         let pause_ms = rng.random_range(50..900) / speedup;
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         let node = rng.random_range(0..cluster.nodes());
         let down = Duration::from_millis(rng.random_range(1..1_200));
-        let (bounces, replica_moves, network_faults) = match stress {
+        let (round_trips, range_changes, network_faults) = match stress {
             Stress::None | Stress::Large => (0, 0, 0),
             Stress::Moves => (2, 4, 0),
-            Stress::Bounces => (9, 0, 0),
+            Stress::LeaderRoundTrips => (9, 0, 0),
             Stress::LossyNetwork => (0, 0, 9),
         };
         match rng.random_range(0..12) {
-            n if n < bounces => {
-                cluster.bounce_leadership();
+            n if n < round_trips => {
+                cluster.transfer_leadership_and_back();
                 continue;
             }
-            n if n < bounces + replica_moves => {
-                cluster.change_random_range();
+            n if n < round_trips + range_changes => {
+                cluster.change_random_membership_or_leader();
                 continue;
             }
-            n if n < bounces + replica_moves + network_faults => {
+            n if n < round_trips + range_changes + network_faults => {
                 cluster.set_network(rng.random_range(0.02..0.15), rng.random_range(2..40));
                 continue;
             }
             _ => {}
         }
-        match rng.random_range(0..if cluster.splits() { 12 } else { 8 }) {
+        match rng.random_range(0..if cluster.splits_ranges() { 12 } else { 8 }) {
             8..10 => {
-                let keys = [splits(), later_splits()].concat();
+                let keys = [initial_split_keys(), later_split_keys()].concat();
                 cluster.split(&keys[rng.random_range(0..keys.len())]);
             }
             10.. => cluster.merge(),
@@ -274,7 +280,7 @@ async fn final_reads(cluster: &Cluster, history: &History, seed: u64) -> Result<
             total: 0,
             accounts: 0,
         },
-        Operation::OnCall { people: 0 },
+        Operation::CountOnCall { people: 0 },
     ]);
     let deadline = Instant::now() + Duration::from_millis(HEALING_MS);
     for what in reads {
@@ -335,7 +341,7 @@ fn dump(cluster: &Cluster) -> String {
             let state = replica.state();
             text.push_str(&format!(
                 "n{} range {} {} {:?} term {} leads {} ({:?}) leader {:?} voters {:?} learners {:?} \
-                 placed {} applied {:?} last {:?} purged {:?} intents {} latches {} failure {:?} matched {:?}\n",
+                 initialized {} applied {:?} last {:?} purged {:?} intents {} latches {} failure {:?} matched {:?}\n",
                 node + 1,
                 state.range,
                 replica.group().replica(),
@@ -399,12 +405,12 @@ fn caught_up_voters(nodes: &[Db]) -> Result<Vec<Members>, String> {
     let mut next = keys::system_span().start;
     for (start, end) in covered {
         if start != next {
-            return Err(format!("nobody leads {next:?}"));
+            return Err(format!("no leader for key {next:?}"));
         }
         next = end;
     }
     if next != keys::user_span().end {
-        return Err(format!("nobody leads {next:?}"));
+        return Err(format!("no leader for key {next:?}"));
     }
     Ok(found)
 }

@@ -103,7 +103,7 @@ async fn inject_fault(cluster: &Cluster, holders: &Holders) {
             pause(cluster, 16_000).await;
             cluster.heal();
         }
-        _ => cluster.bounce_leadership(),
+        _ => cluster.transfer_leadership_and_back(),
     }
     pause(cluster, 3_000).await;
 }
@@ -129,7 +129,7 @@ fn churn(seed: u64, bug: Bug) -> (Vec<String>, usize) {
         let before = shared_holders.taken.load(Ordering::Relaxed);
         sleep(RECOVERY_TIME).await;
         if shared_holders.taken.load(Ordering::Relaxed) == before {
-            cluster.fail("nobody gets the lock though all is well".into());
+            cluster.fail("no session gets the lock in a healthy cluster".into());
         }
         for worker in &workers {
             worker.abort();

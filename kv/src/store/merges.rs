@@ -53,8 +53,8 @@ fn attempt(descriptor: &Descriptor) -> Option<AbortMerge> {
 }
 
 fn nodes(membership: &Membership) -> BTreeSet<NodeId> {
-    let places = membership.members.values();
-    places.map(|node_store| node_store.node).collect()
+    let stores = membership.members.values();
+    stores.map(|node_store| node_store.node).collect()
 }
 
 impl Store {

@@ -226,7 +226,7 @@ mod tests {
         }
         engine.write(batch).unwrap();
         let state = open();
-        assert_eq!(state.size(), 0, "nobody knows");
+        assert_eq!(state.size(), 0, "the size is unknown");
         measure(&state, u64::MAX, 1_000).unwrap();
         assert!((1_000..1_200).contains(&state.size()), "{}", state.size());
         measure(&state, u64::MAX, u64::MAX).unwrap();

@@ -253,7 +253,7 @@ async fn below_the_safe_point_a_rollback_needs_no_record() {
     primary.propose(Body::SafePoint(safe_point)).await.unwrap();
     let began = tokio::time::Instant::now();
     assert_eq!(get(&begin(&db).await, "x").await, None);
-    assert_eq!(began.elapsed(), Duration::ZERO, "nobody waits");
+    assert_eq!(began.elapsed(), Duration::ZERO, "no request waits");
     assert_eq!(primary.records(9).unwrap().len(), 0);
     let late = leave_intent(&db, start, "a", "a").await;
     assert!(matches!(late, Err(Error::Conflict { .. })), "{late:?}");
@@ -291,7 +291,7 @@ async fn unresolved_intents_of_a_committed_transaction_are_read_without_waiting(
         assert_eq!(get(&after, name).await.as_deref(), Some("intent"));
         assert_eq!(get(&before, name).await, None);
     }
-    assert_eq!(began.elapsed(), Duration::ZERO, "nobody waits");
+    assert_eq!(began.elapsed(), Duration::ZERO, "no request waits");
 }
 
 #[tokio::test(start_paused = true)]
@@ -314,7 +314,7 @@ async fn an_older_writer_rolls_a_younger_one_back_and_a_younger_one_waits() {
     let waits = tokio::time::timeout(Duration::from_millis(500), younger.commit());
     assert!(waits.await.is_err(), "it waits");
     let Outcome::Committed(_) = decide(&db, start, "b").await else {
-        panic!("nobody has rolled it back");
+        panic!("the transaction was not rolled back");
     };
 }
 
@@ -391,7 +391,7 @@ async fn retrying_a_complete_async_commit_returns_its_commit_timestamp() {
             assert_eq!(
                 pushed.unwrap(),
                 Status::Ended(Outcome::Committed(last)),
-                "nobody can roll it back"
+                "a push cannot roll it back"
             );
         }
         let writes = ["a", "x"].map(|name| (key(name), intent_based_on(start)));
@@ -437,7 +437,7 @@ async fn a_large_transaction_blocks_readers_only_after_its_prewrites_finish() {
     let began = tokio::time::Instant::now();
     let reader = begin(&db).await;
     assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
-    assert_eq!(began.elapsed(), Duration::ZERO, "who reads does not wait");
+    assert_eq!(began.elapsed(), Duration::ZERO, "a read does not wait");
     let request = crate::requests::FinishPrewrites {
         primary: key("a"),
         start,
@@ -452,7 +452,7 @@ async fn a_large_transaction_blocks_readers_only_after_its_prewrites_finish() {
     assert!(waits.await.is_err(), "it may have committed by then");
     assert_eq!(get(&reader, "x").await.as_deref(), Some("old"));
     let Outcome::Committed(_) = decide(&db, start, "a").await else {
-        panic!("nobody has rolled it back");
+        panic!("the transaction was not rolled back");
     };
     assert_eq!(get(&begin(&db).await, "x").await.as_deref(), Some("intent"));
 }

@@ -102,7 +102,7 @@ async fn a_transaction_sees_its_snapshot_and_its_own_writes() {
     );
     assert!(
         is_conflict(txn.commit().await),
-        "a was written by somebody else"
+        "a was written by another transaction"
     );
     assert!(matches!(txn.get(&key("a")).await, Err(Error::Finished)));
     let after = begin(&db).await;
@@ -153,7 +153,7 @@ async fn without_validation_write_skew_occurs() {
     let check = begin(&db).await;
     assert!(
         rows(&check, ScanOptions::default()).await.is_empty(),
-        "nobody is on call"
+        "no person is on call"
     );
 }
 

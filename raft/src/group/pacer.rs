@@ -237,7 +237,7 @@ mod tests {
         pacer.set_members(members(&[&[1, 2, 3], &[1, 2, 4]]));
         assert!(
             !pacer.can_wait(a),
-            "the second set has nobody else in front"
+            "the second voter set has no other follower ahead"
         );
         assert!(pacer.can_wait(c));
     }

@@ -352,7 +352,7 @@ mod tests {
             };
             tokio::time::timeout(Duration::from_secs(60), answers)
                 .await
-                .expect("somebody waits for ever");
+                .expect("a task waits for ever");
             producer.await.unwrap();
             (handles.0.await, handles.1.await)
         });

@@ -22,7 +22,8 @@ use super::class::Class;
 use super::handshake::{Hello, Identity};
 use super::message::{self, Answer, RpcRequest};
 use super::tests::{
-    CLUSTER, DETECTION_MAX, LONG, ME, PEER, TestNode, network_of, now, raw_with, reason, retry_now,
+    CLUSTER, DETECTION_MAX, LONG, ME, PEER, TestNode, network_of, raw_with, reason,
+    request_timestamp, request_timestamp_until_ok,
 };
 use crate::certs::tests::{an_hour_ago, member, member_until};
 use crate::certs::{Authority, CertDir, Credentials, JoinToken, NodeName, Pin, SigningRequest};
@@ -64,7 +65,10 @@ async fn members_call_each_other_over_tls() {
     let peer = serving(&authority, PEER);
     let me = identity(member(&authority, ME), ME);
     let network = network_of(&peer.address, me);
-    assert!(matches!(now(&network).await, Ok(CallAnswer::Now(_))));
+    assert!(matches!(
+        request_timestamp(&network).await,
+        Ok(CallAnswer::Now(_))
+    ));
     let by_address = Recipient::Address(peer.address.clone());
     let answer = network.call(by_address, Call::Now { count: 1 }).await;
     assert!(matches!(answer, Ok(CallAnswer::Now(_))));
@@ -169,7 +173,11 @@ async fn a_node_of_another_cluster_is_refused() {
     let peer = serving(&ours, PEER);
     for other in [&theirs, &forged] {
         let me = identity(member(other, ME), ME);
-        let error = reason(now(&network_of(&peer.address, me)).await.unwrap_err());
+        let error = reason(
+            request_timestamp(&network_of(&peer.address, me))
+                .await
+                .unwrap_err(),
+        );
         assert_eq!(
             error,
             "n2: it belongs to another cluster: its certificate is signed by another authority"
@@ -215,7 +223,9 @@ async fn a_node_of_another_cluster_is_refused() {
         assert!(text.contains("fatal alert"), "{text}");
     }
     let me = identity(member(&ours, ME), ME);
-    now(&network_of(&peer.address, me)).await.unwrap();
+    request_timestamp(&network_of(&peer.address, me))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -224,13 +234,21 @@ async fn a_certificate_identifies_its_node() {
     // The client rejects a server with another node's certificate.
     let other = serving(&authority, NodeId(3));
     let me = identity(member(&authority, ME), ME);
-    let error = reason(now(&network_of(&other.address, me)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network_of(&other.address, me))
+            .await
+            .unwrap_err(),
+    );
     assert_eq!(error, "n2: another node answers at its address");
 
     // The server rejects a caller that claims another node's id.
     let peer = serving(&authority, PEER);
     let me = identity(member(&authority, ME), NodeId(5));
-    let error = reason(now(&network_of(&peer.address, me)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network_of(&peer.address, me))
+            .await
+            .unwrap_err(),
+    );
     assert_eq!(
         error,
         "n2: the caller claims to be n5, but its certificate names n1"
@@ -243,7 +261,11 @@ async fn secure_and_insecure_nodes_refuse_each_other_with_a_reason() {
     let authority = Authority::generate(CLUSTER).unwrap();
     let secure = serving(&authority, PEER);
     let me = identity(Credentials::Insecure, ME);
-    let error = reason(now(&network_of(&secure.address, me)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network_of(&secure.address, me))
+            .await
+            .unwrap_err(),
+    );
     assert!(
         error.starts_with("n2: this node requires TLS")
             && error.contains("--insecure")
@@ -254,7 +276,11 @@ async fn secure_and_insecure_nodes_refuse_each_other_with_a_reason() {
     let insecure = TestNode::start_as("127.0.0.1:0", identity(Credentials::Insecure, PEER));
     for credentials in [member(&authority, ME), stranger(&authority)] {
         let me = identity(credentials, ME);
-        let error = reason(now(&network_of(&insecure.address, me)).await.unwrap_err());
+        let error = reason(
+            request_timestamp(&network_of(&insecure.address, me))
+                .await
+                .unwrap_err(),
+        );
         assert!(
             error.starts_with("n2: it was started with --insecure and does not use TLS"),
             "{error}"
@@ -268,7 +294,11 @@ async fn certificates_that_have_expired_are_refused() {
     let expired = |node| member_until(&authority, node, an_hour_ago());
     let peer = TestNode::start_as("127.0.0.1:0", identity(expired(PEER), PEER));
     let me = identity(member(&authority, ME), ME);
-    let error = reason(now(&network_of(&peer.address, me)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network_of(&peer.address, me))
+            .await
+            .unwrap_err(),
+    );
     assert!(
         error.starts_with("n2: its certificate has expired"),
         "{error}"
@@ -276,7 +306,11 @@ async fn certificates_that_have_expired_are_refused() {
 
     let peer = serving(&authority, PEER);
     let me = identity(expired(ME), ME);
-    assert!(now(&network_of(&peer.address, me)).await.is_err());
+    assert!(
+        request_timestamp(&network_of(&peer.address, me))
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -285,7 +319,7 @@ async fn a_decommissioned_node_is_refused() {
     let peer = serving(&authority, PEER);
     let me = || identity(member(&authority, ME), ME);
     let network = network_of(&peer.address, me());
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
     let row = NodeRow {
         node_store: NodeStore {
             node: ME,
@@ -310,7 +344,7 @@ async fn a_decommissioned_node_is_refused() {
     let refused = async {
         loop {
             // The first errors may only report the closed stream.
-            if let Err(PeerError::Unreachable { reason }) = now(&network).await
+            if let Err(PeerError::Unreachable { reason }) = request_timestamp(&network).await
                 && reason.contains("n1 was removed from the cluster")
             {
                 return;
@@ -319,7 +353,11 @@ async fn a_decommissioned_node_is_refused() {
         }
     };
     tokio::time::timeout(LONG, refused).await.unwrap();
-    let error = reason(now(&network_of(&peer.address, me())).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network_of(&peer.address, me()))
+            .await
+            .unwrap_err(),
+    );
     assert_eq!(error, "n2: n1 was removed from the cluster");
 }
 
@@ -342,7 +380,7 @@ async fn an_unfinished_handshake_blocks_no_connection() {
     }
     let start = Instant::now();
     let network = network_of(&peer.address, identity(member(&authority, ME), ME));
-    retry_now(&network).await;
+    request_timestamp_until_ok(&network).await;
     assert!(start.elapsed() < Duration::from_secs(2).min(DETECTION_MAX));
     // The stalled connections are eventually closed.
     for socket in &mut sockets {
@@ -364,6 +402,10 @@ async fn a_token_of_another_cluster_is_never_sent() {
     let pin = Arc::new(Pin::new(token).unwrap());
     let me = identity(Credentials::Joining(Arc::clone(&pin)), NodeId(0));
     assert!(!pin.saw_other_authority());
-    reason(now(&network_of(&peer.address, me)).await.unwrap_err());
+    reason(
+        request_timestamp(&network_of(&peer.address, me))
+            .await
+            .unwrap_err(),
+    );
     assert!(pin.saw_other_authority());
 }

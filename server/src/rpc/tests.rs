@@ -260,7 +260,7 @@ fn heartbeat() -> Call {
 }
 
 /// Requests a timestamp from [`PEER`]: the simplest call.
-pub(super) async fn now(network: &Network) -> Result<CallAnswer, PeerError> {
+pub(super) async fn request_timestamp(network: &Network) -> Result<CallAnswer, PeerError> {
     network
         .call(Recipient::Node(PEER), Call::Now { count: 1 })
         .await
@@ -274,10 +274,10 @@ pub(super) fn reason(error: PeerError) -> String {
     }
 }
 
-/// Repeats [`now`] until it succeeds.
-pub(super) async fn retry_now(network: &Network) {
+/// Repeats [`request_timestamp`] until it succeeds.
+pub(super) async fn request_timestamp_until_ok(network: &Network) {
     let retries = async {
-        while now(network).await.is_err() {
+        while request_timestamp(network).await.is_err() {
             tokio::task::yield_now().await;
         }
     };
@@ -309,7 +309,7 @@ async fn a_request_to_an_unreachable_node_is_relayed() {
     // A closed port.
     view_cache.set_address(PEER, "127.0.0.1:1".into());
     let network = Network::new(Arc::new(view_cache), Arc::new(Identity::new(CLUSTER, ME)));
-    retry_now(&network).await;
+    request_timestamp_until_ok(&network).await;
     let sent = async {
         loop {
             let reply = network.send(append(&["a".into()]), LONG).await;
@@ -322,7 +322,7 @@ async fn a_request_to_an_unreachable_node_is_relayed() {
 
     // The relay reports that it cannot reach the target either.
     peer.kill();
-    let refused = async { while now(&network).await.is_ok() {} };
+    let refused = async { while request_timestamp(&network).await.is_ok() {} };
     tokio::time::timeout(DETECTION_MAX, refused).await.unwrap();
     // A request is never relayed twice.
     let rpc_request = Box::new(RpcRequest::Call(Call::Now { count: 1 }));
@@ -340,7 +340,7 @@ async fn kv_calls_and_raft_messages_are_answered() {
     let network = network(&peer.address);
 
     assert!(matches!(
-        now(&network).await,
+        request_timestamp(&network).await,
         Ok(CallAnswer::Now(OracleReading {
             at: Timestamp(42),
             ..
@@ -426,7 +426,7 @@ async fn hanging_call(network: &Network) -> BoxFuture<'static, Result<CallAnswer
     let mut waiting = network.call(Recipient::Node(PEER), NEVER);
     assert!(futures::poll!(&mut waiting).is_pending());
     // The response to a later request proves that the first was sent.
-    now(network).await.unwrap();
+    request_timestamp(network).await.unwrap();
     waiting
 }
 
@@ -469,7 +469,11 @@ pub(super) async fn raw_with(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_cluster_node_or_protocol_is_refused_with_a_reason() {
     let stranger = TestNode::start("127.0.0.1:0", CLUSTER + 1, PEER);
-    let error = reason(now(&network(&stranger.address)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network(&stranger.address))
+            .await
+            .unwrap_err(),
+    );
     assert_eq!(
         error,
         "n2: this node belongs to cluster 8, the caller to cluster 7"
@@ -484,7 +488,11 @@ async fn a_wrong_cluster_node_or_protocol_is_refused_with_a_reason() {
     );
 
     let other = TestNode::start("127.0.0.1:0", CLUSTER, NodeId(3));
-    let error = reason(now(&network(&other.address)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network(&other.address))
+            .await
+            .unwrap_err(),
+    );
     assert_eq!(error, "n2: this node is n3, the caller wants n2");
     // A call by address accepts any node.
     let by_address = Recipient::Address(other.address.clone());
@@ -494,7 +502,11 @@ async fn a_wrong_cluster_node_or_protocol_is_refused_with_a_reason() {
     assert!(answer.is_ok());
 
     let joining = TestNode::start("127.0.0.1:0", 0, NodeId(0));
-    let error = reason(now(&network(&joining.address)).await.unwrap_err());
+    let error = reason(
+        request_timestamp(&network(&joining.address))
+            .await
+            .unwrap_err(),
+    );
     assert_eq!(
         error,
         "n2: this node has not joined yet, the caller wants n2"
@@ -515,7 +527,7 @@ async fn a_new_node_connects_and_learns_its_id() {
     let view_cache = Arc::new(ViewCache::default());
     let identity = Arc::new(Identity::default());
     let network = Network::new(Arc::clone(&view_cache), Arc::clone(&identity));
-    let error = reason(now(&network).await.unwrap_err());
+    let error = reason(request_timestamp(&network).await.unwrap_err());
     assert_eq!(error, "n2: its address is not known");
     let by_address = Recipient::Address(peer.address.clone());
     assert!(
@@ -527,7 +539,7 @@ async fn a_new_node_connects_and_learns_its_id() {
 
     identity.set(CLUSTER, ME);
     view_cache.set_address(PEER, peer.address.clone());
-    retry_now(&network).await;
+    request_timestamp_until_ok(&network).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -540,7 +552,7 @@ async fn a_caller_sends_its_address() {
         let identity = Identity::at("elsewhere:7".to_owned(), Credentials::Insecure);
         identity.set(cluster, ME);
         let network = Network::new(Arc::clone(&view_cache), Arc::new(identity));
-        now(&network).await.unwrap();
+        request_timestamp(&network).await.unwrap();
         assert_eq!(peer.view_cache.address(ME), recorded);
     }
 }
@@ -549,7 +561,7 @@ async fn a_caller_sends_its_address() {
 async fn a_pending_request_fails_when_its_node_dies() {
     let mut peer = TestNode::peer();
     let network = network(&peer.address);
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
     network.send(append(&[]), LONG).await.unwrap();
     let waiting = hanging_call(&network).await;
     let start = Instant::now();
@@ -563,7 +575,7 @@ async fn a_pending_request_fails_when_its_node_dies() {
         ) {}
     };
     tokio::time::timeout(DETECTION_MAX, dead).await.unwrap();
-    reason(now(&network).await.unwrap_err());
+    reason(request_timestamp(&network).await.unwrap_err());
     assert!(start.elapsed() < DETECTION_MAX);
 }
 
@@ -572,7 +584,7 @@ async fn a_panicking_handler_fails_only_its_call() {
     let peer = TestNode::peer();
     let network = network(&peer.address);
     assert_lost(network.call(Recipient::Node(PEER), PANIC)).await;
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -581,7 +593,7 @@ async fn a_peer_that_never_responds_is_detected() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let network = network(&silent.local_addr().unwrap().to_string());
     let start = Instant::now();
-    reason(now(&network).await.unwrap_err());
+    reason(request_timestamp(&network).await.unwrap_err());
     assert!(start.elapsed() < DETECTION_MAX);
 
     // A Raft message uses its sender's timeout if that is shorter.
@@ -592,7 +604,7 @@ async fn a_peer_that_never_responds_is_detected() {
 
     // After one failure, calls fail fast: during the backoff, and shortly into the next attempt.
     let start = Instant::now();
-    while reason(now(&network).await.unwrap_err()) != "n2: no connection" {
+    while reason(request_timestamp(&network).await.unwrap_err()) != "n2: no connection" {
         tokio::task::yield_now().await;
     }
     assert!(start.elapsed() < DETECTION_MAX);
@@ -625,7 +637,7 @@ async fn a_peer_that_stops_responding_is_detected() {
     let peer = TestNode::peer();
     let (silence, silent) = watch::channel(false);
     let network = network(&proxy(peer.address.clone(), silent).await);
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
     let waiting = hanging_call(&network).await;
     let start = Instant::now();
     silence.send(true).unwrap();
@@ -667,7 +679,7 @@ async fn slow_proxy(to: String, bytes_per_s: u64) -> String {
 async fn a_large_message_passes_a_slow_link() {
     let peer = TestNode::peer();
     let network = network(&slow_proxy(peer.address.clone(), 512 << 10).await);
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
     let command = Bytes::from(vec![7; 4 << 20]);
     let sent = network.send(append(&[command]), LONG).await;
     assert!(sent.is_ok(), "{sent:?}");
@@ -677,7 +689,7 @@ async fn a_large_message_passes_a_slow_link() {
 async fn garbage_affects_no_other_connection() {
     let peer = TestNode::peer();
     let network = network(&peer.address);
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
 
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".as_slice();
     let junk: Vec<u8> = (0..10_000_u32)
@@ -711,7 +723,7 @@ async fn garbage_affects_no_other_connection() {
             (Code::InvalidArgument, "malformed message")
         );
     }
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
     // Index 2 is `Class::Data`.
     assert_eq!(network.stats()[2].failures, 0);
 }
@@ -740,7 +752,7 @@ async fn a_request_without_capacity_fails_immediately() {
 async fn many_calls_at_a_time_are_all_answered() {
     let peer = TestNode::peer();
     let network = network(&peer.address);
-    let answers = join_all((0..20_000).map(|_| now(&network))).await;
+    let answers = join_all((0..20_000).map(|_| request_timestamp(&network))).await;
     assert!(
         answers
             .iter()
@@ -776,13 +788,13 @@ async fn a_long_append_does_not_delay_heartbeats() {
 async fn a_link_reconnects_to_a_restarted_node() {
     let peer = TestNode::peer();
     let network = network(&peer.address);
-    now(&network).await.unwrap();
+    request_timestamp(&network).await.unwrap();
     let waiting = hanging_call(&network).await;
     let address = peer.stop().await;
     assert_lost(waiting).await;
     let _peer = TestNode::start(&address, CLUSTER, PEER);
     let start = Instant::now();
-    retry_now(&network).await;
+    request_timestamp_until_ok(&network).await;
     assert!(start.elapsed() < DETECTION_MAX);
 }
 
@@ -795,7 +807,7 @@ async fn unused_connections_are_closed() {
     let soon = Duration::from_millis(100);
     let network = Network::with_idle_timeout(Arc::new(view_cache), identity, soon);
     for _ in 0..2 {
-        now(&network).await.unwrap();
+        request_timestamp(&network).await.unwrap();
         assert_eq!(network.connections(), 1);
         let closed = async {
             while network.connections() > 0 {

@@ -2,7 +2,7 @@
 //!
 //! A view is stored as SQL text, which must stay valid when a type or an enum label is renamed. For CREATE
 //! VIEW this file therefore records edits of that text, which replace user-defined types and their constants
-//! by [references](crate::types::reference): spellings with the type's OID and the value's stored bytes.
+//! by [references](crate::types::catalog_text): spellings with the type's OID and the value's stored bytes.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::type_name::{resolve_type, type_named};
 use crate::catalog::names;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
-use crate::types::{Datum, Oid, PgType, reference};
+use crate::types::{Datum, Oid, PgType, catalog_text};
 
 /// The name in a type, without array brackets.
 fn written_name(ty: &DataType) -> Option<&ObjectName> {
@@ -35,7 +35,7 @@ fn is_stored_constant_cast(ty: &DataType) -> bool {
     let first = written_name(ty)
         .filter(|name| name.0.len() > 1)
         .and_then(|name| name.0.first()?.as_ident());
-    first.is_some_and(|schema| schema.value == reference::VALUE_SCHEMA)
+    first.is_some_and(|schema| schema.value == catalog_text::VALUE_SCHEMA)
 }
 
 impl Binder<'_> {
@@ -56,8 +56,8 @@ impl Binder<'_> {
         }
         match self.expr(expr, level)? {
             Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {
-                let value = reference::parse_value(&text, target, self.cx.eval)?;
-                reference::check_value(&value, self.cx.eval)?;
+                let value = catalog_text::parse_value(&text, target, self.cx.eval)?;
+                catalog_text::check_value(&value, self.cx.eval)?;
                 Ok(Expr::Const(value, target))
             }
             inner => self.coerce(inner, target, Context::Explicit, position_of(expr)),
@@ -93,7 +93,7 @@ impl Binder<'_> {
             written_name(ty).filter(|_| self.view_edits.is_some() && !is_stored_constant_cast(ty))
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
-            let stored = reference::type_name(PgType::new(type_named(name, self)?));
+            let stored = catalog_text::type_name(PgType::new(type_named(name, self)?));
             let text = writes_reference.then(|| format!("{stored}.{}", names::quote(&last.value)));
             self.note_edit(
                 names::position(name),
@@ -125,7 +125,7 @@ impl Binder<'_> {
                 .iter()
                 .rfind(|(known, _)| Arc::ptr_eq(known, text))
         {
-            let constant = reference::constant(value, ty, self.cx.eval);
+            let constant = catalog_text::constant(value, ty, self.cx.eval);
             let edit = format!("{constant}.{}", names::quote(&desc.name));
             self.note_edit(char_position(span.start), char_position(span.end), edit);
         }

@@ -8,7 +8,7 @@ use super::tree::{CastKind, ColId, Expr};
 use crate::error::SqlError;
 use crate::parse::keywords;
 use crate::types::registry::{EvalContext, Function, registry};
-use crate::types::{Datum, Oid, PgType, io, reference};
+use crate::types::{Datum, Oid, PgType, catalog_text, io};
 
 /// An identifier, quoted if it must be.
 pub fn identifier(name: &str) -> String {
@@ -162,7 +162,7 @@ impl Printer<'_> {
                 )
             }
             Expr::Array { items, ty } if items.is_empty() => {
-                format!("ARRAY[]::{}", reference::type_name(*ty))
+                format!("ARRAY[]::{}", catalog_text::type_name(*ty))
             }
             Expr::Array { items, .. } => format!("ARRAY[{}]", self.list(items, ", ")?),
             Expr::Subscript {
@@ -255,9 +255,13 @@ impl Printer<'_> {
             // A constant with a typmod cast prints its type once.
             let mut text = String::new();
             io::output(datum, *from, self.cx, &mut text);
-            return Ok(format!("{}::{}", literal(&text), reference::type_name(ty)));
+            return Ok(format!(
+                "{}::{}",
+                literal(&text),
+                catalog_text::type_name(ty)
+            ));
         }
-        let ty = reference::type_name(ty);
+        let ty = catalog_text::type_name(ty);
         Ok(match inner {
             Expr::Const(Datum::Text(s), t) if t.oid == Oid::UNKNOWN => {
                 format!("{}::{ty}", literal(s))
@@ -268,7 +272,7 @@ impl Printer<'_> {
     }
 
     fn constant(&self, datum: &Datum, ty: PgType) -> Result<String, SqlError> {
-        let name = reference::type_name(ty);
+        let name = catalog_text::type_name(ty);
         if datum.is_null() {
             return Ok(if ty.oid == Oid::UNKNOWN {
                 "NULL".into()
@@ -277,7 +281,7 @@ impl Printer<'_> {
             });
         }
         if ty.oid.underlying_user_type().is_some() {
-            return Ok(reference::constant(datum, ty, self.cx));
+            return Ok(catalog_text::constant(datum, ty, self.cx));
         }
         let mut text = String::new();
         io::output(datum, ty, self.cx, &mut text);

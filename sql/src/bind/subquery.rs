@@ -376,9 +376,9 @@ impl Binder<'_> {
         }
         let mut parts = Vec::new();
         for (b, i) in bound.into_iter().zip(list) {
-            let places = [at, at, position_of(i)];
+            let positions = [at, at, position_of(i)];
             let copy = self.clone_within_limit(&left)?;
-            parts.push(self.apply_operator(name, Some(copy), b, places)?);
+            parts.push(self.apply_operator(name, Some(copy), b, positions)?);
         }
         Ok(junction(parts))
     }

@@ -6,7 +6,7 @@ use super::coerce::array_of;
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::types::UserTypes;
-use crate::types::reference;
+use crate::types::catalog_text;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType};
 
@@ -89,7 +89,7 @@ pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid
         }
         ["pg_catalog", name] => built_in(name),
         [name] => built_in(name).or_else(|| scope.user_type_named(None, name)),
-        [schema, number, ..] if let Some(oid) = reference::parse_name(schema, number) => oid
+        [schema, number, ..] if let Some(oid) = catalog_text::parse_name(schema, number) => oid
             .underlying_user_type()
             .and_then(|ty| scope.user_type(ty))
             .map(|_| oid),

@@ -73,7 +73,7 @@ pub struct ColumnDesc {
     /// Dropped: no statement sees it, old rows may still hold it.
     pub dropped: bool,
     /// The value of rows written before the column was added (attmissingval), as text that renaming an enum
-    /// label does not affect ([`crate::types::reference::value_text`]).
+    /// label does not affect ([`crate::types::catalog_text::value_text`]).
     pub missing: Option<String>,
     /// COMMENT.
     pub comment: Option<String>,

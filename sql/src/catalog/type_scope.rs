@@ -9,7 +9,7 @@ use sqlparser::tokenizer::Token;
 use super::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use super::names::path_schemas;
 use crate::parse::lexer::{Lexed, lex_beginning};
-use crate::types::reference::{self, TYPE_SCHEMA, VALUE_SCHEMA};
+use crate::types::catalog_text::{self, TYPE_SCHEMA, VALUE_SCHEMA};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Oid, PgType, TypeDesc, UserTypes, format_type, io};
 
@@ -95,7 +95,7 @@ fn name_at(tokens: &[Lexed], schema: &str) -> Option<(Oid, usize)> {
             } else {
                 3
             };
-            Some((reference::parse_name(schema, &number.value)?, length))
+            Some((catalog_text::parse_name(schema, &number.value)?, length))
         }
         _ => None,
     }
@@ -162,7 +162,7 @@ pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     for Reference { bytes, ty, value } in references(sql).into_iter().rev() {
         let mut text = format_type(PgType::new(ty), cx.types());
         if let Some(value) = value {
-            let Ok(value) = reference::parse_value(&value, PgType::new(ty), cx) else {
+            let Ok(value) = catalog_text::parse_value(&value, PgType::new(ty), cx) else {
                 continue;
             };
             text = format!(

@@ -15,7 +15,7 @@ use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
-use crate::types::reference;
+use crate::types::catalog_text;
 
 /// Position of the column of that name in `table.columns`; `42703` if there is none or it is dropped.
 pub(crate) fn column(table: &TableDesc, name: &Ident) -> Result<usize, SqlError> {
@@ -274,7 +274,8 @@ impl Ddl {
         }
         let cx = self.runner.eval(&self.change.snapshot_so_far());
         let value = eval::eval(&bound, &eval::NoRow, &*cx, &[])?;
-        column.missing = (!value.is_null()).then(|| reference::value_text(&value, column.ty, &*cx));
+        column.missing =
+            (!value.is_null()).then(|| catalog_text::value_text(&value, column.ty, &*cx));
         Ok(true)
     }
 

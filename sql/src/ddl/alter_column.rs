@@ -16,7 +16,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::keywords::quoted;
 use crate::parse::statement::{IdentityDef, SequenceOptions};
 use crate::types::UserTypes;
-use crate::types::reference;
+use crate::types::catalog_text;
 use crate::types::registry::{CastContext, registry};
 use crate::types::{Oid, PgType, format_type};
 
@@ -460,7 +460,7 @@ impl Ddl {
 /// Casts an expression to a type without its typmod, so that a rewrite rejects overlong values rather than
 /// truncating them.
 pub(super) fn cast_for_rewrite(expr: &str, ty: PgType) -> String {
-    let ty = reference::type_name(PgType::new(ty.oid));
+    let ty = catalog_text::type_name(PgType::new(ty.oid));
     format!("CAST(({expr}) AS {ty})")
 }
 

@@ -10,7 +10,7 @@ use super::{Layout, key};
 use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::types::registry::registry;
 use crate::types::testing::FixedContext;
-use crate::types::{ArrayValue, Datum, Oid, PgType, reference};
+use crate::types::{ArrayValue, Datum, Oid, PgType, catalog_text};
 
 /// A type name and a value as text. "enum" stands for a user-defined enum; its value is given as stored
 /// bytes.
@@ -46,7 +46,7 @@ fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
     for (name, text) in VALUES {
         let oid = registry().type_named(name).unwrap_or(Oid(1).to_enum());
-        let value = reference::parse_value(text, PgType::new(oid), &FixedContext::UTC).unwrap();
+        let value = catalog_text::parse_value(text, PgType::new(oid), &FixedContext::UTC).unwrap();
         let array = ArrayValue::vector(oid, vec![value.clone(), Datum::Null]);
         let row = [value, Datum::Null, Datum::Array(Arc::new(array))];
         let types = [oid, oid, registry().array_of(oid).unwrap()];

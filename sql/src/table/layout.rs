@@ -100,7 +100,7 @@ impl Layout {
                 }
             };
             let missing = match &column.missing {
-                Some(text) => crate::types::reference::parse_value(text, column.ty, eval)?,
+                Some(text) => crate::types::catalog_text::parse_value(text, column.ty, eval)?,
                 None => Datum::Null,
             };
             slots.push(Slot {

@@ -106,7 +106,7 @@ fn cluster_with_tables() -> Cluster {
         client.query(sql).unwrap();
     }
     cluster.wait_for_replicas();
-    cluster.wait_for_leaders();
+    cluster.wait_for_balanced_leaders();
     cluster
 }
 

@@ -23,7 +23,7 @@ const MEDIAN_SAMPLES_MIN: usize = 20;
 /// The longest allowed pause of reads from ranges whose leader survives: enough for a busy machine, but
 /// shorter than an election.
 const READ_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Time for the nodes to report a leadership change to the coordinator.
+/// Time for the nodes to report a leadership change to the coordinator, which is the leader of range 1.
 const REPORT_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The writers' shared state.
@@ -95,7 +95,7 @@ fn read(load: &Load, number: usize) {
             thread::sleep(Duration::from_millis(20));
             continue;
         };
-        let value = format!("SELECT n FROM apart WHERE id = {row}");
+        let value = format!("SELECT n FROM presplit_reads WHERE id = {row}");
         // A killed node sends no error; its reader starts over.
         match connected.scalar(&value) {
             Ok(value) => {
@@ -117,7 +117,7 @@ fn read(load: &Load, number: usize) {
 /// The leader of range 1, which issues all timestamps, and for each node a few rows of each range it leads.
 fn leaderships(cluster: &Cluster, load: &Load) -> (Option<usize>, Vec<Vec<i64>>) {
     let sql = "SELECT leader_node, start_key, range_id FROM pontoon_internal.ranges \
-               WHERE range_id = 1 OR (table_name = 'apart' AND start_key LIKE '%index 1, %')";
+               WHERE range_id = 1 OR (table_name = 'presplit_reads' AND start_key LIKE '%index 1, %')";
     let rows = super::retry(|| Client::connect(&load.addresses[0])?.query(sql)).rows;
     let mut coordinator = None;
     let mut led = vec![Vec::new(); cluster.nodes.len()];
@@ -175,7 +175,7 @@ fn write(load: &Load, writer: usize) {
             thread::sleep(Duration::from_millis(20));
             continue;
         };
-        let written = connected.query(&format!("INSERT INTO kept VALUES ({id}, {n})"));
+        let written = connected.query(&format!("INSERT INTO writes VALUES ({id}, {n})"));
         match written {
             Ok(_) => {
                 load.acknowledged.lock().unwrap().insert(id);
@@ -206,14 +206,14 @@ fn kill_9_of_any_node_loses_nothing() {
     cluster
         .client(0)
         .query(
-            "CREATE TABLE kept (id bigint PRIMARY KEY, n bigint NOT NULL); \
-             CREATE TABLE apart (id bigint PRIMARY KEY, n bigint NOT NULL); \
-             INSERT INTO apart SELECT n, n * 7 FROM generate_series(0, 5999) n; \
-             ALTER TABLE apart SPLIT AT SELECT n * 1000 FROM generate_series(0, 5) n",
+            "CREATE TABLE writes (id bigint PRIMARY KEY, n bigint NOT NULL); \
+             CREATE TABLE presplit_reads (id bigint PRIMARY KEY, n bigint NOT NULL); \
+             INSERT INTO presplit_reads SELECT n, n * 7 FROM generate_series(0, 5999) n; \
+             ALTER TABLE presplit_reads SPLIT AT SELECT n * 1000 FROM generate_series(0, 5) n",
         )
         .unwrap();
     cluster.wait_for_replicas();
-    cluster.wait_for_leaders();
+    cluster.wait_for_balanced_leaders();
     let load = Arc::new(Load {
         addresses: cluster.nodes.iter().map(PontoonNode::address).collect(),
         stop: AtomicBool::new(false),
@@ -294,7 +294,7 @@ fn kill_9_of_any_node_loses_nothing() {
         client.join().unwrap();
     }
     let mut client = cluster.client(1);
-    let found = client.query("SELECT id FROM kept").unwrap();
+    let found = client.query("SELECT id FROM writes").unwrap();
     let found: BTreeSet<u64> = found
         .rows
         .iter()

@@ -43,10 +43,10 @@ fn monitor_and_terminate(worker: &Address, watcher: &Address) {
         &holding,
         "idle|ClientRead|f|SET application_name = 'holder'",
     );
-    let who = "SELECT concat_ws(' ', pid, datname, usename, client_port > 0, backend_start <= query_start) \
+    let identity_query = "SELECT concat_ws(' ', pid, datname, usename, client_port > 0, backend_start <= query_start) \
                FROM pg_stat_activity WHERE application_name = 'holder'";
     assert_eq!(
-        value(&mut admin, who),
+        value(&mut admin, identity_query),
         format!("{holding} postgres postgres t t")
     );
 

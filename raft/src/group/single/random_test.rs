@@ -99,7 +99,7 @@ impl StateMachine for Recorder {
         _state: AppliedState,
         _chunks: &mut dyn SpooledSnapshot,
     ) -> Result<(), StorageError> {
-        Err(StorageError::new("nobody sends one"))
+        Err(StorageError::new("this test sends no snapshot"))
     }
 }
 

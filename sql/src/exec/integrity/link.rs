@@ -86,18 +86,21 @@ fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, S
 struct IndexPath<'a> {
     index: &'a IndexDesc,
     /// For each of these index columns, its *place*: its position in the foreign key's column list.
-    places: Vec<usize>,
+    key_positions: Vec<usize>,
 }
 
 impl<'a> IndexPath<'a> {
     fn new(index: &'a IndexDesc, columns: &[usize], is_usable: impl Fn(&usize) -> bool) -> Self {
         let place = |column| columns.iter().position(|c| *c == column).filter(&is_usable);
-        let places = index
+        let key_positions = index
             .columns
             .iter()
             .map_while(|c| place(c.column))
             .collect();
-        Self { index, places }
+        Self {
+            index,
+            key_positions,
+        }
     }
 
     /// The index key prefix made of `value(place)` for each place; `None` if one of them is `None`.
@@ -106,7 +109,8 @@ impl<'a> IndexPath<'a> {
         table: &TableDesc,
         value: impl Fn(usize) -> Result<Option<Datum>, SqlError>,
     ) -> Result<Option<Key>, SqlError> {
-        let values: Result<Option<Vec<_>>, _> = self.places.iter().map(|p| value(*p)).collect();
+        let values: Result<Option<Vec<_>>, _> =
+            self.key_positions.iter().map(|p| value(*p)).collect();
         let Some(values) = values? else {
             return Ok(None);
         };
@@ -160,11 +164,11 @@ impl<'a> Link<'a> {
             .iter()
             .filter(|index| index.predicate.is_none())
             .map(|index| IndexPath::new(index, &desc.columns, is_usable))
-            .filter(|path| !path.places.is_empty())
-            .max_by_key(|path| (path.places.len(), key::is_primary(path.index)));
+            .filter(|path| !path.key_positions.is_empty())
+            .max_by_key(|path| (path.key_positions.len(), key::is_primary(path.index)));
         let is_fully_indexed = child_path
             .as_ref()
-            .is_some_and(|path| path.places.len() >= desc.columns.len());
+            .is_some_and(|path| path.key_positions.len() >= desc.columns.len());
         let markers = |table: &TableDesc, kind: u8| {
             let mut prefix = key::prefix(table.storage, key::MARKERS);
             prefix.push(kind);

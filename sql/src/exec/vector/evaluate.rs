@@ -375,7 +375,7 @@ impl Evaluator {
         let null = build_array(oid, std::iter::once(&Datum::Null))?;
         let mut parts: Vec<ArrayRef> = vec![null];
         // For each row, which of `parts` has its result and at what index; initially the NULL.
-        let mut places = vec![(0_usize, 0_usize); rows];
+        let mut sources = vec![(0_usize, 0_usize); rows];
         let mut unmatched: Vec<usize> = (0..rows).collect();
         let always = Expr::Const(Datum::Bool(true), crate::types::PgType::new(Oid::BOOL));
         let last = otherwise.map(|o| (&always, o));
@@ -401,14 +401,14 @@ impl Evaluator {
             }
             let values = self.array(result, &take_rows(batch, &hit)?)?;
             for (i, row) in hit.iter().enumerate() {
-                if let Some(place) = places.get_mut(*row) {
-                    *place = (parts.len(), i);
+                if let Some(source) = sources.get_mut(*row) {
+                    *source = (parts.len(), i);
                 }
             }
             parts.push(values);
         }
         let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-        interleave(&parts, &places)
+        interleave(&parts, &sources)
             .map(Value::Column)
             .map_err(from_arrow)
     }

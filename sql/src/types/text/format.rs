@@ -7,10 +7,10 @@ use crate::memory_limit::{self, Buffer};
 use crate::parse::lexer::push_code_point;
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Value};
+use crate::types::catalog_text::parse_value;
 use crate::types::datum::Datum;
 use crate::types::fault::invalid_parameter;
 use crate::types::io;
-use crate::types::reference::parse_value;
 use crate::types::registry::EvalContext;
 use crate::types::{Oid, PgType};
 
