@@ -24,6 +24,19 @@ use crate::timestamp::Timestamp;
 /// Entries scanned per step, during which applies may be blocked.
 const STEP_ENTRIES: usize = 512;
 
+/// A range under continuous writes is scanned this many times per retention period. A scan reads all of the
+/// range's history, but finds only the versions that the safe point has passed since the previous scan.
+const SCANS_PER_RETENTION: u32 = 16;
+
+/// The reason for a pass over a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PassReason {
+    /// The range has changed since the last pass. Another pass follows.
+    Changed,
+    /// The versions that the last changes replaced have expired. No further pass may follow.
+    Expired,
+}
+
 /// The garbage collection state of a range.
 #[derive(Debug, Default)]
 struct GcState {
@@ -34,26 +47,55 @@ struct GcState {
     /// When a pass last found changes. One retention period later the versions that they replaced have
     /// expired: another pass is due, and this is cleared.
     changed_at: Option<Duration>,
+    /// The safe point of the last complete scan.
+    scanned_safe_point: Option<Timestamp>,
+    /// Whether the last pass failed and no other is sure to follow it.
+    must_repeat: bool,
 }
 
 impl GcState {
-    /// Whether there may be garbage. A quiescent range is woken only when its changes are older
+    /// Why a pass is due, if there may be garbage. A quiescent range is woken only when its changes are older
     /// than `retention`.
-    fn is_due(&mut self, replica: &Replica, now: Duration, retention: Duration) -> bool {
-        let changed =
-            replica.state().applied_batches.load(Ordering::Acquire) != self.applied_batches;
-        if changed && replica.group().is_quiescent() {
-            return now.saturating_sub(*self.quiescent_since.get_or_insert(now)) >= retention;
+    fn due_pass(
+        &mut self,
+        applied_batches: u64,
+        is_quiescent: bool,
+        now: Duration,
+        retention: Duration,
+    ) -> Option<PassReason> {
+        let has_expired = |at: Duration| now.saturating_sub(at) >= retention;
+        let changed = applied_batches != self.applied_batches;
+        if self.must_repeat && !changed {
+            return Some(PassReason::Expired);
+        }
+        if changed && is_quiescent {
+            let since = *self.quiescent_since.get_or_insert(now);
+            return has_expired(since).then_some(PassReason::Expired);
         }
         self.quiescent_since = None;
         if changed {
             self.changed_at = Some(now);
-            return true;
+            return Some(PassReason::Changed);
         }
-        let expired = self
-            .changed_at
-            .take_if(|at| now.saturating_sub(*at) >= retention);
-        expired.is_some()
+        let expired = self.changed_at.take_if(|at| has_expired(*at));
+        expired.map(|_| PassReason::Expired)
+    }
+
+    /// Whether a pass that has brought the range to `safe_point` scans its history.
+    fn needs_scan(&self, reason: PassReason, safe_point: Timestamp, retention: Duration) -> bool {
+        let (PassReason::Changed, Some(scanned)) = (reason, self.scanned_safe_point) else {
+            return true;
+        };
+        let advance = Duration::from_millis(safe_point.millis().saturating_sub(scanned.millis()));
+        advance >= retention / SCANS_PER_RETENTION
+    }
+
+    /// Records the end of a pass. A failed [`PassReason::Expired`] pass is repeated; a failed
+    /// [`PassReason::Changed`] pass has a successor anyway.
+    fn end_pass(&mut self, reason: PassReason, has_failed: bool, applied_batches: u64) {
+        self.must_repeat = has_failed && reason == PassReason::Expired;
+        self.applied_batches = applied_batches;
+        self.quiescent_since = None;
     }
 }
 
@@ -88,21 +130,35 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
                 .retention_ms(&replica.state().descriptor().span);
             let retention = Duration::from_millis(retention);
             let gc_state = gc_state.entry(replica.state().range).or_default();
-            if !gc_state.is_due(&replica, strong.runtime.monotonic(), retention) {
+            let applied_batches = || replica.state().applied_batches.load(Ordering::Acquire);
+            let (is_quiescent, now) = (replica.group().is_quiescent(), strong.runtime.monotonic());
+            let Some(reason) = gc_state.due_pass(applied_batches(), is_quiescent, now, retention)
+            else {
                 continue;
-            }
+            };
             // A follower does not advance the safe point, so it need not ask other nodes.
             let oldest_remote_read = match oldest_remote_read {
                 Some(known) => known,
                 None if !replica.leads() => Timestamp::ZERO,
                 None => *oldest_remote_read.insert(strong.oldest_read_elsewhere().await),
             };
-            if let Err(error) = strong.collect(&replica, oldest_remote_read).await {
+            let pass = async {
+                strong
+                    .advance_safe_point(&replica, oldest_remote_read)
+                    .await?;
+                let safe_point = replica.state().safe_point();
+                if gc_state.needs_scan(reason, safe_point, retention) {
+                    strong.remove_garbage(&replica).await?;
+                    gc_state.scanned_safe_point = Some(safe_point);
+                }
+                Ok::<_, Error>(())
+            };
+            let outcome = pass.await;
+            if let Err(error) = &outcome {
                 tracing::debug!(%error, "garbage collection postponed");
             }
-            // Advancing the safe point counts as a change too.
-            gc_state.applied_batches = replica.state().applied_batches.load(Ordering::Acquire);
-            gc_state.quiescent_since = None;
+            // Read again: advancing the safe point applies a batch too.
+            gc_state.end_pass(reason, outcome.is_err(), applied_batches());
         }
     }
 }
@@ -133,6 +189,15 @@ impl Store {
         replica: &Replica,
         oldest_remote_read: Timestamp,
     ) -> Result<usize, Error> {
+        self.advance_safe_point(replica, oldest_remote_read).await?;
+        self.remove_garbage(replica).await
+    }
+
+    async fn advance_safe_point(
+        &self,
+        replica: &Replica,
+        oldest_remote_read: Timestamp,
+    ) -> Result<(), Error> {
         if replica.leads() && !replica.state().is_frozen() {
             // In this order: a transaction that begins between the two lines has a timestamp above `now`.
             let now = self.router.timestamps.now().await?;
@@ -149,6 +214,11 @@ impl Store {
                 proposed.map_err(into_error)?;
             }
         }
+        Ok(())
+    }
+
+    /// Scans a replica's history and removes the garbage. Returns the number of removed entries.
+    async fn remove_garbage(&self, replica: &Replica) -> Result<usize, Error> {
         let mut from = None;
         let mut removed = 0;
         loop {
@@ -196,4 +266,59 @@ fn find_garbage(state: &RangeState, from: Option<&[u8]>) -> Result<mvcc::GcProgr
         false => safe_point,
     };
     mvcc::collect(&*state.engine, bounds, from, safe_point, STEP_ENTRIES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+    const RETENTION_MINUTES: u32 = 24 * 60;
+
+    /// Runs the task's decisions once a minute for three retention periods, over a range that is written
+    /// until `last_write` and whose pass fails at `failure`. Returns the minutes of the complete scans.
+    fn scan_minutes(last_write: u32, failure: Option<u32>) -> Vec<u32> {
+        let (mut state, mut scans) = (GcState::default(), Vec::new());
+        let retention = MINUTE * RETENTION_MINUTES;
+        for minute in 1..=3 * RETENTION_MINUTES {
+            let (batches, now) = (u64::from(minute.min(last_write)), MINUTE * minute);
+            let Some(reason) = state.due_pass(batches, false, now, retention) else {
+                continue;
+            };
+            let safe_point = Timestamp::from_millis(now.as_secs() * 1_000);
+            let has_failed = failure == Some(minute);
+            if !has_failed && state.needs_scan(reason, safe_point, retention) {
+                state.scanned_safe_point = Some(safe_point);
+                scans.push(minute);
+            }
+            state.end_pass(reason, has_failed, batches);
+        }
+        scans
+    }
+
+    #[test]
+    fn a_written_range_is_scanned_at_intervals_and_when_its_last_write_expires() {
+        assert_eq!(
+            scan_minutes(200, None),
+            [1, 91, 181, 200 + RETENTION_MINUTES]
+        );
+    }
+
+    #[test]
+    fn a_failed_scan_is_repeated() {
+        let expiry = 100 + RETENTION_MINUTES;
+        assert_eq!(scan_minutes(100, Some(91)), [1, 92, expiry]);
+        assert_eq!(scan_minutes(100, Some(expiry)), [1, 91, expiry + 1]);
+    }
+
+    #[test]
+    fn the_last_pass_scans_although_a_transaction_holds_the_safe_point_back() {
+        let safe_point = Timestamp::from_millis(1_000);
+        let state = GcState {
+            scanned_safe_point: Some(safe_point),
+            ..GcState::default()
+        };
+        assert!(!state.needs_scan(PassReason::Changed, safe_point, MINUTE));
+        assert!(state.needs_scan(PassReason::Expired, safe_point, MINUTE));
+    }
 }
