@@ -67,6 +67,11 @@ impl ViewCache {
         stores.find(|node_store| node_store.node == node)
     }
 
+    /// The number of nodes in the view, decommissioned ones included.
+    pub fn node_count(&self) -> usize {
+        self.view.read().nodes.len()
+    }
+
     /// The highest node id.
     pub fn highest_node(&self) -> NodeId {
         let view = self.view.read();

@@ -170,9 +170,9 @@ impl Db {
         Arc::clone(&self.node.gateway.scratch)
     }
 
-    /// Whether other nodes may lead ranges: true even in a cluster of one node, false for a standalone store.
-    pub fn can_have_peers(&self) -> bool {
-        self.node.router.peers.is_some()
+    /// Whether this node knows of other nodes, which may lead ranges.
+    pub fn has_peers(&self) -> bool {
+        self.node.router.view_cache.node_count() > 1
     }
 
     /// The underlying node.

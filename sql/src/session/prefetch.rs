@@ -21,7 +21,7 @@ pub(super) type PipelinedStatement = (Arc<Prepared>, Arc<[Datum]>);
 impl Session {
     /// Whether [`Self::queue_prefetch`] may be of use now.
     pub fn wants_prefetch(&self) -> bool {
-        self.prefetch_queue.is_empty() && self.shared.engine.db.can_have_peers()
+        self.prefetch_queue.is_empty() && self.shared.engine.db.has_peers()
     }
 
     /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.

@@ -502,7 +502,7 @@ impl Session {
             runner.txn.depend_on(rows);
         }
         let context = runner.context(&catalog, Arc::clone(&params));
-        if self.shared.engine.db.can_have_peers()
+        if self.shared.engine.db.has_peers()
             && let Some(prefetch) = self.prefetch(&bound, &context, &runner)
         {
             interrupts.run(prefetch.map(Ok).boxed()).await?;
