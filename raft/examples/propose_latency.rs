@@ -1,9 +1,10 @@
 //! Measures what a proposal costs on a real directory: a single voter, one client and thirty-two.
 //!
 //! ```text
-//! cargo run --release -p pontoon-raft --example propose_latency -- <directory> [<here us>]
+//! cargo run --release -p pontoon-raft --example propose_latency -- <directory> [<inline_us>]
 //! ```
-//! The bare figure is one write of the same size and one fdatasync, over and over, to allocated
+//! The log is written on the caller's thread while a write and its sync take less than `inline_us`
+//! microseconds. The baseline is a loop of one write of the same size and one fdatasync, to allocated
 //! blocks of a file in the same directory.
 
 #![allow(
@@ -89,8 +90,8 @@ fn report(what: &str, mut times: Vec<Duration>, elapsed: Duration) {
     );
 }
 
-fn bare(directory: &Path, rounds: usize) -> Result<(), Box<dyn Error>> {
-    let path = directory.join("bare");
+fn baseline(directory: &Path, rounds: usize) -> Result<(), Box<dyn Error>> {
+    let path = directory.join("baseline");
     let mut file = std::fs::File::create(&path)?;
     file.write_all(&vec![0; 4 << 20])?;
     file.sync_all()?;
@@ -103,7 +104,7 @@ fn bare(directory: &Path, rounds: usize) -> Result<(), Box<dyn Error>> {
         file.sync_data()?;
         times.push(start.elapsed());
     }
-    report("bare write + fdatasync", times, begun.elapsed());
+    report("baseline write + fdatasync", times, begun.elapsed());
     std::fs::remove_file(path)?;
     Ok(())
 }
@@ -134,7 +135,7 @@ async fn clients(group: &Group, count: usize, rounds: usize) {
 async fn main() -> Result<(), Box<dyn Error>> {
     let directory = std::env::args()
         .nth(1)
-        .ok_or("usage: propose_latency <directory>")?;
+        .ok_or("usage: propose_latency <directory> [<inline_us>]")?;
     let defaults = LogOptions::new(StoreId(1));
     let number = |at: usize, default: u64| {
         let text = std::env::args().nth(at);
@@ -179,7 +180,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     waiting.map_err(|_| format!("no leader: {:?}", group.status()))??;
     println!("leader after {:?}", begun.elapsed());
     for _ in 0..2 {
-        bare(directory, 2_000)?;
+        baseline(directory, 2_000)?;
         clients(&group, 1, 2_000).await;
         clients(&group, 32, 500).await;
     }

@@ -79,11 +79,11 @@ impl Cluster {
     }
 
     fn join(&mut self, number: usize) {
-        self.join_as(number, &[]);
+        self.join_with_flags(number, &[]);
     }
 
     /// Adds a node with further flags.
-    fn join_as(&mut self, number: usize, flags: &[&str]) {
+    fn join_with_flags(&mut self, number: usize, flags: &[&str]) {
         let path = self.folder.path().join(format!("n{number}"));
         let address = self.nodes[0].rpc_address();
         let flags = [&["--join", &address], flags].concat();

@@ -237,7 +237,7 @@ fn run(nodes: &[PontoonNode]) {
     }
     println!("seed {seed}: {done} transfers, slowest statement {slowest:?}");
     for node in nodes {
-        let is_idle = node.wait_for_computing(false, WAIT_MAX);
+        let is_idle = node.wait_for_long_pool_activity(false, WAIT_MAX);
         assert!(is_idle, "a node is still busy after all statements ended");
     }
     for (node, before) in nodes.iter().zip(before) {

@@ -321,7 +321,7 @@ pub struct Joined {
 
 /// The response to a [`Call`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Answer {
+pub enum CallAnswer {
     /// To [`Call::Range`].
     Range(Response),
     /// To [`Call::Now`]: the first of the consecutive timestamps. Also to [`Call::CatalogTimestamp`].

@@ -12,7 +12,7 @@
 //! every node as live until one heartbeat timeout has passed.
 //!
 //! * A *watch* delivers the changes of chosen kinds of `Metadata` rows (`Topic`s) since a timestamp.
-//! * `Call`, `Answer`: a request to a node, and its response.
+//! * `Call`, `CallAnswer`: a request to a node, and its response.
 //! * `Denial`: the cluster's reason to reject a join permanently. `NotJoined`: any failed attempt, classified
 //!   by whether to retry. `Secret`: the secret of a join token.
 //! * `Overview`: the `View` plus the ranges and their changes in progress (`RunningChange`s).
@@ -36,7 +36,7 @@ mod watch;
 
 pub(crate) use coordinator_hint::CoordinatorHint;
 pub use message::{
-    Answer, Blocked, Call, ChangeKind, Denial, JoinClient, JoinRequest, Joined, NotJoined,
+    Blocked, Call, CallAnswer, ChangeKind, Denial, JoinClient, JoinRequest, Joined, NotJoined,
     OpenReplica, OperatorAction, OperatorRequest, Overview, RangeChange, RangeReport,
     RunningChange, Secret, TokenHash,
 };

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Answer, Call};
+use crate::cluster::{Call, CallAnswer};
 use crate::range::{Refusal, into_error};
 
 /// Why a request to another node failed.
@@ -55,5 +55,5 @@ pub trait Peers: Send + Sync + 'static {
         &self,
         recipient: Recipient,
         call: Call,
-    ) -> BoxFuture<'static, Result<Answer, PeerError>>;
+    ) -> BoxFuture<'static, Result<CallAnswer, PeerError>>;
 }

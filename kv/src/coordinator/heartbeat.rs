@@ -14,7 +14,7 @@ use bytes::Bytes;
 use pontoon_raft::LogPosition;
 
 use crate::cluster::{
-    Address, Answer, Call, PeerError, Recipient, Report, View, decode_row, encode_row,
+    Address, Call, CallAnswer, PeerError, Recipient, Report, View, decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
@@ -133,7 +133,7 @@ impl Coordinator {
                 };
                 let called = peers.call(recipient.clone(), Call::Heartbeat(report));
                 match self.runtime.timeout(RPC_TIMEOUT, called).await {
-                    Some(Ok(Answer::View(view))) => {
+                    Some(Ok(CallAnswer::View(view))) => {
                         self.router.coordinator_hint.found(view.coordinator);
                         Ok(view)
                     }
@@ -165,11 +165,11 @@ impl Coordinator {
 
     /// Records another node's heartbeat, or forwards it to the coordinator: the sender and the coordinator
     /// may not know each other's current address.
-    pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<Answer, Refusal> {
+    pub(crate) async fn receive_or_relay(&self, report: Report) -> Result<CallAnswer, Refusal> {
         let from = report.row.node_store.node;
         let leader_hint = match self.receive_report(report.clone()) {
             Err(Refusal::NotLeader(Some(leader))) if leader.node_store.node != from => leader,
-            response => return response.map(Answer::View),
+            response => return response.map(CallAnswer::View),
         };
         let not_leader = Err(Refusal::NotLeader(Some(leader_hint)));
         let Some(peers) = &self.router.peers else {
@@ -178,7 +178,7 @@ impl Coordinator {
         let recipient = Recipient::Node(leader_hint.node_store.node);
         let called = peers.call(recipient, Call::RelayedHeartbeat(report));
         match self.runtime.timeout(RELAY_TIMEOUT, called).await {
-            Some(Ok(view @ Answer::View(_))) => Ok(view),
+            Some(Ok(view @ CallAnswer::View(_))) => Ok(view),
             _ => not_leader,
         }
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use pontoon_raft::{NodeId, NodeStore, StoreId};
 
 use crate::cluster::{
-    Answer, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View,
+    CallAnswer, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View,
     decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
@@ -55,12 +55,12 @@ impl Coordinator {
     /// Admits a new node, or returns the existing id for a repeated request. A join token, if
     /// required, is consumed by the transaction that writes the node's row.
     ///
-    /// [`Answer`] is the response type of all RPCs to a node; the result here is `Joined` or `Denied`.
+    /// The result is [`CallAnswer::Joined`] or [`CallAnswer::Denied`].
     pub(crate) async fn admit(
         &self,
         candidate: JoinRequest,
         token: Option<&TokenHash>,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<CallAnswer, Refusal> {
         let mut node_id = None;
         for _ in 0..ATTEMPTS_MAX {
             let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
@@ -69,7 +69,7 @@ impl Coordinator {
                 && !use_token(&txn, token, candidate.row.store_nonce).await?
             {
                 txn.rollback();
-                return Ok(Answer::Denied(Denial::Token));
+                return Ok(CallAnswer::Denied(Denial::Token));
             }
             let known = rows(&txn, keys::node_span()).await?;
             let row = match find_joined_node(&candidate, &known) {
@@ -88,7 +88,7 @@ impl Coordinator {
                 }
                 Err(denial) => {
                     txn.rollback();
-                    return Ok(Answer::Denied(denial));
+                    return Ok(CallAnswer::Denied(denial));
                 }
             };
             let is_new = known.iter().all(|known| known.node_store != row.node_store);
@@ -112,7 +112,7 @@ impl Coordinator {
                     row.rpc
                 );
             }
-            return self.join_response(row).map(Answer::Joined);
+            return self.join_response(row).map(CallAnswer::Joined);
         }
         let message = "too many nodes are joining at once".into();
         Err(Error::Unavailable { message }.into())

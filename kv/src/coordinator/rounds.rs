@@ -9,7 +9,7 @@ use std::time::Duration;
 use pontoon_raft::NodeId;
 
 use crate::cluster::{
-    Answer, Call, ChangeKind, NodeRow, NodeState, OpenReplica, Overview, RangeReport, Report,
+    Call, CallAnswer, ChangeKind, NodeRow, NodeState, OpenReplica, Overview, RangeReport, Report,
     RunningChange, View,
 };
 use crate::coordinator::Coordinator;
@@ -205,7 +205,7 @@ impl Coordinator {
                 .call_coordinator(Call::Overview, OVERVIEW_TIMEOUT)
                 .await?
             {
-                Answer::Overview(overview) => Ok(overview),
+                CallAnswer::Overview(overview) => Ok(overview),
                 _ => Err(unexpected_response()),
             };
         };
@@ -292,7 +292,7 @@ impl Coordinator {
         self.runtime.spawn(async move {
             let member = (opening.descriptor.range, opening.replica);
             match strong.router.call_node(node, Call::Open(opening)).await {
-                Ok(Answer::Closed) => strong.term_state.note_lost_member(member),
+                Ok(CallAnswer::Closed) => strong.term_state.note_lost_member(member),
                 Ok(_) => {}
                 Err(refusal) => {
                     let error = into_error(refusal);

@@ -3,13 +3,14 @@
 //! A token is stored as a hash of its secret. Invariant: a token admits one node; the transaction
 //! that writes the node's row deletes the token and records it under the node's random `store_nonce`.
 //! If the response is lost, only that node can retry with the token, until the token expires.
+//! `gateway` holds this node's shared transaction state and begins the internal transactions.
 //!
 //! The certificate authority is opaque here; the layer above encodes and decodes it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Answer, JoinRequest, TokenHash, decode_row, encode_row};
+use crate::cluster::{CallAnswer, JoinRequest, TokenHash, decode_row, encode_row};
 use crate::coordinator::Coordinator;
 use crate::error::{Error, shutting_down};
 use crate::keys::{self, Span};
@@ -83,7 +84,7 @@ impl Coordinator {
         &self,
         candidate: JoinRequest,
         token: &TokenHash,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<CallAnswer, Refusal> {
         self.admit(candidate, Some(token)).await
     }
 
@@ -215,8 +216,8 @@ mod tests {
             .await
             .unwrap()
         {
-            Answer::Joined(Joined { node, .. }) => Ok(node),
-            Answer::Denied(denial) => Err(denial),
+            CallAnswer::Joined(Joined { node, .. }) => Ok(node),
+            CallAnswer::Denied(denial) => Err(denial),
             other => panic!("{other:?}"),
         }
     }
@@ -293,7 +294,10 @@ mod tests {
             .coordinator
             .admit_by_token(JoinRequest { row }, &TOKEN)
             .await;
-        assert!(matches!(answer, Ok(Answer::Denied(Denial::OtherCluster))));
+        assert!(matches!(
+            answer,
+            Ok(CallAnswer::Denied(Denial::OtherCluster))
+        ));
         // Neither has used the token up.
         assert_eq!(ask(&node, 7, &TOKEN).await, Ok(NodeId(5)));
     }

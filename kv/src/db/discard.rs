@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::{Answer, Call};
+use crate::cluster::{Call, CallAnswer};
 use crate::db::Db;
 use crate::error::Error;
 use crate::keys::{self, Span};
@@ -34,7 +34,7 @@ impl Db {
         let node = self.node();
         let answers = node.router.call_all_nodes(Call::IntentFreeSpans(at)).await;
         let intent_free = answers.into_iter().flat_map(|answer| match answer {
-            Some(Answer::Spans(spans)) => spans,
+            Some(CallAnswer::Spans(spans)) => spans,
             _ => Vec::new(),
         });
         if !cover_all_keys(intent_free.collect()) {
@@ -44,7 +44,8 @@ impl Db {
         self.pin_split(&span.end).await?;
         let span = span.clone();
         let answers = node.router.call_all_nodes(Call::Discard { span, at }).await;
-        let is_done = |answer: &Option<Answer>| matches!(answer, Some(Answer::Discarded(true)));
+        let is_done =
+            |answer: &Option<CallAnswer>| matches!(answer, Some(CallAnswer::Discarded(true)));
         Ok(answers.iter().all(is_done))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use pontoon_raft::{LogPosition, ReplicaId};
 
-use crate::cluster::{Answer, Call, OpenReplica};
+use crate::cluster::{Call, CallAnswer, OpenReplica};
 use crate::db::node::Node;
 use crate::error::Error;
 use crate::oracle::OracleReading;
@@ -19,7 +19,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Handles a request from another node or from this one.
-    pub async fn answer(&self, call: Call) -> Result<Answer, Refusal> {
+    pub async fn answer(&self, call: Call) -> Result<CallAnswer, Refusal> {
         match call {
             Call::Range {
                 range,
@@ -29,15 +29,15 @@ impl Node {
                 .router
                 .serve(range, from, request)
                 .await
-                .map(Answer::Range),
+                .map(CallAnswer::Range),
             Call::Now { count } => {
                 self.router.check_coordinator()?;
-                Ok(Answer::Now(self.store.oracle.next_block(count).await?))
+                Ok(CallAnswer::Now(self.store.oracle.next_block(count).await?))
             }
             Call::CatalogTimestamp => {
                 self.router.check_coordinator()?;
                 let catalog_changed_at = self.store.oracle.next_for_catalog_change().await?;
-                Ok(Answer::Now(OracleReading::with_unknown_catalog(
+                Ok(CallAnswer::Now(OracleReading::with_unknown_catalog(
                     catalog_changed_at,
                 )))
             }
@@ -48,12 +48,13 @@ impl Node {
             })),
             Call::StoreToken { hash, ttl_ms } => {
                 self.coordinator.store_token(&hash, ttl_ms).await?;
-                Ok(Answer::Done)
+                Ok(CallAnswer::Done)
             }
             Call::Heartbeat(report) => self.coordinator.receive_or_relay(report).await,
-            Call::RelayedHeartbeat(report) => {
-                self.coordinator.receive_report(report).map(Answer::View)
-            }
+            Call::RelayedHeartbeat(report) => self
+                .coordinator
+                .receive_report(report)
+                .map(CallAnswer::View),
             Call::Open(request) => self.open_replica(request).await,
             Call::Close {
                 range,
@@ -63,67 +64,69 @@ impl Node {
             // A membership change, leadership transfer, split or merge of a range that this node leads.
             Call::ChangeRange(change) => Box::pin(self.store.change_range(change))
                 .await
-                .map(|()| Answer::Done),
+                .map(|()| CallAnswer::Done),
             Call::AwaitFrozen(frozen) => {
                 self.store.await_frozen(&frozen.descriptor()).await?;
-                Ok(Answer::Done)
+                Ok(CallAnswer::Done)
             }
-            Call::IsMerged { range } => Ok(Answer::Merged(self.store.is_merged(range)?)),
-            Call::Overview => self.coordinator.overview().await.map(Answer::Overview),
+            Call::IsMerged { range } => Ok(CallAnswer::Merged(self.store.is_merged(range)?)),
+            Call::Overview => self.coordinator.overview().await.map(CallAnswer::Overview),
             Call::Watch(request) => self
                 .metadata
                 .watch_local(&request)
                 .await
-                .map(Answer::Watched),
+                .map(CallAnswer::Watched),
             Call::SetNodeState { node, state } => {
                 self.coordinator.set_node_state(node, state).await?;
-                Ok(Answer::Done)
+                Ok(CallAnswer::Done)
             }
             Call::Operate(operator_request) => {
                 self.coordinator.operate_range(operator_request).await?;
-                Ok(Answer::Done)
+                Ok(CallAnswer::Done)
             }
             Call::OpenTxns(txns) => {
                 let open = txns.into_iter().filter(|txn| self.gateway.is_open(*txn));
-                Ok(Answer::OpenTxns(open.collect()))
+                Ok(CallAnswer::OpenTxns(open.collect()))
             }
-            Call::OldestRead => Ok(Answer::OldestRead(self.gateway.active.oldest())),
-            Call::BlockersOf(owner) => {
-                Ok(Answer::Blocked(self.gateway.blockers_of_own(&owner).await))
-            }
+            Call::OldestRead => Ok(CallAnswer::OldestRead(self.gateway.active.oldest())),
+            Call::BlockersOf(owner) => Ok(CallAnswer::Blocked(
+                self.gateway.blockers_of_own(&owner).await,
+            )),
             Call::HeartbeatAgeOf(node) => {
                 let age = self.coordinator.time_since_heartbeat(node)?;
-                Ok(Answer::HeartbeatAge(as_millis(age)))
+                Ok(CallAnswer::HeartbeatAge(as_millis(age)))
             }
-            Call::IntentFreeSpans(at) => Ok(Answer::Spans(self.store.intent_free_spans(at).await)),
-            Call::Discard { span, at } => {
-                Ok(Answer::Discarded(self.store.discard_local(span, at).await?))
+            Call::IntentFreeSpans(at) => {
+                Ok(CallAnswer::Spans(self.store.intent_free_spans(at).await))
             }
+            Call::Discard { span, at } => Ok(CallAnswer::Discarded(
+                self.store.discard_local(span, at).await?,
+            )),
             Call::DiskFull(node) | Call::ReserveExhausted(node) => {
                 self.store
                     .note_full(node, matches!(call, Call::ReserveExhausted(_)));
-                Ok(Answer::Done)
+                Ok(CallAnswer::Done)
             }
-            Call::Locks => Ok(Answer::Locks(self.gateway.local_locks())),
+            Call::Locks => Ok(CallAnswer::Locks(self.gateway.local_locks())),
             Call::TransferLocks { range, locks } => {
                 let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
                 replica.state().inherit_locks(locks);
-                Ok(Answer::Done)
+                Ok(CallAnswer::Done)
             }
             Call::Drain => {
                 let remaining = self.store.drain(DRAIN_TIMEOUT).await;
-                Ok(Answer::Drained(remaining as u64))
+                Ok(CallAnswer::Drained(remaining as u64))
             }
         }
     }
 
     /// Opens a replica even if the request is cancelled. Answers `Closed` if this store has removed that
     /// replica permanently.
-    async fn open_replica(&self, request: OpenReplica) -> Result<Answer, Refusal> {
+    async fn open_replica(&self, request: OpenReplica) -> Result<CallAnswer, Refusal> {
         let store = Arc::clone(&self.store);
         let open = async move { store.open_member(&request).await };
         let opened = self.router.runtime.run_to_completion(open).await?;
-        Ok(opened.map_or(Answer::Closed, Answer::Opened))
+        Ok(opened.map_or(CallAnswer::Closed, CallAnswer::Opened))
     }
 
     async fn close_replica(
@@ -131,16 +134,16 @@ impl Node {
         range: u64,
         replica: ReplicaId,
         removed_at: Option<LogPosition>,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<CallAnswer, Refusal> {
         let store = Arc::clone(&self.store);
         let close = async move { store.close_member(range, replica, removed_at).await };
         self.router.runtime.run_to_completion(close).await?;
-        Ok(Answer::Done)
+        Ok(CallAnswer::Done)
     }
 }
 
 impl CallHandler for Node {
-    fn handle(&self, call: Call) -> BoxFuture<'_, Result<Answer, Refusal>> {
+    fn handle(&self, call: Call) -> BoxFuture<'_, Result<CallAnswer, Refusal>> {
         Box::pin(self.answer(call))
     }
 }

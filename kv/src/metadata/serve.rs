@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::{Answer, Call, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
+use crate::cluster::{
+    Call, CallAnswer, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind,
+};
 use crate::fault::Fault;
 use crate::keys::Span;
 use crate::metadata::MetadataService;
@@ -47,7 +49,7 @@ impl MetadataService {
             .call_coordinator(Call::Watch(request), time_limit)
             .await?
         {
-            Answer::Watched(response) => Ok(response),
+            CallAnswer::Watched(response) => Ok(response),
             _ => Err(unexpected_response()),
         }
     }

@@ -199,7 +199,7 @@ mod tests {
         let whole = 1_u64 << 32;
         let (least, most) = (key(whole / 4), key(whole / 4 * 3));
         assert!(*middle > least[..] && *middle < most[..]);
-        assert_eq!(load.split_key(), None, "it is looked for anew");
+        assert_eq!(load.split_key(), None, "sampling restarts");
     }
 
     #[test]

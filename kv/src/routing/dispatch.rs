@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Answer, Call, PeerError, Recipient};
+use crate::cluster::{Call, CallAnswer, PeerError, Recipient};
 use crate::error::Error;
 use crate::range::{Refusal, Replica, SYSTEM_RANGE, into_error};
 use crate::requests::{Leader, RangeRequest, Request, Response};
@@ -41,7 +41,7 @@ pub(super) fn is_permanent(refusal: &Refusal) -> bool {
 }
 
 /// Updates the presumed leader of a range from the response of `recipient`.
-fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<Answer, PeerError>) {
+fn note_response(remote: &RemoteRange, recipient: NodeId, answer: &Result<CallAnswer, PeerError>) {
     match answer {
         Ok(_) | Err(PeerError::Refused(Refusal::Intent(_) | Refusal::CatalogChange)) => {
             remote.answered(recipient);
@@ -317,7 +317,7 @@ impl Router {
             note_response(remote, recipient, &answer);
         }
         match answer? {
-            Answer::Range(response) => Ok(response),
+            CallAnswer::Range(response) => Ok(response),
             _ => Err(PeerError::Refused(unexpected_response())),
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use pontoon_raft::{Leadership, NodeId};
 
-use crate::cluster::{Answer, Call, NodeState, PeerError, RangeChange, Recipient};
+use crate::cluster::{Call, CallAnswer, NodeState, PeerError, RangeChange, Recipient};
 use crate::error::{Error, shutting_down};
 use crate::range::{Refusal, Replica, into_error};
 use crate::routing::Router;
@@ -20,12 +20,12 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Handles the requests to a node.
 pub(crate) trait CallHandler: Send + Sync {
     /// Executes `call` as if another node had sent it.
-    fn handle(&self, call: Call) -> BoxFuture<'_, Result<Answer, Refusal>>;
+    fn handle(&self, call: Call) -> BoxFuture<'_, Result<CallAnswer, Refusal>>;
 }
 
 impl Router {
     /// Sends a request to `node`, which may be this one.
-    pub(crate) async fn call_node(&self, node: NodeId, call: Call) -> Result<Answer, Refusal> {
+    pub(crate) async fn call_node(&self, node: NodeId, call: Call) -> Result<CallAnswer, Refusal> {
         if node == self.me.node_store.node {
             let local = self.local_handler.get().and_then(Weak::upgrade);
             return local.ok_or_else(shutting_down)?.handle(call).await;
@@ -47,7 +47,7 @@ impl Router {
         &self,
         call: Call,
         time_limit: Duration,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<CallAnswer, Refusal> {
         let (Some(recipient), Some(peers)) = (self.next_coordinator(), &self.peers) else {
             return Err(Refusal::NotLeader(None));
         };
@@ -69,13 +69,13 @@ impl Router {
     }
 
     /// Sends a request to another node; `None` on an error or after [`RPC_TIMEOUT`].
-    pub(crate) async fn try_call_node(&self, node: NodeId, call: Call) -> Option<Answer> {
+    pub(crate) async fn try_call_node(&self, node: NodeId, call: Call) -> Option<CallAnswer> {
         let called = self.peers.as_ref()?.call(Recipient::Node(node), call);
         self.runtime.timeout(RPC_TIMEOUT, called).await?.ok()
     }
 
     /// Sends `call` to this node and all others that are not decommissioned. A failure yields `None`.
-    pub(crate) async fn call_all_nodes(&self, call: Call) -> Vec<Option<Answer>> {
+    pub(crate) async fn call_all_nodes(&self, call: Call) -> Vec<Option<CallAnswer>> {
         let view = self.view();
         let rows = view.nodes.iter().map(|node| &node.row);
         let others =

@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use pontoon_raft::{Clock, NodeId};
 use tokio::sync::{Mutex, Notify, oneshot};
 
-use crate::cluster::{Answer, Call, CoordinatorHint, PeerError, Peers, Recipient, ViewCache};
+use crate::cluster::{Call, CallAnswer, CoordinatorHint, PeerError, Peers, Recipient, ViewCache};
 use crate::error::Error;
 use crate::fault::{Fault, Planted};
 use crate::oracle::{OracleReading, TimestampSource, Window};
@@ -444,7 +444,7 @@ impl OracleClient {
         };
         let response = self.peers.call(recipient.clone(), call);
         let reason = match self.runtime.timeout(RPC_TIMEOUT, response).await {
-            Some(Ok(Answer::Now(now))) => {
+            Some(Ok(CallAnswer::Now(now))) => {
                 if let Recipient::Node(node) = recipient {
                     self.coordinator_hint.found(node);
                 }

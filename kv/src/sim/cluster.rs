@@ -18,7 +18,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::cluster::{
-    Answer, Call, ChangeKind, NodeRow, NodeStatus, PeerError, Peers, RangeChange, RangeReport,
+    Call, CallAnswer, ChangeKind, NodeRow, NodeStatus, PeerError, Peers, RangeChange, RangeReport,
     Recipient, View, ViewCache,
 };
 use crate::config::DbConfig;
@@ -233,7 +233,7 @@ impl Peers for SimPeers {
         &self,
         recipient: Recipient,
         call: Call,
-    ) -> BoxFuture<'static, Result<Answer, PeerError>> {
+    ) -> BoxFuture<'static, Result<CallAnswer, PeerError>> {
         let (cluster, from, sender_incarnation) =
             (Weak::clone(&self.cluster), self.node, self.incarnation);
         let to = match recipient {

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use pontoon_raft::{Group, MemberChange, Membership, MembershipError, NodeId, Peer, ReplicaId};
 
-use crate::cluster::{Answer, Call, ChangeKind, OpenReplica, PeerError, RangeChange, Recipient};
+use crate::cluster::{
+    Call, CallAnswer, ChangeKind, OpenReplica, PeerError, RangeChange, Recipient,
+};
 use crate::error::Error;
 use crate::keys;
 use crate::range::{Refusal, Replica, into_error};
@@ -147,7 +149,7 @@ impl Store {
             .ok_or_else(|| refuse("there is no other node"))?;
         let called = peers.call(Recipient::Node(node), Call::Open(opening));
         match self.runtime.timeout(OPEN_TIMEOUT, called).await {
-            Some(Ok(Answer::Opened(replica))) => Ok(Peer {
+            Some(Ok(CallAnswer::Opened(replica))) => Ok(Peer {
                 replica,
                 node_store,
             }),

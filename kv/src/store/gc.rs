@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::{Answer, Call};
+use crate::cluster::{Call, CallAnswer};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::mvcc;
@@ -175,7 +175,7 @@ impl Store {
             .map(|node| self.router.try_call_node(node, Call::OldestRead));
         let mut oldest = Timestamp::MAX;
         for answer in futures::future::join_all(requests).await {
-            if let Some(Answer::OldestRead(Some(node_oldest))) = answer {
+            if let Some(CallAnswer::OldestRead(Some(node_oldest))) = answer {
                 oldest = oldest.min(node_oldest);
             }
         }

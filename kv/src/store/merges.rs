@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use pontoon_raft::{LogPosition, Membership, NodeId};
 
-use crate::cluster::{Answer, Call, Recipient};
+use crate::cluster::{Call, CallAnswer, Recipient};
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::keys;
@@ -226,7 +226,7 @@ impl Store {
             }
             let response = peers.call(Recipient::Node(node), Call::IsMerged { range });
             let answer = self.runtime.timeout(FREEZE_TIMEOUT, response).await;
-            if let Some(Ok(Answer::Merged(true))) = answer {
+            if let Some(Ok(CallAnswer::Merged(true))) = answer {
                 return self.close_merged_elsewhere(range).await;
             }
         }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Answer, Blocked, Call};
+use crate::cluster::{Blocked, Call, CallAnswer};
 use crate::concurrency::{LockInfo, Owner, WaitsFor};
 use crate::error::Error;
 use crate::keys::session_lock_name;
@@ -104,7 +104,7 @@ impl Gateway {
             .try_call_node(owner.node, Call::BlockersOf(*owner))
             .await
         {
-            Some(Answer::Blocked(blocked)) => blocked,
+            Some(CallAnswer::Blocked(blocked)) => blocked,
             _ => None,
         }
     }
@@ -159,7 +159,8 @@ impl Gateway {
             }
             let call = Call::OpenTxns(txns.iter().copied().collect());
             if node != self.router.id()
-                && let Some(Answer::OpenTxns(open)) = self.router.try_call_node(node, call).await
+                && let Some(CallAnswer::OpenTxns(open)) =
+                    self.router.try_call_node(node, call).await
             {
                 for txn in open {
                     txns.remove(&txn);
@@ -203,7 +204,7 @@ impl Gateway {
         let others = others.map(|node| node.row.node_store.node);
         for node in others.filter(|node| *node != self.router.id()) {
             match self.router.try_call_node(node, Call::Locks).await {
-                Some(Answer::Locks(remote_locks)) => locks.extend(remote_locks),
+                Some(CallAnswer::Locks(remote_locks)) => locks.extend(remote_locks),
                 _ => tracing::warn!("pg_locks omits the row locks on {node}: it does not answer"),
             }
         }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Answer, Call};
+use crate::cluster::{Call, CallAnswer};
 use crate::concurrency::Owner;
 use crate::error::Error;
 use crate::fault::Fault;
@@ -115,7 +115,7 @@ impl Gateway {
                 .try_call_node(node, Call::OpenTxns(txns.clone()))
                 .await
             {
-                Some(Answer::OpenTxns(open)) => all.extend(open),
+                Some(CallAnswer::OpenTxns(open)) => all.extend(open),
                 _ if self.is_peer_lease_expired(node).await => {}
                 _ => all.extend(txns),
             }
@@ -140,7 +140,7 @@ impl Gateway {
             }
             response => response,
         };
-        matches!(response, Ok(Answer::HeartbeatAge(age_ms)) if age_ms >= as_millis(OBSERVER_LEASE))
+        matches!(response, Ok(CallAnswer::HeartbeatAge(age_ms)) if age_ms >= as_millis(OBSERVER_LEASE))
     }
 }
 

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Answer, Call, Overview, PeerError, Peers, Recipient, ViewCache};
+use pontoon_kv::cluster::{Call, CallAnswer, Overview, PeerError, Peers, Recipient, ViewCache};
 use pontoon_kv::range::Refusal;
 use pontoon_kv::{Error, NodeId};
 use tokio::time::{sleep, timeout};
@@ -98,12 +98,12 @@ impl Contact {
     }
 
     /// Sends a request to the node at `--host`.
-    pub(super) async fn ask(&self, call: Call) -> Result<Answer, Failure> {
+    pub(super) async fn ask(&self, call: Call) -> Result<CallAnswer, Failure> {
         self.ask_at(&self.host, call).await
     }
 
     /// Sends a request to `address`, retrying while the cluster elects a coordinator.
-    pub(super) async fn ask_at(&self, address: &str, call: Call) -> Result<Answer, Failure> {
+    pub(super) async fn ask_at(&self, address: &str, call: Call) -> Result<CallAnswer, Failure> {
         let attempts = async {
             loop {
                 let recipient = Recipient::Address(address.to_owned());
@@ -165,7 +165,7 @@ impl Contact {
         &self,
         overview: &Overview,
         call: Call,
-    ) -> Result<Option<Answer>, Failure> {
+    ) -> Result<Option<CallAnswer>, Failure> {
         let coordinator = overview.view.coordinator;
         let mut rows = overview.view.nodes.iter().map(|status| &status.row);
         let row = rows.find(|row| row.node_store.node == coordinator);
@@ -220,7 +220,7 @@ impl Contact {
     /// Fetches the cluster overview.
     pub(super) async fn fetch_overview(&self) -> Result<Overview, Failure> {
         match self.ask(Call::Overview).await? {
-            Answer::Overview(overview) => Ok(overview),
+            CallAnswer::Overview(overview) => Ok(overview),
             _ => Err(self.unexpected_response()),
         }
     }

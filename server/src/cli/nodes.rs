@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Answer, Call, NodeState, NodeStatus};
+use pontoon_kv::cluster::{Call, CallAnswer, NodeState, NodeStatus};
 use pontoon_raft::NodeId;
 
 use super::args::{NodeAction, NodeCommand};
@@ -34,8 +34,8 @@ async fn execute(command: &NodeCommand) -> Result<(), Failure> {
         NodeAction::Status => contact.status().await?,
         NodeAction::Token { ttl } => contact.token(*ttl).await?,
         NodeAction::Drain => match contact.ask(Call::Drain).await? {
-            Answer::Drained(0) => print_flushed("the node no longer leads any range\n"),
-            Answer::Drained(left) => print_flushed(&format!(
+            CallAnswer::Drained(0) => print_flushed("the node no longer leads any range\n"),
+            CallAnswer::Drained(left) => print_flushed(&format!(
                 "the node still leads {left} ranges: no other replica is available to lead\n"
             )),
             _ => return Err(contact.unexpected_response()),
@@ -123,7 +123,7 @@ impl Contact {
             ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
         };
         match self.ask(call).await? {
-            Answer::Done => print_flushed(&format!("{token}\n")),
+            CallAnswer::Done => print_flushed(&format!("{token}\n")),
             _ => return Err(self.unexpected_response()),
         }
         Ok(())

@@ -7,7 +7,9 @@
 
 use std::time::Duration;
 
-use pontoon_kv::cluster::{Answer, Call, OperatorAction, OperatorRequest, Overview, RangeReport};
+use pontoon_kv::cluster::{
+    Call, CallAnswer, OperatorAction, OperatorRequest, Overview, RangeReport,
+};
 use pontoon_kv::{NodeId, Span, placement};
 use pontoon_sql::pg_catalog::NamedSpan;
 
@@ -184,7 +186,7 @@ impl Contact {
             what,
         });
         match self.call_coordinator(overview, request).await? {
-            Some(Answer::Done) => Ok(()),
+            Some(CallAnswer::Done) => Ok(()),
             Some(_) => Err(self.unexpected_response()),
             None => Err(Failure::Usage(
                 "the coordinator has changed; try again".to_owned(),

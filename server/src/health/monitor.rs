@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use pontoon_kv::cluster::{Answer, Call, NodeState, Recipient};
+use pontoon_kv::cluster::{Call, CallAnswer, NodeState, Recipient};
 use pontoon_kv::{Db, NodeId};
 use pontoon_sql::engine::Engine;
 use time::OffsetDateTime;
@@ -259,7 +259,7 @@ async fn forget(db: Db, node: NodeId) {
         return;
     }
     let state = NodeState::Gone;
-    if let Ok(Answer::Done) = db.node().answer(Call::SetNodeState { node, state }).await {
+    if let Ok(CallAnswer::Done) = db.node().answer(Call::SetNodeState { node, state }).await {
         tracing::info!(
             "{node} is removed from the cluster: it has been unresponsive for longer than \
              --forget-dead-after, and no range has a replica there"

@@ -51,7 +51,7 @@ pub(crate) struct NodeConfig {
     pub(crate) sessions_wanted: SessionLimit,
     /// The node's file descriptor budget.
     pub(crate) files: FileShares,
-    /// Bytes of the disk that writes leave free; `None`: by the size of the file system.
+    /// Reserved free disk space, in bytes; `None`: derived from the size of the file system.
     pub(crate) disk_reserve_bytes: Option<u64>,
     /// Memory for columnar copies of table data; `None`: the default.
     pub(crate) column_cache_bytes: Option<usize>,

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use pontoon_kv::cluster::{
-    Answer, Call, Denial, JoinClient, JoinRequest, Joined, NotJoined, PeerError, Peers, Recipient,
-    Secret,
+    Call, CallAnswer, Denial, JoinClient, JoinRequest, Joined, NotJoined, PeerError, Peers,
+    Recipient, Secret,
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
@@ -33,8 +33,8 @@ impl JoinClient for InsecureJoin {
         async move {
             let recipient = Recipient::Address(address.clone());
             match network.call(recipient, Call::Join(candidate)).await {
-                Ok(Answer::Joined(joined)) => Ok(joined),
-                Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
+                Ok(CallAnswer::Joined(joined)) => Ok(joined),
+                Ok(CallAnswer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 other => Err(not_joined(&network, address, other).await),
             }
         }
@@ -77,7 +77,7 @@ impl JoinClient for TokenJoin {
                 .call(Recipient::Address(address.clone()), call)
                 .await
             {
-                Ok(Answer::Certified {
+                Ok(CallAnswer::Certified {
                     joined,
                     certificate,
                     authority,
@@ -88,10 +88,10 @@ impl JoinClient for TokenJoin {
                         .map_err(NotJoined::Permanent)?;
                     Ok(joined)
                 }
-                Ok(Answer::Denied(denial @ Denial::Token)) => Err(NotJoined::Permanent(format!(
-                    "{denial}; {NEW_TOKEN_ADVICE}"
-                ))),
-                Ok(Answer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
+                Ok(CallAnswer::Denied(denial @ Denial::Token)) => Err(NotJoined::Permanent(
+                    format!("{denial}; {NEW_TOKEN_ADVICE}"),
+                )),
+                Ok(CallAnswer::Denied(denial)) => Err(NotJoined::Permanent(denial.to_string())),
                 Err(PeerError::Unreachable { .. }) if pin.saw_other_authority() => {
                     Err(NotJoined::Permanent(format!(
                         "the node to join belongs to a different cluster than the join token; \
@@ -136,7 +136,7 @@ fn install_certificate(
 async fn not_joined(
     network: &Network,
     address: String,
-    answer: Result<Answer, PeerError>,
+    answer: Result<CallAnswer, PeerError>,
 ) -> NotJoined {
     let reason = match answer {
         Ok(_) => return NotJoined::Transient(format!("{address} sent an unexpected response")),

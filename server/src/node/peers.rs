@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use pontoon_kv::cluster::{
-    Answer, Call, Denial, JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Recipient, Topic,
-    ViewCache, WatchResponse,
+    Call, CallAnswer, Denial, JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Recipient,
+    Topic, ViewCache, WatchResponse,
 };
 use pontoon_kv::db::ClusterOptions;
 use pontoon_kv::range::Refusal as CallRefusal;
@@ -286,15 +286,15 @@ impl RpcDispatcher {
         candidate: JoinRequest,
         secret: &[u8],
         request: &[u8],
-    ) -> Result<Answer, CallRefusal> {
+    ) -> Result<CallAnswer, CallRefusal> {
         let node = db.node();
         // Verify that the node holds the private key of its request before the token is consumed.
         let Some(key) = SigningRequest::check(request, secret) else {
-            return Ok(Answer::Denied(Denial::Token));
+            return Ok(CallAnswer::Denied(Denial::Token));
         };
         let hash = JoinToken::hash(secret);
         let joined = match node.coordinator.admit_by_token(candidate, &hash).await? {
-            Answer::Joined(joined) => joined,
+            CallAnswer::Joined(joined) => joined,
             other => return Ok(other),
         };
         // If signing fails, the joining node retries and gets the same id.
@@ -305,7 +305,7 @@ impl RpcDispatcher {
         let certificate = authority
             .issue_certificate(joined.node, &key)
             .map_err(unavailable)?;
-        Ok(Answer::Certified {
+        Ok(CallAnswer::Certified {
             joined,
             certificate: certificate.to_vec().into(),
             authority: authority.certificate().to_vec().into(),
@@ -319,7 +319,7 @@ impl Handler for RpcDispatcher {
         async move { host.handle(envelope).await }.boxed()
     }
 
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Answer, CallRefusal>> {
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<CallAnswer, CallRefusal>> {
         let (db, secure) = (self.db.clone(), self.secure);
         async move {
             match call {
@@ -329,7 +329,7 @@ impl Handler for RpcDispatcher {
                     request,
                 } if secure => Self::admit_node(db, candidate, &secret.0, &request).await,
                 // A token is required even if the caller has a certificate.
-                Call::Join(_) if secure => Ok(Answer::Denied(Denial::Token)),
+                Call::Join(_) if secure => Ok(CallAnswer::Denied(Denial::Token)),
                 call => db.node().answer(call).await,
             }
         }

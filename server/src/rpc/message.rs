@@ -9,7 +9,7 @@
 
 use bytes::{Buf, Bytes};
 use pontoon_kv::Span;
-use pontoon_kv::cluster::{Answer as CallAnswer, Call};
+use pontoon_kv::cluster::{Call, CallAnswer};
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_raft::transport::{Envelope, Refusal, Reply, Request};
 use pontoon_raft::{EntryPayload, NodeId};

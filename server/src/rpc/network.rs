@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use pontoon_kv::cluster::{Answer as CallAnswer, Call, PeerError, Peers, Recipient, ViewCache};
+use pontoon_kv::cluster::{Call, CallAnswer, PeerError, Peers, Recipient, ViewCache};
 use pontoon_raft::transport::{Envelope, Reply};
 use pontoon_raft::{NodeId, Transport, TransportError};
 use pontoon_sql::exec::remote::SqlTransport;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pontoon_kv::cluster::{
-    Answer as CallAnswer, Call, JoinRequest, NodeRow, NodeState, NodeStatus, PeerError, Peers,
-    Recipient, Secret, View,
+    Call, CallAnswer, JoinRequest, NodeRow, NodeState, NodeStatus, PeerError, Peers, Recipient,
+    Secret, View,
 };
 use pontoon_raft::{NodeId, NodeStore, StoreId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

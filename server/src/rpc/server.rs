@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
 use futures::stream::StreamExt;
-use pontoon_kv::cluster::{Answer as CallAnswer, Call, Topic, WatchResponse};
+use pontoon_kv::cluster::{Call, CallAnswer, Topic, WatchResponse};
 use pontoon_kv::range::Refusal as CallRefusal;
 use pontoon_kv::{Error, Timestamp};
 use pontoon_raft::transport::{Envelope, Refusal, Reply};

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
 use pontoon_kv::cluster::{
-    Answer as CallAnswer, Call, JoinRequest, NodeRow, NodeStatus, PeerError, Peers, Recipient,
-    Report, Topic, Usage, View, ViewCache, WatchEvent, WatchResponse, WatchedKind,
+    Call, CallAnswer, JoinRequest, NodeRow, NodeStatus, PeerError, Peers, Recipient, Report, Topic,
+    Usage, View, ViewCache, WatchEvent, WatchResponse, WatchedKind,
 };
 use pontoon_kv::oracle::OracleReading;
 use pontoon_kv::range::Refusal as CallRefusal;

@@ -75,7 +75,7 @@ impl CatalogSnapshot {
 }
 
 /// A user-defined type (`pg_type."1073774592"`) or a constant of one (`'\x02'::pg_value."1073774592"`), as
-/// stored SQL names it by OID ([`reference`]).
+/// stored SQL names it by OID (see [`catalog_text`]).
 struct Reference {
     /// Its position in the SQL text.
     bytes: Range<usize>,

@@ -1,5 +1,5 @@
 //! Interrupts a waiting statement on a cancel request or timeout; CPU-bound statements poll instead
-//! ([`crate::interrupt`]). Also lets synchronous SQL functions block on a future ([`wait`]).
+//! ([`crate::interrupt`]). Also lets synchronous SQL functions block on a future ([`wait_blocking`]).
 
 use std::future::Future;
 
@@ -54,7 +54,7 @@ fn ambiguous_commit_error() -> SqlError {
 
 /// Blocks on a future from synchronous code (functions called by the executors). This thread's other tasks
 /// move to another thread meanwhile.
-pub(crate) fn wait<F: Future>(future: F) -> F::Output {
+pub(crate) fn wait_blocking<F: Future>(future: F) -> F::Output {
     use tokio::runtime::{Handle, RuntimeFlavor};
     scheduling::with_moves_disabled(|| match Handle::try_current() {
         Ok(handle) if handle.runtime_flavor() == RuntimeFlavor::MultiThread => {

@@ -14,7 +14,7 @@ use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
-use super::cancel::{CancelHandle, Interrupts, wait};
+use super::cancel::{CancelHandle, Interrupts, wait_blocking};
 use super::sequences::{Position, Sequences};
 use super::termination::Termination;
 use crate::catalog::CatalogCache;
@@ -379,7 +379,7 @@ impl EvalContext for StatementContext {
         )?;
         if desc.schema != TEMPORARY {
             let storage = desc.storage;
-            wait(
+            wait_blocking(
                 self.shared
                     .forget_sequence_on_peers(ForgetSequenceRequest { storage }),
             );
@@ -396,7 +396,7 @@ impl EvalContext for StatementContext {
 
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
         let (engine, desc) = (&self.shared.engine, self.sequence(sequence)?);
-        let position = wait(
+        let position = wait_blocking(
             self.interrupts
                 .run(self.shared.sequences_of(&desc).position(&engine.db, &desc)),
         )?;
@@ -425,7 +425,7 @@ impl EvalContext for StatementContext {
 
     fn blocking_pids(&self, backend: i32) -> Result<Vec<i32>, SqlError> {
         let node = self.shared.engine.db.node();
-        let locks = wait(
+        let locks = wait_blocking(
             self.interrupts
                 .run(async { Ok(node.gateway.locks().await) }),
         )?;
@@ -434,23 +434,23 @@ impl EvalContext for StatementContext {
 
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
         let all = self.shared.backends(BackendsRequest::default());
-        wait(self.interrupts.run(all.map(Ok)))
+        wait_blocking(self.interrupts.run(all.map(Ok)))
     }
 
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
         let all = self.shared.statistics(StatisticsRequest::default());
-        wait(self.interrupts.run(all.map(Ok)))
+        wait_blocking(self.interrupts.run(all.map(Ok)))
     }
 
     fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {
         let reset = self.shared.statistics(StatisticsRequest {
             reset: Some(filter),
         });
-        wait(self.interrupts.run(reset.map(|_| Ok(()))))
+        wait_blocking(self.interrupts.run(reset.map(|_| Ok(()))))
     }
 
     fn stored_bytes(&self, object: StoredObject) -> Result<StoredBytes, SqlError> {
-        wait(
+        wait_blocking(
             self.interrupts
                 .run(self.shared.engine.stored_bytes(object).boxed()),
         )
@@ -458,7 +458,7 @@ impl EvalContext for StatementContext {
 
     fn signal(&self, backend: i32, signal: Signal, wait_max: Duration) -> Result<bool, SqlError> {
         let signalled = self.shared.signal(backend, signal, wait_max);
-        let is_done = wait(self.interrupts.run(signalled.map(Ok)))?;
+        let is_done = wait_blocking(self.interrupts.run(signalled.map(Ok)))?;
         // The session may have signalled itself.
         self.interrupts.check().map(|()| is_done)
     }
@@ -468,7 +468,7 @@ impl EvalContext for StatementContext {
     }
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
-        wait(self.interrupts.run(advisory::call(&self.shared, call)))
+        wait_blocking(self.interrupts.run(advisory::call(&self.shared, call)))
     }
 
     fn random_u64(&self) -> u64 {
@@ -482,7 +482,7 @@ impl EvalContext for StatementContext {
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {
         let span = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
         self.shared.activity.lock().state = BackendState::Sleeping;
-        let slept = wait(self.interrupts.run(async {
+        let slept = wait_blocking(self.interrupts.run(async {
             tokio::time::sleep(span).await;
             Ok(())
         }));

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use pontoon_kv::{Db, Txn, TxnOptions};
 
-use super::cancel::wait;
+use super::cancel::wait_blocking;
 use crate::catalog::desc::SequenceDesc;
 use crate::catalog::rows;
 use crate::catalog::temporary::TEMPORARY;
@@ -143,7 +143,7 @@ impl Sequences {
         let ready = take_value(&mut block.ready.lock(), sequence);
         match ready {
             Some(value) => Ok(value),
-            None => wait(refill(db, &block, sequence)),
+            None => wait_blocking(refill(db, &block, sequence)),
         }
     }
 
@@ -164,7 +164,7 @@ impl Sequences {
             ));
         }
         let block = self.block(sequence.storage);
-        wait(async {
+        wait_blocking(async {
             let _refill = block.refill.lock().await;
             let size = block.ready.lock().size;
             *block.ready.lock() = ReservedValues {

@@ -31,7 +31,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
         pid: 1,
         client: None,
     };
-    Client(crate::engine::cancel::wait(engine.session(start)).unwrap())
+    Client(crate::engine::cancel::wait_blocking(engine.session(start)).unwrap())
 }
 
 /// A test client that renders responses as lines.

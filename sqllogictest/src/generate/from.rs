@@ -331,7 +331,7 @@ impl Generator<'_> {
     }
 }
 
-/// The row as JSON: no column, but expressions can name it.
+/// The row as JSON: not an output column, but expressions can name it.
 fn whole_row(alias: &str) -> Field {
     let text = Tree::text(format!("row_to_json({alias})"));
     Field {

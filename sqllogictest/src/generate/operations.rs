@@ -1,6 +1,6 @@
 //! The functions and operators that generated expressions use, with the types of their arguments.
 //!
-//! Each is deterministic and fails for no argument. The plan determines the rows for which an expression is
+//! Each is deterministic and never fails. The plan determines the rows for which an expression is
 //! evaluated, so with one that can fail, two correct servers could answer differently.
 
 use super::types::Type::{self, *};
@@ -161,7 +161,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     ("({} + {})", Float4, &[Float4, Float4]),
     ("{}::float4", Float4, &[Int2]),
     ("{}::float4", Float4, &[Int4]),
-    // Truth.
+    // Booleans.
     ("({} AND {})", Bool, &[Bool, Bool]),
     ("({} OR {})", Bool, &[Bool, Bool]),
     ("(NOT {})", Bool, &[Bool]),

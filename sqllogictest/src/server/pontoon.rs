@@ -369,7 +369,7 @@ impl PontoonNode {
 
     /// Waits until [`Self::is_computing`] is `wanted` several times in a row; false when `wait_max` is
     /// over first.
-    pub fn wait_for_computing(&self, wanted: bool, wait_max: Duration) -> bool {
+    pub fn wait_for_long_pool_activity(&self, wanted: bool, wait_max: Duration) -> bool {
         const SAMPLES: usize = 10;
         let (since, mut in_a_row) = (Instant::now(), 0);
         while in_a_row < SAMPLES && since.elapsed() < wait_max {

@@ -150,7 +150,7 @@ fn surviving_nodes_report_dead_nodes_and_quorum_loss() {
 #[test]
 fn status_reports_a_table_whose_only_replica_is_down() {
     let mut cluster = Cluster::start(2);
-    cluster.join_as(3, &["--locality", "zone=c"]);
+    cluster.join_with_flags(3, &["--locality", "zone=c"]);
     cluster.wait_for_replicas();
     let table = "CREATE TABLE audit (n int PRIMARY KEY) WITH (replicas = 1, placement = 'zone=c')";
     cluster.client(0).query(table).unwrap();
@@ -223,9 +223,9 @@ fn dead_node_is_removed_automatically_only_if_it_has_no_replicas() {
     let first = PontoonNode::start_with(&folder.path().join("n1"), &flags).unwrap();
     let nodes = vec![first];
     let mut cluster = Cluster { nodes, folder };
-    (2..=3).for_each(|number| cluster.join_as(number, &flags));
+    (2..=3).for_each(|number| cluster.join_with_flags(number, &flags));
     cluster.wait_for_replicas();
-    cluster.join_as(4, &[&flags[..], &["--role", "query"]].concat());
+    cluster.join_with_flags(4, &[&flags[..], &["--role", "query"]].concat());
     cluster.nodes[2].kill9().unwrap();
     wait_for_status(&cluster.nodes[0], "n3 has not answered");
     cluster.nodes[3].kill9().unwrap();
@@ -298,7 +298,7 @@ fn invalid_join_address_fails_startup() {
 #[test]
 fn locality_survives_a_restart_and_recommission_ends_a_drain() {
     let mut cluster = Cluster::start(1);
-    cluster.join_as(2, &["--locality", "region=eu,zone=a"]);
+    cluster.join_with_flags(2, &["--locality", "region=eu,zone=a"]);
     let restart = |cluster: &mut Cluster, flags: &[&str]| {
         cluster.nodes[1].kill9().unwrap();
         cluster.nodes[1].set_flags(&[&["--insecure"], flags].concat());

@@ -11,8 +11,8 @@ use super::{Cluster, WAIT_MAX, retry, run, wait_for};
 #[test]
 fn query_nodes_serve_sql_without_holding_replicas() {
     let mut cluster = Cluster::start(2);
-    cluster.join_as(3, &["--role", "data"]);
-    cluster.join_as(4, &["--role", "query"]);
+    cluster.join_with_flags(3, &["--role", "data"]);
+    cluster.join_with_flags(4, &["--role", "query"]);
     cluster.wait_for_replicas();
     let mut four = cluster.client(3);
     four.query("CREATE TABLE t (id int PRIMARY KEY, v text)")

@@ -23,7 +23,7 @@ const RUNAWAYS: &[&str] = &[
 /// The first node holds the rows, and clients use the second.
 fn data_and_query_node() -> Cluster {
     let mut cluster = Cluster::start(1);
-    cluster.join_as(2, &["--role", "query"]);
+    cluster.join_with_flags(2, &["--role", "query"]);
     let table = "CREATE TABLE s (id int PRIMARY KEY, v text); \
                  INSERT INTO s SELECT n, repeat('x', 1000) FROM generate_series(1, 10000) n";
     cluster.client(0).simple(table).unwrap();
@@ -36,13 +36,16 @@ fn begin(cluster: &Cluster, sql: &str) -> Client {
     let mut client = cluster.client(1);
     let query = message(b'Q', format!("{sql}\0").as_bytes());
     client.send(&query).unwrap();
-    assert!(cluster.nodes[0].wait_for_computing(true, WAIT_MAX), "{sql}");
+    assert!(
+        cluster.nodes[0].wait_for_long_pool_activity(true, WAIT_MAX),
+        "{sql}"
+    );
     client
 }
 
 fn assert_ends(cluster: &Cluster, cause: &str, sql: &str) {
     let since = Instant::now();
-    let has_ended = cluster.nodes[0].wait_for_computing(false, ENDS_WITHIN);
+    let has_ended = cluster.nodes[0].wait_for_long_pool_activity(false, ENDS_WITHIN);
     assert!(has_ended, "a fragment still runs after {cause}: {sql}");
     println!("idle {:.2?} after {cause}: {sql}", since.elapsed());
 }
@@ -80,7 +83,7 @@ fn fragment_stops_when_the_query_node_is_killed() {
 fn fragment_survives_a_client_pause_longer_than_its_lease() {
     let cluster = data_and_query_node();
     let mut client = cluster.client(1);
-    // Far more than sockets and pages buffer.
+    // Far more than the sockets and the fetched result pages can buffer.
     let more = "INSERT INTO s SELECT n, repeat('x', 10000) FROM generate_series(10001, 15000) n";
     cluster.client(0).query(more).unwrap();
     client.send(&message(b'Q', b"SELECT * FROM s\0")).unwrap();

@@ -214,7 +214,7 @@ fn size_function_checks_hold_on_postgres() {
 #[test]
 fn query_node_reports_sizes_of_rows_history_and_dropped_tables() {
     let mut cluster = Cluster::start(1);
-    cluster.join_as(2, &["--role", "query"]);
+    cluster.join_with_flags(2, &["--role", "query"]);
     let client = &mut cluster.client(1);
     check_sizes(client);
     let sizes = "SELECT string_agg(concat_ws(' ', kind, table_name, index_name, \

@@ -85,17 +85,17 @@ fn cast(cast: &Expr, value: &Datum, cx: &ExecContext) -> Result<Option<Datum>, S
 /// The leading columns of an index that belong to a foreign key.
 struct IndexPath<'a> {
     index: &'a IndexDesc,
-    /// For each of these index columns, its *place*: its position in the foreign key's column list.
+    /// For each of these index columns, its position in the foreign key's column list.
     key_positions: Vec<usize>,
 }
 
 impl<'a> IndexPath<'a> {
     fn new(index: &'a IndexDesc, columns: &[usize], is_usable: impl Fn(&usize) -> bool) -> Self {
-        let place = |column| columns.iter().position(|c| *c == column).filter(&is_usable);
+        let key_position = |column| columns.iter().position(|c| *c == column).filter(&is_usable);
         let key_positions = index
             .columns
             .iter()
-            .map_while(|c| place(c.column))
+            .map_while(|c| key_position(c.column))
             .collect();
         Self {
             index,
@@ -103,7 +103,7 @@ impl<'a> IndexPath<'a> {
         }
     }
 
-    /// The index key prefix made of `value(place)` for each place; `None` if one of them is `None`.
+    /// The index key prefix made of `value(key_position)` for each of the `key_positions`; `None` if one of them is `None`.
     fn start(
         &self,
         table: &TableDesc,
@@ -153,9 +153,9 @@ impl<'a> Link<'a> {
             .zip(parent.columns_at(&desc.parent_columns));
         let casts = pairs.map(|(child, parent)| Casts::between(child.ty.oid, parent.ty.oid, cx));
         let casts = casts.collect::<Result<Vec<_>, _>>()?;
-        let is_usable = |place: &usize| {
+        let is_usable = |key_position: &usize| {
             casts
-                .get(*place)
+                .get(*key_position)
                 .and_then(Option::as_ref)
                 .is_none_or(Casts::is_one_to_one)
         };
@@ -191,19 +191,20 @@ impl<'a> Link<'a> {
         })
     }
 
-    fn casts_at(&self, place: usize) -> Option<&Casts> {
-        self.casts.get(place)?.as_ref()
+    fn casts_at(&self, key_position: usize) -> Option<&Casts> {
+        self.casts.get(key_position)?.as_ref()
     }
 
     /// The key of a parent in its unique index.
     pub(super) fn key_of_parent(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
-        self.parent_path
-            .start(self.parent, |place| Ok(values.get(place).cloned()))
+        self.parent_path.start(self.parent, |key_position| {
+            Ok(values.get(key_position).cloned())
+        })
     }
 
     /// The key that a child refers to; `None` if no parent can match.
     pub(super) fn referenced_key(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
-        let value = |place| match (values.get(place), self.casts_at(place)) {
+        let value = |key_position| match (values.get(key_position), self.casts_at(key_position)) {
             (None | Some(Datum::Null), _) => Ok(None),
             (Some(value), None) => Ok(Some(value.clone())),
             (Some(value), Some(casts)) => casts.parent_value(value, self.cx),
@@ -223,9 +224,9 @@ impl<'a> Link<'a> {
         };
         let mut spans = Vec::with_capacity(lists.len());
         for values in lists {
-            let value = |place| match (
-                values.get(place),
-                self.casts_at(place)
+            let value = |key_position| match (
+                values.get(key_position),
+                self.casts_at(key_position)
                     .and_then(|casts| casts.to_child.as_ref()),
             ) {
                 (Some(value), Some(to_child)) if of_parents => cast(to_child, value, self.cx),
