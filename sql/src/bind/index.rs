@@ -8,9 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::context::BindContext;
-use super::stored::bind_stored_expression;
-use super::tree::{CastKind, ColId, Column, Expr};
-use super::walk::children_mut;
+use super::stored::{bind_stored_expression, table_columns};
+use super::tree::{CastKind, ColId, Expr};
+use super::walk::every_node_mut;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::index::IndexSql;
 use crate::error::SqlError;
@@ -52,13 +52,13 @@ impl BoundIndex {
             params: &[],
             ..*cx
         };
-        let columns = position_columns(table);
-        let plain: Vec<Column> = columns.iter().map(|(_, c)| c.clone()).collect();
-        let bind = |sql: &IndexSql| bind_stored_expression(&cx, &sql.text, &plain).map(normalized);
+        let columns = table_columns(&table.columns);
+        let bind =
+            |sql: &IndexSql| bind_stored_expression(&cx, &sql.text, &columns).map(normalized);
         let keys = index.columns.iter().map(|key| match &key.expression {
             Some(expression) => bind(&expression.sql),
-            None => match columns.iter().find(|(position, _)| *position == key.column) {
-                Some((_, column)) => Ok(Expr::Column(column.id, column.ty)),
+            None => match columns.iter().find(|c| c.id.0 as usize == key.column) {
+                Some(column) => Ok(Expr::Column(column.id, column.ty)),
                 None => Err(SqlError::internal("an index column is missing")),
             },
         });
@@ -76,7 +76,7 @@ impl BoundIndex {
         let mut moved = self.clone();
         let mut is_complete = true;
         for expr in moved.keys.iter_mut().chain(&mut moved.predicate) {
-            for_each_node(expr, &mut |node| {
+            every_node_mut(expr, &mut |node| {
                 if let Expr::Column(id, _) = node {
                     match positions.iter().find(|(_, at)| **at == id.0 as usize) {
                         Some((found, _)) => *id = *found,
@@ -89,29 +89,11 @@ impl BoundIndex {
     }
 }
 
-/// A table's columns with positions as column ids, for binding stored expressions.
-pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
-    let live = table.live_columns().map(|(position, desc)| {
-        let column = Column {
-            id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
-            name: desc.name.as_str().into(),
-            ty: desc.ty,
-        };
-        (position, column)
-    });
-    live.collect()
-}
-
-fn for_each_node(expr: &mut Expr, visit: &mut dyn FnMut(&mut Expr)) {
-    with_stack(|| children_mut(expr, &mut |child| for_each_node(child, visit)));
-    visit(expr);
-}
-
 /// The form in which expressions are compared with those of an index: folded, and with casts implicit unless
 /// that changes their result. Stored text spells out the casts that a statement leaves to the binder.
 pub(crate) fn normalized(mut expr: Expr) -> Expr {
     super::fold::expr(&mut expr);
-    for_each_node(&mut expr, &mut |node| {
+    every_node_mut(&mut expr, &mut |node| {
         if let Expr::Cast { explicit, ty, .. } = node {
             *explicit &= ty.typmod >= 0;
         }

@@ -39,7 +39,7 @@ pub(crate) mod same;
 mod select;
 mod size;
 mod split_points;
-mod stored;
+pub(crate) mod stored;
 mod subquery;
 mod table_oid;
 pub mod tree;

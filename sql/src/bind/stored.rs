@@ -6,8 +6,8 @@ use sqlparser::ast::{Expr as Ast, Value};
 use super::coerce::Assignee;
 use super::context::{BindContext, Binder};
 use super::deparse::{deparse, identifier};
-use super::tree::{Column, Expr};
-use crate::catalog::desc::ColumnDesc;
+use super::tree::{ColId, Column, Expr};
+use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::types::PgType;
 
@@ -167,6 +167,27 @@ fn bind_unfolded(
             (bound, "index predicate")
         }
     })
+}
+
+/// The columns of a table for the binder, with their positions as ids. Omits dropped columns and the hidden
+/// row id (attnum 0).
+pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
+    columns
+        .iter()
+        .enumerate()
+        .filter(|(_, c)| !c.dropped && c.attnum != 0)
+        .map(|(position, c)| Column {
+            id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
+            name: c.name.as_str().into(),
+            ty: c.ty,
+        })
+        .collect()
+}
+
+/// [`table_columns`], each with its position in the descriptor.
+pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
+    let columns = table_columns(&table.columns).into_iter();
+    columns.map(|c| (c.id.0 as usize, c)).collect()
 }
 
 fn immutable(e: &Expr) -> bool {

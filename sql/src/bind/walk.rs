@@ -179,6 +179,12 @@ fn subqueries_mut(e: &mut Expr, f: &mut dyn FnMut(&mut Rel)) {
     children_mut(e, &mut |c| subqueries_mut(c, f));
 }
 
+/// Calls `f` for every node of an expression, operands first. Does not enter subqueries.
+pub(crate) fn every_node_mut(e: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
+    crate::parse::depth::with_stack(|| children_mut(e, &mut |child| every_node_mut(child, f)));
+    f(e);
+}
+
 /// Calls `f` for every expression anywhere in the tree, also within subqueries, outer ones first.
 pub(crate) fn every_expr_mut(rel: &mut Rel, f: &mut dyn FnMut(&mut Expr)) {
     fn expr(e: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {

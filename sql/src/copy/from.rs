@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use super::decode::{BinaryDecoder, Decoder, Record, Tuple};
 use super::options::{CopyFormat, CopyOptions, Header};
-use crate::bind::index::position_columns;
+use crate::bind::stored::position_columns;
 use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};

@@ -2,13 +2,12 @@
 //! are declared, so that a wrong one is refused then. Also renames columns in such text, and finds column
 //! names in the queries of views.
 
-use std::sync::Arc;
-
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
 use super::execute::Ddl;
-use crate::bind::tree::{ColId, Column, Expr};
+use crate::bind::stored::table_columns;
+use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, StoredKind, bind_stored_expression, canonical, default_value};
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
 use crate::catalog::index::IndexSql;
@@ -20,21 +19,6 @@ use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex};
 use crate::types::PgType;
 use crate::types::registry::{EvalContext, Volatility};
-
-/// The columns of a table for the binder, with their positions as ids. Omits dropped columns and the hidden
-/// row id (attnum 0).
-pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
-    columns
-        .iter()
-        .enumerate()
-        .filter(|(_, c)| !c.dropped && c.attnum != 0)
-        .map(|(position, c)| Column {
-            id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
-            name: Arc::from(c.name.as_str()),
-            ty: c.ty,
-        })
-        .collect()
-}
 
 /// Whether the expression calls a volatile function.
 pub(crate) fn is_volatile(expr: &Expr) -> bool {

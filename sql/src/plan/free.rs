@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::bind::tree::{ColId, Expr, Rel, Subquery};
 pub(crate) use crate::bind::walk::is_volatile;
 use crate::bind::walk::node_count;
-use crate::bind::walk::{children_mut, parts};
+use crate::bind::walk::{every_node_mut, parts};
 use crate::parse::depth::with_stack;
 
 use super::disjunction;
@@ -122,7 +122,7 @@ const ADDED_NODES_MAX: usize = 2_000;
 pub fn substitute(expr: &Expr, by: &dyn Fn(ColId) -> Option<Expr>) -> Option<Expr> {
     let (mut failed, mut added) = (false, 0);
     let mut out = expr.clone();
-    rewrite(&mut out, &mut |e| match e {
+    every_node_mut(&mut out, &mut |e| match e {
         Expr::Column(id, _) if !failed => {
             if let Some(new) = by(*id) {
                 added += node_count(&new) - 1;
@@ -136,10 +136,4 @@ pub fn substitute(expr: &Expr, by: &dyn Fn(ColId) -> Option<Expr>) -> Option<Exp
         _ => {}
     });
     (!failed).then_some(out)
-}
-
-/// Calls `f` on every node, operands first.
-pub fn rewrite(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
-    children_mut(expr, &mut |e| rewrite(e, f));
-    f(expr);
 }

@@ -6,7 +6,7 @@ use super::children::action_of;
 use super::events::{Cause, Event};
 use super::link::Link;
 use crate::bind::Binder;
-use crate::bind::index::position_columns;
+use crate::bind::stored::position_columns;
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
 use crate::eval::eval;

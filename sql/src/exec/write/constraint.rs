@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::bind::bind_stored_expression;
-use crate::bind::index::position_columns;
-use crate::bind::tree::{ColId, Column, Expr};
+use crate::bind::stored::table_columns;
+use crate::bind::tree::{ColId, Expr};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::eval::{Row, eval};
@@ -38,10 +38,7 @@ pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<Bound
 
 /// Binds a stored expression to a table's columns.
 fn bind_text(text: &str, table: &TableDesc, cx: &ExecContext) -> Result<Expr, SqlError> {
-    let columns: Vec<Column> = position_columns(table)
-        .into_iter()
-        .map(|(_, c)| c)
-        .collect();
+    let columns = table_columns(&table.columns);
     bind_stored_expression(&cx.for_stored_expressions(), text, &columns)
 }
 
