@@ -30,7 +30,7 @@ use pontoon_raft::log_store::{LogOptions, RaftLog};
 use pontoon_raft::shell::{SystemClock, entropy_seed};
 use pontoon_raft::{
     AppliedState, Entry, EntryPayload, Group, GroupId, Host, HostConfig, HostEvents, LogEngine,
-    LogPosition, MemoryNetwork, MemorySpool, NodeStore, Peer, ReplicaId, SpooledSnapshot,
+    LogPosition, MemoryNetwork, MemorySpool, NodeAndStore, Peer, ReplicaId, SpooledSnapshot,
     StateMachine, StorageError, StoreId,
 };
 
@@ -153,9 +153,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let begun = Instant::now();
     let log = RaftLog::open(&log_directory, options, Box::new(|error| panic!("{error}")))?;
     println!("log created in {:?}", begun.elapsed());
-    let node_store = NodeStore {
+    let node_store = NodeAndStore {
         store: StoreId(1),
-        ..NodeStore::default()
+        ..NodeAndStore::default()
     };
     let host = Host::open(
         HostConfig::new(node_store),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-use crate::membership::NodeStore;
+use crate::membership::NodeAndStore;
 
 /// Timers of all groups of a cluster. They must be equal on all nodes: a leader's lease relies on how long
 /// the others refuse to vote.
@@ -67,7 +67,7 @@ impl Timing {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostConfig {
     /// This node and store.
-    pub node_store: NodeStore,
+    pub node_store: NodeAndStore,
     /// Timers.
     pub timing: Timing,
     /// The longest command that may be proposed.
@@ -87,7 +87,7 @@ pub struct HostConfig {
 
 impl HostConfig {
     /// The defaults for a store.
-    pub fn new(node_store: NodeStore) -> Self {
+    pub fn new(node_store: NodeAndStore) -> Self {
         Self {
             node_store,
             timing: Timing::default(),

@@ -16,7 +16,7 @@
 //! so that a simulation can replace them. [`shell`] holds the system clock and starts threads and tasks.
 //!
 //! * `Host`: runs the replicas of one store (a data directory).
-//! * `Peer`: a replica with its `NodeStore`.
+//! * `Peer`: a replica with its `NodeAndStore`.
 //! * `Committed`: a committed command. `Proposed`: a command that is also applied.
 //! * `SnapshotSpool`: holds the chunks of an incoming snapshot.
 //! * `Link`: the properties of a one-way connection in the simulated `MemoryNetwork`.
@@ -62,7 +62,7 @@ pub use group::{Committed, Group, GroupStatus, Leadership, MemberChange, Propose
 pub use host::{Host, HostEvents};
 pub use ids::{GroupId, LogPosition, NodeId, ReplicaId, StoreId};
 pub use log_store::LogEngine;
-pub use membership::{Membership, NodeStore, Peer};
+pub use membership::{Membership, NodeAndStore, Peer};
 pub use memory_network::{Link, MemoryNetwork};
 pub use snapshot::{MemorySpool, SnapshotSpool};
 pub use state_machine::{

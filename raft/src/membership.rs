@@ -16,14 +16,14 @@ use crate::ids::{LogPosition, NodeId, ReplicaId, StoreId};
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
-pub struct NodeStore {
+pub struct NodeAndStore {
     /// The process.
     pub node: NodeId,
     /// The data directory within it.
     pub store: StoreId,
 }
 
-impl fmt::Display for NodeStore {
+impl fmt::Display for NodeAndStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.node, self.store)
     }
@@ -37,7 +37,7 @@ pub struct Peer {
     /// The replica.
     pub replica: ReplicaId,
     /// Its node and store.
-    pub node_store: NodeStore,
+    pub node_store: NodeAndStore,
 }
 
 impl fmt::Display for Peer {
@@ -54,7 +54,7 @@ pub struct Membership {
     /// The voters: one set, or two during joint consensus (a majority of each is needed).
     pub configs: Vec<BTreeSet<ReplicaId>>,
     /// Every member, voters and learners, and where it lives.
-    pub members: BTreeMap<ReplicaId, NodeStore>,
+    pub members: BTreeMap<ReplicaId, NodeAndStore>,
 }
 
 impl Membership {
@@ -150,7 +150,7 @@ impl Membership {
         }
         for _ in 0..reader.count(24)? {
             let replica = ReplicaId(reader.u64()?);
-            let node_store = NodeStore {
+            let node_store = NodeAndStore {
                 node: NodeId(reader.u64()?),
                 store: StoreId(reader.u64()?),
             };
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     fn sample() -> Membership {
-        let node_store = |n| NodeStore {
+        let node_store = |n| NodeAndStore {
             node: NodeId(n),
             store: StoreId(n * 10),
         };

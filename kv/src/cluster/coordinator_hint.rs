@@ -91,7 +91,7 @@ impl CoordinatorHint {
 
 #[cfg(test)]
 mod tests {
-    use pontoon_raft::{NodeStore, Peer};
+    use pontoon_raft::{NodeAndStore, Peer};
 
     use super::*;
     use crate::cluster::View;
@@ -99,9 +99,9 @@ mod tests {
     fn view_cache(members: &[u64], seeds: &[&str]) -> ViewCache {
         let view_cache = ViewCache::default();
         let member = |node: &u64| Peer {
-            node_store: NodeStore {
+            node_store: NodeAndStore {
                 node: NodeId(*node),
-                ..NodeStore::default()
+                ..NodeAndStore::default()
             },
             ..Peer::default()
         };

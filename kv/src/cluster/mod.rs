@@ -18,7 +18,7 @@
 //! * `Overview`: the `View` plus the ranges and their changes in progress (`RunningChange`s).
 //! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
 //! * `Usage`: a node's disk capacity and usage.
-//! * `Address`: a range's bounds and members. `Peer`: a replica with its `NodeStore`.
+//! * `Address`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.
 //! * `Peers`: the transport to other nodes.
 //! * `Constraint`: the locality that a placement `Rule` requires of a node.
 //! * `Blocked`: a session that waits for a row lock.
@@ -47,4 +47,4 @@ pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 // Raft types that appear in reports and overviews.
-pub use pontoon_raft::{Membership, NodeStore, Peer, ReplicaId};
+pub use pontoon_raft::{Membership, NodeAndStore, Peer, ReplicaId};

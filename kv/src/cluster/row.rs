@@ -5,7 +5,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use pontoon_raft::{LogPosition, NodeId, NodeStore, Peer, ReplicaId};
+use pontoon_raft::{LogPosition, NodeAndStore, NodeId, Peer, ReplicaId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,7 @@ pub struct NodeRow {
     /// A random id drawn when the store is created; it makes join requests idempotent.
     pub store_nonce: u64,
     /// Its node id and store id.
-    pub node_store: NodeStore,
+    pub node_store: NodeAndStore,
     /// Its RPC address, `host:port`.
     pub rpc: String,
     /// Its SQL address; empty if it serves no SQL clients.
@@ -221,7 +221,7 @@ mod tests {
     fn the_node_row_encoding_is_pinned() {
         let row = NodeRow {
             store_nonce: 7,
-            node_store: NodeStore {
+            node_store: NodeAndStore {
                 node: NodeId(2),
                 store: StoreId(2),
             },

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use pontoon_raft::{LogPosition, NodeId, NodeStore, Peer};
+use pontoon_raft::{LogPosition, NodeAndStore, NodeId, Peer};
 
 use crate::cluster::row::{NodeState, NodeStatus, View, decode_row, encode_row};
 use crate::error::Error;
@@ -61,7 +61,7 @@ impl ViewCache {
     }
 
     /// The node id and store id of a node.
-    pub fn node_store(&self, node: NodeId) -> Option<NodeStore> {
+    pub fn node_store(&self, node: NodeId) -> Option<NodeAndStore> {
         let view = self.view.read();
         let mut stores = view.nodes.iter().map(|known| known.row.node_store);
         stores.find(|node_store| node_store.node == node)

@@ -3,7 +3,7 @@
 //! A request is granted when it conflicts with no holder and no earlier waiter. A transaction never conflicts
 //! with itself, and an upgrade goes to the front of the queue. The table only reports wait-for edges
 //! ([`LockTable::blockers`]). A cycle can span ranges, so the waiters' nodes detect deadlocks
-//! ([`crate::txn::Gateway::detect_deadlock`]).
+//! ([`crate::txn::TxnContext::detect_deadlock`]).
 //!
 //! A remote transaction (one on another node) waits by repeating its lock request, since messages may be
 //! lost, and keeps its queue position between the requests ([`LockTicket::park`]). The table tracks all locks

@@ -81,7 +81,7 @@ impl Coordinator {
         if changed.is_empty() {
             return Ok(());
         }
-        let Some(txn) = self.gateway.internal_txn(TxnOptions::default()).await? else {
+        let Some(txn) = self.txn_context.internal_txn(TxnOptions::default()).await? else {
             return Ok(());
         };
         for (report, _) in &changed {
@@ -154,7 +154,7 @@ impl Coordinator {
         };
         match response {
             Ok(view) => {
-                self.gateway.renew_lease(sent_at);
+                self.txn_context.renew_lease(sent_at);
                 self.learn(view).await;
             }
             Err(refusal) => {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pontoon_raft::{NodeId, NodeStore, StoreId};
+use pontoon_raft::{NodeAndStore, NodeId, StoreId};
 
 use crate::cluster::{
     CallAnswer, Denial, JoinRequest, Joined, NodeRow, NodeState, NodeStatus, TokenHash, View,
@@ -23,14 +23,14 @@ const ATTEMPTS_MAX: usize = 16;
 impl Coordinator {
     /// The nodes of the cluster.
     pub(super) async fn node_rows(&self) -> Result<Vec<NodeRow>, Error> {
-        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
         rows(&txn, keys::node_span()).await
     }
 
     /// Writes rows of nodes.
     pub(crate) async fn write_rows(&self, rows: &[NodeRow]) -> Result<(), Error> {
-        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
         for row in rows {
             let key = keys::node_key(row.node_store.node.0);
@@ -42,7 +42,7 @@ impl Coordinator {
     /// Stores what a node has reported of itself, but keeps its stored state, which an operator may just
     /// have set.
     pub(super) async fn write_reported_row(&self, mut row: NodeRow) -> Result<(), Error> {
-        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
         let key = keys::node_key(row.node_store.node.0);
         if let Some(stored) = txn.get(&key).await? {
@@ -63,7 +63,7 @@ impl Coordinator {
     ) -> Result<CallAnswer, Refusal> {
         let mut node_id = None;
         for _ in 0..ATTEMPTS_MAX {
-            let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+            let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
             let txn = txn.ok_or_else(shutting_down)?;
             if let Some(token) = token
                 && !use_token(&txn, token, candidate.row.store_nonce).await?
@@ -79,7 +79,7 @@ impl Coordinator {
                         Some(node_id) => node_id,
                         None => *node_id.insert(self.allocate_node_id(&known).await?),
                     };
-                    let node_store = NodeStore {
+                    let node_store = NodeAndStore {
                         node: NodeId(node_id),
                         store: StoreId(node_id),
                     };
@@ -125,7 +125,9 @@ impl Coordinator {
             .unwrap_or_default()
             .max(self.router.me.node_store.node.0)
             + 1;
-        self.gateway.next_number(keys::next_node_key(), first).await
+        self.txn_context
+            .next_number(keys::next_node_key(), first)
+            .await
     }
 
     /// Builds the response to a successful join.
@@ -191,7 +193,7 @@ fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option
     match candidates.find(|row| row.store_nonce == candidate.row.store_nonce) {
         Some(row) if row.state == NodeState::Gone => Err(Denial::Gone(row.node_store.node)),
         Some(row) => Ok(Some(row.clone())),
-        None if candidate.row.node_store == NodeStore::default() => Ok(None),
+        None if candidate.row.node_store == NodeAndStore::default() => Ok(None),
         None => Err(Denial::OtherCluster),
     }
 }

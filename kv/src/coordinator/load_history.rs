@@ -66,7 +66,7 @@ impl LoadHistory {
 #[cfg(test)]
 pub(super) mod tests {
     use bytes::Bytes;
-    use pontoon_raft::{Membership, NodeStore, Peer, ReplicaId};
+    use pontoon_raft::{Membership, NodeAndStore, Peer, ReplicaId};
 
     use super::*;
     use crate::keys::Span;
@@ -87,9 +87,9 @@ pub(super) mod tests {
             is_membership_stable: true,
             leader: Peer {
                 replica: ReplicaId(leader),
-                node_store: NodeStore {
+                node_store: NodeAndStore {
                     node: NodeId(leader),
-                    ..NodeStore::default()
+                    ..NodeAndStore::default()
                 },
             },
             lags: Vec::new(),

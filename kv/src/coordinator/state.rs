@@ -10,7 +10,7 @@ use crate::range::{Refusal, Replica};
 use crate::routing::Router;
 use crate::shell::Runtime;
 use crate::store::Store;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 
 /// Sends this node's heartbeats, and coordinates the cluster while the node leads range 1, the system range.
 pub struct Coordinator {
@@ -19,7 +19,7 @@ pub struct Coordinator {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     /// The state that this node's transactions share.
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) txn_context: Arc<TxnContext>,
     /// Holds this node's copy of the cluster metadata, and serves its changes to the nodes that watch it.
     pub(crate) metadata: Arc<MetadataService>,
     pub(crate) store: Arc<Store>,
@@ -43,7 +43,7 @@ impl Coordinator {
             weak_self: Weak::clone(weak_self),
             runtime: store.runtime.clone(),
             router: Arc::clone(&store.router),
-            gateway: Arc::clone(&store.gateway),
+            txn_context: Arc::clone(&store.txn_context),
             metadata: Arc::clone(&store.metadata),
             store: Arc::clone(store),
             cluster: AtomicU64::new(cluster),

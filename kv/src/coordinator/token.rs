@@ -3,7 +3,6 @@
 //! A token is stored as a hash of its secret. Invariant: a token admits one node; the transaction
 //! that writes the node's row deletes the token and records it under the node's random `store_nonce`.
 //! If the response is lost, only that node can retry with the token, until the token expires.
-//! `gateway` holds this node's shared transaction state and begins the internal transactions.
 //!
 //! The certificate authority is opaque here; the layer above encodes and decodes it.
 
@@ -45,7 +44,7 @@ impl Coordinator {
     /// # Errors
     /// When the system range is unavailable.
     pub async fn authority(&self) -> Result<Option<Bytes>, Error> {
-        let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+        let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
         let txn = txn.ok_or_else(shutting_down)?;
         let stored = txn.get(&keys::authority_key()).await;
         txn.rollback();
@@ -60,7 +59,7 @@ impl Coordinator {
     pub async fn create_authority(&self, proposed: Bytes) -> Result<Bytes, Error> {
         let key = Bytes::from(keys::authority_key());
         for _ in 0..ATTEMPTS_MAX {
-            let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+            let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
             let txn = txn.ok_or_else(shutting_down)?;
             if let Some(stored) = txn.get(&key).await? {
                 txn.rollback();
@@ -91,7 +90,7 @@ impl Coordinator {
     /// Stores a join token and deletes expired ones.
     pub(crate) async fn store_token(&self, token: &TokenHash, ttl_ms: u64) -> Result<(), Error> {
         for _ in 0..ATTEMPTS_MAX {
-            let txn = self.gateway.internal_txn(TxnOptions::default()).await?;
+            let txn = self.txn_context.internal_txn(TxnOptions::default()).await?;
             let txn = txn.ok_or_else(shutting_down)?;
             let now_ms = txn.start_timestamp().millis();
             let unused = sweep(&txn, keys::join_token_span(), |stored| {
@@ -185,7 +184,7 @@ fn busy() -> Error {
 mod tests {
     use std::sync::Arc;
 
-    use pontoon_raft::{NodeId, NodeStore, StoreId};
+    use pontoon_raft::{NodeAndStore, NodeId, StoreId};
 
     use super::*;
     use crate::cluster::{Denial, Joined, NodeRow, NodeState};
@@ -251,7 +250,7 @@ mod tests {
             .await
             .unwrap();
         let txn = node
-            .gateway
+            .txn_context
             .internal_txn(TxnOptions::default())
             .await
             .unwrap()
@@ -273,7 +272,7 @@ mod tests {
         let node = node().await;
         let gone = NodeRow {
             store_nonce: 5,
-            node_store: NodeStore {
+            node_store: NodeAndStore {
                 node: NodeId(4),
                 store: StoreId(4),
             },

@@ -85,12 +85,14 @@ impl Node {
                 Ok(CallAnswer::Done)
             }
             Call::OpenTxns(txns) => {
-                let open = txns.into_iter().filter(|txn| self.gateway.is_open(*txn));
+                let open = txns
+                    .into_iter()
+                    .filter(|txn| self.txn_context.is_open(*txn));
                 Ok(CallAnswer::OpenTxns(open.collect()))
             }
-            Call::OldestRead => Ok(CallAnswer::OldestRead(self.gateway.active.oldest())),
+            Call::OldestRead => Ok(CallAnswer::OldestRead(self.txn_context.active.oldest())),
             Call::BlockersOf(owner) => Ok(CallAnswer::Blocked(
-                self.gateway.blockers_of_own(&owner).await,
+                self.txn_context.blockers_of_own(&owner).await,
             )),
             Call::HeartbeatAgeOf(node) => {
                 let age = self.coordinator.time_since_heartbeat(node)?;
@@ -107,7 +109,7 @@ impl Node {
                     .note_full(node, matches!(call, Call::ReserveExhausted(_)));
                 Ok(CallAnswer::Done)
             }
-            Call::Locks => Ok(CallAnswer::Locks(self.gateway.local_locks())),
+            Call::Locks => Ok(CallAnswer::Locks(self.txn_context.local_locks())),
             Call::TransferLocks { range, locks } => {
                 let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
                 replica.state().inherit_locks(locks);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pontoon_raft::log_store::{LogOptions, RaftLog, SimDisk};
 use pontoon_raft::shell::SystemClock;
 use pontoon_raft::{
-    HostEvents, MemorySpool, NodeId, NodeStore, Peer, ReplicaId, StorageError, StoreId,
+    HostEvents, MemorySpool, NodeAndStore, NodeId, Peer, ReplicaId, StorageError, StoreId,
 };
 
 use crate::cluster::NodeRow;
@@ -44,7 +44,7 @@ pub(crate) async fn start_in_memory(
     config: DbConfig,
     disk: Option<(Arc<dyn Volume>, Reserve)>,
 ) -> Result<Arc<Node>, Error> {
-    let node_store = NodeStore {
+    let node_store = NodeAndStore {
         node: NodeId(1),
         store: StoreId(1),
     };
@@ -141,13 +141,13 @@ impl Db {
 
     /// Opens a transaction.
     pub async fn begin(&self, options: TxnOptions) -> Result<Txn, Error> {
-        Txn::begin(&self.node.gateway, options).await
+        Txn::begin(&self.node.txn_context, options).await
     }
 
     /// Begins a read-only transaction at the read timestamp of a transaction on another node. It runs a
     /// plan fragment; with `records_reads` it records its read set, for that transaction to validate.
     pub fn fragment_reader(&self, at: Timestamp, records_reads: bool) -> Txn {
-        Txn::begin_at(&self.node.gateway, at, records_reads)
+        Txn::begin_at(&self.node.txn_context, at, records_reads)
     }
 
     /// A timestamp not below any issued before the call.
@@ -167,7 +167,7 @@ impl Db {
 
     /// Scratch space in the data directory, for data that spills from memory.
     pub fn scratch(&self) -> Arc<dyn Scratch> {
-        Arc::clone(&self.node.gateway.scratch)
+        Arc::clone(&self.node.txn_context.scratch)
     }
 
     /// Whether this node knows of other nodes, which may lead ranges.

@@ -4,7 +4,7 @@
 //! Db --> Node --> Coordinator     heartbeats; on the leader of range 1, liveness and placement
 //!             |-> Store           this node's replicas, their engine and their disk
 //!             |-> MetadataService   a copy of the cluster metadata
-//!             |-> Gateway         open transactions and their locks
+//!             |-> TxnContext         open transactions and their locks
 //!             \-> Router          requests to range leaders and to other nodes
 //! ```
 //!

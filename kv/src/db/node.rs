@@ -15,7 +15,7 @@ use crate::routing::{OracleService, Router};
 use crate::shell::Runtime;
 use crate::storage::{Engine, RowCache};
 use crate::store::Store;
-use crate::txn::{self, Gateway};
+use crate::txn::{self, TxnContext};
 
 /// A node's part of the KV layer. Each component uses only those listed after it.
 pub struct Node {
@@ -27,7 +27,7 @@ pub struct Node {
     /// The cluster metadata.
     pub metadata: Arc<MetadataService>,
     /// The transactions that run on this node.
-    pub gateway: Arc<Gateway>,
+    pub txn_context: Arc<TxnContext>,
     /// Requests to ranges and nodes.
     pub router: Arc<Router>,
     /// Dropped last: it holds the lock on the data directory, which also contains the log.
@@ -66,7 +66,7 @@ impl Node {
             tasks: Mutex::default(),
             coordinator: Coordinator::new(&store, parts.cluster),
             metadata: Arc::clone(&store.metadata),
-            gateway: Arc::clone(&store.gateway),
+            txn_context: Arc::clone(&store.txn_context),
             store,
             router,
             engine: parts.engine,
@@ -75,9 +75,9 @@ impl Node {
         node.router.local_handler.get_or_init(|| handler);
         let mut tasks = node.store.start_tasks(events);
         tasks.extend([
-            runtime.spawn(txn::sweep_abandoned(Arc::downgrade(&node.gateway))),
+            runtime.spawn(txn::sweep_abandoned(Arc::downgrade(&node.txn_context))),
             runtime.spawn(txn::remove_stale_session_locks(Arc::downgrade(
-                &node.gateway,
+                &node.txn_context,
             ))),
             runtime.spawn(coordinator::send_heartbeats(Arc::downgrade(
                 &node.coordinator,
@@ -105,7 +105,7 @@ impl Node {
         let states = || replicas.iter().map(|replica| replica.state());
         DataStats {
             disk_bytes: self.engine.disk_bytes(),
-            active_txns: self.gateway.active.len(),
+            active_txns: self.txn_context.active.len(),
             locked_rows: states().map(|state| state.locks.len()).sum(),
             intents: states().map(|state| state.intents.len()).sum(),
             latched_requests: states().map(|state| state.latches.len()).sum(),

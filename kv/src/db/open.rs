@@ -26,7 +26,7 @@ use pontoon_raft::log_store::{LogOptions, RaftLog};
 use pontoon_raft::shell::{SystemClock, entropy_seed};
 use pontoon_raft::transport::{Envelope, Reply};
 use pontoon_raft::{
-    HostEvents, NodeId, NodeStore, Peer, ReplicaId, StorageError, StoreId, Transport,
+    HostEvents, NodeAndStore, NodeId, Peer, ReplicaId, StorageError, StoreId, Transport,
     TransportError,
 };
 
@@ -89,7 +89,7 @@ pub struct ClusterOptions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Identity {
     /// Its node id and store id; zero until they are assigned.
-    node_store: NodeStore,
+    node_store: NodeAndStore,
     /// The cluster id.
     cluster: u64,
     /// A random id drawn when the store is created; it identifies repeated join requests.
@@ -119,7 +119,7 @@ impl Identity {
                 message: "the identity of the store is damaged".into(),
             })
         };
-        let node_store = NodeStore {
+        let node_store = NodeAndStore {
             node: NodeId(number()?),
             store: StoreId(number()?),
         };
@@ -167,12 +167,12 @@ impl Identity {
             node,
             view,
         } = joined;
-        let node_store = NodeStore {
+        let node_store = NodeAndStore {
             node,
             store: StoreId(node.0),
         };
         // A node id never changes: range memberships refer to it.
-        if self.node_store != NodeStore::default()
+        if self.node_store != NodeAndStore::default()
             && (self.node_store, self.cluster) != (node_store, cluster)
         {
             let message = format!(
@@ -195,7 +195,7 @@ impl Identity {
     /// The identity of a store that bootstraps a cluster.
     fn bootstrap() -> Self {
         Self {
-            node_store: NodeStore {
+            node_store: NodeAndStore {
                 node: NodeId(1),
                 store: StoreId(1),
             },
@@ -261,7 +261,7 @@ fn open_scratch(directory: &DataDirectory, reserve: Reserve) -> Result<ScratchDi
 fn open_log(
     directory: &DataDirectory,
     engine: &dyn Engine,
-    node_store: NodeStore,
+    node_store: NodeAndStore,
     segment_bytes: u64,
 ) -> Result<Arc<RaftLog>, Error> {
     let path = directory.join("raftlog");
@@ -343,7 +343,7 @@ async fn join(
 fn renew_own_row(
     engine: &dyn Engine,
     options: &mut ClusterOptions,
-    node_store: NodeStore,
+    node_store: NodeAndStore,
 ) -> Result<(), Error> {
     let mut rows = options
         .view_cache
@@ -494,7 +494,7 @@ async fn establish_identity(
     let mut identity = match identity {
         Some(identity) => identity,
         None if joins => Identity {
-            node_store: NodeStore::default(),
+            node_store: NodeAndStore::default(),
             cluster: 0,
             store_nonce: random_id(),
             creates_cluster: false,
@@ -523,7 +523,7 @@ async fn establish_identity(
     identity.persist(engine, None)?;
     if let Some(options) = &cluster_options {
         options.view_cache.note_seeds(options.join.clone());
-        if identity.node_store == NodeStore::default() || options.rejoin {
+        if identity.node_store == NodeAndStore::default() || options.rejoin {
             join(runtime, options, &mut identity).await?;
             identity.persist(engine, Some(&*options.view_cache))?;
         }

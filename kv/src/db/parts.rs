@@ -21,7 +21,7 @@ use crate::routing::{ClusterTimestamps, OracleService, RangeCache, Router};
 use crate::shell::{Runtime, Scratch, Volume};
 use crate::storage::{DiskBudget, Engine, Reserve};
 use crate::store::{FullNodes, ReplicaOpener, Store, open_error};
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 
 /// A node's role in bootstrapping the cluster's initial ranges.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -185,7 +185,11 @@ impl NodeParts {
         Arc::new(Store {
             runtime: router.runtime.clone(),
             router: Arc::clone(router),
-            gateway: Gateway::new(router, Arc::clone(&self.engine), Arc::clone(&self.scratch)),
+            txn_context: TxnContext::new(
+                router,
+                Arc::clone(&self.engine),
+                Arc::clone(&self.scratch),
+            ),
             metadata: MetadataService::new(router),
             host: opener.host.clone(),
             oracle,

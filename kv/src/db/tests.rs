@@ -436,7 +436,8 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
         Err(Error::HistoryGone { .. })
     ));
     assert!(
-        node.gateway.active.len() == 1 && user.state().applied_batches.load(Ordering::SeqCst) > 0
+        node.txn_context.active.len() == 1
+            && user.state().applied_batches.load(Ordering::SeqCst) > 0
     );
 }
 

@@ -97,7 +97,7 @@ async fn a_watch_waits_for_its_topics_until_its_timeout() {
     let writing = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         // Neither commit touches a setting, so the watch keeps waiting.
-        node.gateway.probe_write().await.unwrap();
+        node.txn_context.probe_write().await.unwrap();
         node.coordinator.write_rows(&[]).await.unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
         set(&db, &[("a", Some("1"))]).await

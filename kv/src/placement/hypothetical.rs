@@ -1,6 +1,6 @@
 //! Hypothetical range states, with which the placement planner checks that it would not undo a replica move.
 
-use pontoon_raft::{NodeId, NodeStore, Peer, ReplicaId};
+use pontoon_raft::{NodeAndStore, NodeId, Peer, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::plan::Plan;
@@ -80,14 +80,14 @@ pub(super) fn needs_no_member_repair(plan: &Plan<'_>, range: RangeReport) -> boo
 }
 
 /// A replica location on `node`, with a placeholder for the store id.
-pub(super) fn node_store(node: NodeId) -> NodeStore {
-    NodeStore {
+pub(super) fn node_store(node: NodeId) -> NodeAndStore {
+    NodeAndStore {
         node,
-        ..NodeStore::default()
+        ..NodeAndStore::default()
     }
 }
 
-pub(super) fn peer(replica: ReplicaId, node_store: NodeStore) -> Peer {
+pub(super) fn peer(replica: ReplicaId, node_store: NodeAndStore) -> Peer {
     Peer {
         replica,
         node_store,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use pontoon_raft::{LogPosition, Membership, NodeId, NodeStore, Peer, ReplicaId, StoreId};
+use pontoon_raft::{LogPosition, Membership, NodeAndStore, NodeId, Peer, ReplicaId, StoreId};
 
 use crate::cluster::{ChangeKind, NodeRow, NodeState, NodeStatus, RangeReport};
 use crate::keys::Span;
@@ -17,8 +17,8 @@ pub(super) struct Model {
     next: u64,
 }
 
-fn node_store(node: u64) -> NodeStore {
-    NodeStore {
+fn node_store(node: u64) -> NodeAndStore {
+    NodeAndStore {
         node: NodeId(node),
         store: StoreId(node),
     }

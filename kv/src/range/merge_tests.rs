@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pontoon_raft::{
-    Entry, EntryPayload, LogPosition, Membership, NodeStore, ReplicaId, StateMachine,
+    Entry, EntryPayload, LogPosition, Membership, NodeAndStore, ReplicaId, StateMachine,
 };
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
@@ -92,7 +92,7 @@ impl TestReplica {
         let membership = Membership {
             position: Some(MEMBERS_AT),
             configs: vec![BTreeSet::from([ReplicaId(1)])],
-            members: BTreeMap::from([(ReplicaId(1), NodeStore::default())]),
+            members: BTreeMap::from([(ReplicaId(1), NodeAndStore::default())]),
         };
         self.apply_payloads(vec![EntryPayload::Membership(membership.encode())]);
     }

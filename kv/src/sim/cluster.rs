@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use pontoon_raft::log_store::{LogOptions, PlantedBug, RaftLog, SimDisk};
 use pontoon_raft::{
-    Group, GroupId, HostEvents, Link, MemoryNetwork, MemorySpool, NodeId, NodeStore, Peer,
+    Group, GroupId, HostEvents, Link, MemoryNetwork, MemorySpool, NodeAndStore, NodeId, Peer,
     ReplicaId, SimClock, StorageError, StoreId, Timing,
 };
 use rand::rngs::SmallRng;
@@ -128,7 +128,7 @@ fn peer(node: usize) -> Peer {
     let id = node as u64 + 1;
     Peer {
         replica: ReplicaId(id),
-        node_store: NodeStore {
+        node_store: NodeAndStore {
             node: NodeId(id),
             store: StoreId(id),
         },

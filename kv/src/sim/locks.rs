@@ -134,7 +134,7 @@ fn a_lock_excludes_transactions_of_all_nodes() {
                     })
                 });
                 tokio::time::sleep(Duration::from_millis(700)).await;
-                assert_eq!(dbs[0].node().gateway.locks().await.len(), 3);
+                assert_eq!(dbs[0].node().txn_context.locks().await.len(), 3);
                 holder.put(row.clone(), "1".into()).unwrap();
                 holder.commit().await.unwrap();
                 for one in waiting {

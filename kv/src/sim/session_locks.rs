@@ -56,7 +56,7 @@ impl Holders {
 
 /// Acquires the lock, holds it for a random time, and releases it.
 async fn use_lock(cluster: &Cluster, holders: &Holders, node: usize, db: &Db) -> Option<()> {
-    let lock = SessionLock::new(&db.node().gateway, LOCK_NAME, 0)
+    let lock = SessionLock::new(&db.node().txn_context, LOCK_NAME, 0)
         .await
         .ok()?;
     let wait = LockWait::Wait(Some(3_000));

@@ -132,7 +132,7 @@ impl Store {
             .0
             .max(INITIAL_MEMBERS_MAX);
         let number = self
-            .gateway
+            .txn_context
             .next_number(keys::next_replica_key(), first)
             .await?;
         let opening = OpenReplica {

@@ -201,7 +201,7 @@ impl Store {
         if replica.leads() && !replica.state().is_frozen() {
             // In this order: a transaction that begins between the two lines has a timestamp above `now`.
             let now = self.router.timestamps.now().await?;
-            let oldest = self.gateway.active.oldest();
+            let oldest = self.txn_context.active.oldest();
             let retention_ms = self
                 .metadata
                 .retention_ms(&replica.state().descriptor().span);

@@ -18,14 +18,14 @@ use crate::storage::{DiskBudget, Engine};
 use crate::store::reclaim::Reclaim;
 use crate::store::replicas::ReplicaOpener;
 use crate::store::{FullNodes, disk, gc, memory, merges, reclaim, sizes, splits, vacate};
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 
 /// Owns the engine, the Raft host and the life cycle of a node's replicas.
 pub struct Store {
     pub(crate) runtime: Runtime,
     pub(crate) router: Arc<Router>,
     /// The shared state of the transactions that run on this node.
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) txn_context: Arc<TxnContext>,
     pub(crate) metadata: Arc<MetadataService>,
     pub(crate) host: Host,
     pub(crate) oracle: Arc<OracleService>,

@@ -68,7 +68,7 @@ impl Store {
             // If a concurrent split wins, the id stays unused, which is harmless.
             let initial_ranges = self.router.config.initial_ranges().len() as u64;
             let child = self
-                .gateway
+                .txn_context
                 .next_number(keys::next_range_key(), initial_ranges + 1);
             let (key, child) = (key.clone(), child.await?);
             self.router

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::timestamp::Timestamp;
 
-/// The timestamps of open transactions. Garbage collection does not pass the oldest in `Gateway::active`.
+/// The timestamps of open transactions. Garbage collection does not pass the oldest in `TxnContext::active`.
 ///
 /// A transaction is registered in the same critical section in which it gets its timestamp, so that the
 /// safe point never overtakes one that is about to begin. A timestamp from another node's oracle is

@@ -10,7 +10,7 @@ use crate::keys;
 use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, Writes};
 use crate::routing::{Deadline, PushPolicy, Route};
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 use crate::txn::api::CommitInfo;
 use crate::txn::buffer::WriteBuffer;
 use crate::txn::catalog_dependencies::CatalogDependencies;
@@ -65,21 +65,25 @@ impl State {
 
 /// Counts the time of a commit when it is dropped, whatever the outcome.
 struct CommitTimer<'a> {
-    gateway: &'a Gateway,
+    txn_context: &'a TxnContext,
     began: Duration,
 }
 
 impl<'a> CommitTimer<'a> {
-    fn start(gateway: &'a Gateway) -> Self {
-        let began = gateway.runtime.monotonic();
-        Self { gateway, began }
+    fn start(txn_context: &'a TxnContext) -> Self {
+        let began = txn_context.runtime.monotonic();
+        Self { txn_context, began }
     }
 }
 
 impl Drop for CommitTimer<'_> {
     fn drop(&mut self) {
-        let duration = self.gateway.runtime.monotonic().saturating_sub(self.began);
-        self.gateway.commit_times.observe(duration);
+        let duration = self
+            .txn_context
+            .runtime
+            .monotonic()
+            .saturating_sub(self.began);
+        self.txn_context.commit_times.observe(duration);
     }
 }
 
@@ -106,7 +110,7 @@ impl Txn {
         }
         let bytes_max = self
             .inner
-            .gateway
+            .txn_context
             .router
             .config
             .txn_bytes_max
@@ -122,14 +126,14 @@ impl Txn {
             }
         };
         let Some(((request, dependencies), read)) = taken else {
-            let _timer = CommitTimer::start(&self.inner.gateway);
+            let _timer = CommitTimer::start(&self.inner.txn_context);
             return self.commit_large(locks).boxed().await;
         };
         if request.writes.is_empty() {
             return Ok(CommitInfo { timestamp: read });
         }
-        let _timer = CommitTimer::start(&self.inner.gateway);
-        let router = &self.inner.gateway.router;
+        let _timer = CommitTimer::start(&self.inner.txn_context);
+        let router = &self.inner.txn_context.router;
         let deadline = &router.deadline();
         let timestamp = match self.sole_range(&request)? {
             Some(route) => match router.commit(&route, &request, deadline).await {
@@ -166,10 +170,16 @@ impl Txn {
                 && keys.all(|key| keys::is_within_limit(key))
         };
         is_large
-            && self.inner.gateway.router.replicas().iter().any(|replica| {
-                let recent = replica.state().recent_writes.lock();
-                recent.has_small_commit_after(self.inner.start)
-            })
+            && self
+                .inner
+                .txn_context
+                .router
+                .replicas()
+                .iter()
+                .any(|replica| {
+                    let recent = replica.state().recent_writes.lock();
+                    recent.has_small_commit_after(self.inner.start)
+                })
     }
 
     /// Marks the transaction finished and returns a guard that releases its locks.
@@ -194,9 +204,10 @@ impl Txn {
             let reads = state.take_reads(base);
             (writes, reads)
         };
-        let (gateway, start) = (&self.inner.gateway, self.inner.start);
+        let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
         let written = WriteSet::Large(writes);
-        let timestamp = multi_range::commit(gateway, start, &written, &reads, dependencies).await?;
+        let timestamp =
+            multi_range::commit(txn_context, start, &written, &reads, dependencies).await?;
         Ok(CommitInfo { timestamp })
     }
 
@@ -208,12 +219,12 @@ impl Txn {
         mut refused: Refusal,
         deadline: &Deadline,
     ) -> Result<Timestamp, Error> {
-        let gateway = &self.inner.gateway;
+        let txn_context = &self.inner.txn_context;
         loop {
             match refused {
                 Refusal::Error(error) => return Err(error),
                 Refusal::Moved | Refusal::NotLeader(_) => {
-                    gateway.router.wait_for_ranges(deadline).await?
+                    txn_context.router.wait_for_ranges(deadline).await?
                 }
                 Refusal::Intent(foreign) => {
                     // Wound-wait: `force` aborts the intent's transaction if it is the younger one.
@@ -221,7 +232,7 @@ impl Txn {
                         upto: Timestamp::MAX,
                         force: self.inner.start < foreign.start,
                     };
-                    gateway.router.wait_for_intent(&foreign, policy).await?;
+                    txn_context.router.wait_for_intent(&foreign, policy).await?;
                     deadline.reset();
                 }
                 Refusal::CatalogChange => {
@@ -235,7 +246,7 @@ impl Txn {
             let Some(route) = self.sole_range(&request)? else {
                 return self.commit_multi_range(request, dependencies).await;
             };
-            match gateway.router.commit(&route, &request, deadline).await {
+            match txn_context.router.commit(&route, &request, deadline).await {
                 Ok(committed) => return Ok(committed.timestamp),
                 Err(again) => refused = again,
             }
@@ -254,7 +265,14 @@ impl Txn {
             ..
         } = request;
         let written = WriteSet::Small(writes);
-        multi_range::commit(&self.inner.gateway, start, &written, &reads, dependencies).await
+        multi_range::commit(
+            &self.inner.txn_context,
+            start,
+            &written,
+            &reads,
+            dependencies,
+        )
+        .await
     }
 
     /// The range that holds every key written and all that is to be validated, if there is one.
@@ -267,7 +285,7 @@ impl Txn {
         else {
             return Err(Error::Finished);
         };
-        let route = self.inner.gateway.router.route(first).ok();
+        let route = self.inner.txn_context.router.route(first).ok();
         Ok(route.filter(|route| {
             let span = route.span();
             span.contains(last) && reads.iter().all(|read| read.span.lies_in(&span))

@@ -28,7 +28,7 @@ use crate::error::Error;
 use crate::keys::session_lock_name;
 use crate::requests::ListBlockers;
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 
 /// Timeout for a request to another node.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ fn detail(cycle: &[Owner]) -> String {
     detail
 }
 
-impl Gateway {
+impl TxnContext {
     /// Searches for a wait-for cycle through a waiting local transaction.
     ///
     /// # Errors
@@ -213,15 +213,15 @@ impl Gateway {
 }
 
 /// Removes the stored records of session locks whose holders no longer exist, once after startup.
-pub(crate) async fn remove_stale_session_locks(gateway: Weak<Gateway>) {
+pub(crate) async fn remove_stale_session_locks(txn_context: Weak<TxnContext>) {
     loop {
-        let Some(strong) = gateway.upgrade() else {
+        let Some(strong) = txn_context.upgrade() else {
             return;
         };
         let runtime = strong.runtime.clone();
         drop(strong);
         runtime.sleep(STARTUP_CLEANUP_DELAY).await;
-        let Some(strong) = gateway.upgrade() else {
+        let Some(strong) = txn_context.upgrade() else {
             return;
         };
         match strong.remove_orphaned_lock_entries().await {

@@ -65,9 +65,9 @@ impl Commit {
 
     async fn prewrite_piece(&self, piece: Writes) -> Result<(), Error> {
         let piece = Arc::new(piece);
-        let deadline = &self.gateway.router.deadline();
+        let deadline = &self.txn_context.router.deadline();
         let prewritten = || async {
-            let parts = group_by_range(&self.gateway, &piece)?;
+            let parts = group_by_range(&self.txn_context, &piece)?;
             self.record_spans(&parts);
             for part in &parts {
                 self.prewrite(part, &DecidedBy::RecordLater, deadline)
@@ -76,7 +76,7 @@ impl Commit {
             Ok(())
         };
         let prewritten = self
-            .gateway
+            .txn_context
             .router
             .while_ranges_move(deadline, prewritten)
             .await;

@@ -95,7 +95,7 @@ impl Inner {
     pub(super) fn owner(&self) -> Owner {
         Owner {
             txn: self.holder,
-            node: self.gateway.router.id(),
+            node: self.txn_context.router.id(),
             session: self.options.session,
         }
     }
@@ -103,14 +103,14 @@ impl Inner {
     /// Releases locks at a remote leader.
     pub(super) fn unlock_remote(&self, route: &Route, what: Unlock) {
         let txn = self.holder;
-        self.gateway
+        self.txn_context
             .router
             .send_in_background(route, ReleaseLocks { txn, what }.into());
     }
 
     /// Releases the compressed locks taken on this node.
     pub(super) fn release_compressed(&self) {
-        for replica in self.gateway.router.replicas() {
+        for replica in self.txn_context.router.replicas() {
             match replica.row_locks() {
                 Some(locks) => locks.release_compressed(self.holder),
                 None => self.unlock_remote(&Route::Local(replica), Unlock::All),
@@ -122,9 +122,9 @@ impl Inner {
     pub(super) fn release(&self, keys: &[Bytes]) {
         let mut left = keys;
         while let Some(first) = left.first() {
-            let Some(replica) = self.gateway.router.ranges.at(first) else {
+            let Some(replica) = self.txn_context.router.ranges.at(first) else {
                 // A range frozen for a merge is not found by key, but keeps its locks if the merge aborts.
-                for replica in self.gateway.router.replicas() {
+                for replica in self.txn_context.router.replicas() {
                     replica.state().locks.release(self.holder, [first]);
                 }
                 left = left.split_first().map_or(&[], |(_, rest)| rest);
@@ -294,7 +294,7 @@ impl Txn {
     /// Locks a row if that needs neither waiting nor a remote request. `None` if the row was not locked.
     fn try_lock_local(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
         let inner = &self.inner;
-        let replica = inner.gateway.router.ranges.at(key)?;
+        let replica = inner.txn_context.router.ranges.at(key)?;
         match replica.request_lock(inner.owner(), key, strength, false)? {
             Ok(LockOutcome::Granted) => inner.state.lock().locks.push(key.clone()),
             Ok(LockOutcome::Held) => {}
@@ -312,7 +312,7 @@ impl Txn {
         let inner = &self.inner;
         let replica = keys
             .first()
-            .and_then(|first| inner.gateway.router.ranges.at(first));
+            .and_then(|first| inner.txn_context.router.ranges.at(first));
         let locked_count = replica.map_or(0, |replica| {
             replica.request_many_locks(inner.owner(), keys, strength)
         });
@@ -329,17 +329,17 @@ impl Txn {
         policy: LockPolicy,
         held: &mut Vec<LockedRow>,
     ) -> Result<usize, Error> {
-        let gateway = self.gateway();
+        let txn_context = self.txn_context();
         let Some(first) = keys.first() else {
             return Ok(0);
         };
-        let deadline = &gateway.router.deadline();
+        let deadline = &txn_context.router.deadline();
         loop {
-            let locked = match gateway.router.route(first) {
+            let locked = match txn_context.router.route(first) {
                 Err(refusal) => Err(refusal),
                 Ok(route) => match route
                     .local_replica()
-                    .filter(|replica| gateway.router.leads(replica))
+                    .filter(|replica| txn_context.router.leads(replica))
                 {
                     Some(replica) => {
                         self.lock_local(replica, first, policy, deadline)
@@ -357,7 +357,7 @@ impl Txn {
             match locked {
                 Ok(done) => return Ok(done),
                 Err(Refusal::Moved | Refusal::NotLeader(_)) => {
-                    gateway.router.wait_for_ranges(deadline).await?;
+                    txn_context.router.wait_for_ranges(deadline).await?;
                 }
                 Err(refusal) => return Err(into_error(refusal)),
             }
@@ -372,7 +372,7 @@ impl Txn {
         policy: LockPolicy,
         deadline: &Deadline,
     ) -> Result<bool, Refusal> {
-        let (gateway, owner) = (self.gateway(), self.inner.owner());
+        let (txn_context, owner) = (self.txn_context(), self.inner.owner());
         if replica.leadership().is_none() {
             replica.await_leadership().await?;
         }
@@ -390,13 +390,13 @@ impl Txn {
             Err(error) => return Err(error.into()),
         };
         deadline.reset();
-        let _waiting = gateway.waits.begin(owner, key.clone());
-        let until = policy.until(gateway.runtime.monotonic());
+        let _waiting = txn_context.waits.begin(owner, key.clone());
+        let until = policy.until(txn_context.runtime.monotonic());
         let mut timer = self.time_wait(key, policy.strength);
         loop {
-            let left = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
+            let left = until.map(|until| until.saturating_sub(txn_context.runtime.monotonic()));
             let step = left.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
-            match gateway.runtime.timeout(step, ticket.granted()).await {
+            match txn_context.runtime.timeout(step, ticket.granted()).await {
                 Some(true) => {
                     // A rollback to a savepoint must not release the earlier, weaker lock.
                     if !ticket.upgrades() {
@@ -409,11 +409,11 @@ impl Txn {
                 None if left.is_some_and(|left| left <= step) => {
                     return Err(Error::LockNotAvailable.into());
                 }
-                None if !gateway.router.leads(replica) => return Err(Refusal::NotLeader(None)),
+                None if !txn_context.router.leads(replica) => return Err(Refusal::NotLeader(None)),
                 // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::Moved),
                 None => {
-                    gateway.detect_deadlock(owner).await?;
+                    txn_context.detect_deadlock(owner).await?;
                     self.note_waiting(&mut timer).await;
                 }
             }
@@ -430,7 +430,7 @@ impl Txn {
         held: &mut Vec<LockedRow>,
         deadline: &Deadline,
     ) -> Result<usize, Refusal> {
-        let (gateway, owner) = (self.gateway(), self.inner.owner());
+        let (txn_context, owner) = (self.txn_context(), self.inner.owner());
         let span = route.span();
         let here = keys.iter().take_while(|key| span.contains(key));
         let mut left: Vec<Key> = here.take(ROWS_MAX).cloned().collect();
@@ -446,11 +446,11 @@ impl Txn {
         let (mut waiting, mut timer) = (None, None);
         while let Some(next) = left.first() {
             if queue_entry.key.as_ref() != Some(next) {
-                until = policy.until(gateway.runtime.monotonic());
+                until = policy.until(txn_context.runtime.monotonic());
                 queue_entry.key = policy.queues().then(|| next.clone());
                 (waiting, timer) = (None, Some(self.time_wait(next, policy.strength)));
             }
-            let remains = until.map(|until| until.saturating_sub(gateway.runtime.monotonic()));
+            let remains = until.map(|until| until.saturating_sub(txn_context.runtime.monotonic()));
             let step = remains.map_or(POLL_INTERVAL, |remains| remains.min(POLL_INTERVAL));
             let wait = match policy.wait {
                 LockWait::Wait(_) => {
@@ -464,7 +464,7 @@ impl Txn {
                 strength: policy.strength,
                 wait,
             };
-            let locked = gateway.router.send(route, request, deadline).await?;
+            let locked = txn_context.router.send(route, request, deadline).await?;
             deadline.reset();
             let is_blocked = locked.is_empty();
             if let Some(timer) = timer.take_if(|_| !is_blocked) {
@@ -482,8 +482,8 @@ impl Txn {
             if remains.is_some_and(|remains| remains <= step) {
                 return Err(Error::LockNotAvailable.into());
             }
-            waiting.get_or_insert_with(|| gateway.waits.begin(owner, next.clone()));
-            gateway.detect_deadlock(owner).await?;
+            waiting.get_or_insert_with(|| txn_context.waits.begin(owner, next.clone()));
+            txn_context.detect_deadlock(owner).await?;
             if let Some(timer) = &mut timer {
                 self.note_waiting(timer).await;
             }
@@ -495,7 +495,7 @@ impl Txn {
     /// Moves the read timestamp to now. SERIALIZABLE first validates the reads of earlier statements;
     /// REPEATABLE READ and an imported snapshot always get a conflict.
     pub(super) async fn refresh(&self) -> Result<(), Error> {
-        let reading = self.inner.gateway.router.timestamps.next().await?;
+        let reading = self.inner.txn_context.router.timestamps.next().await?;
         let now = reading.at;
         let options = &self.inner.options;
         if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {
@@ -543,18 +543,18 @@ impl Txn {
         dependencies: Option<CatalogDependencies>,
         reading: OracleReading,
     ) -> Result<(), Error> {
-        let (gateway, start) = (&self.inner.gateway, self.inner.start);
-        if gateway.router.planted.has(Fault::UnvalidatedRefresh) {
+        let (txn_context, start) = (&self.inner.txn_context, self.inner.start);
+        if txn_context.router.planted.has(Fault::UnvalidatedRefresh) {
             return Ok(());
         }
-        gateway
+        txn_context
             .router
             .validate(reads, start, reading.at, false)
             .await?;
         match dependencies {
             Some(dependencies) if !reading.catalog_unchanged_since(dependencies.at) => {
                 let reads = dependencies.reads();
-                gateway
+                txn_context
                     .router
                     .validate(&reads, start, reading.at, false)
                     .await

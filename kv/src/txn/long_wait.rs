@@ -49,7 +49,7 @@ impl Txn {
         WaitTimer {
             key: key.clone(),
             strength,
-            began: self.gateway().runtime.monotonic(),
+            began: self.txn_context().runtime.monotonic(),
             is_reported: false,
         }
     }
@@ -63,7 +63,7 @@ impl Txn {
         }
         timer.is_reported = true;
         let owner = self.inner.owner();
-        let blocked = self.gateway().blockers_of_own(&owner).boxed().await;
+        let blocked = self.txn_context().blockers_of_own(&owner).boxed().await;
         self.report_wait(
             timer,
             Some(&blocked.map_or_else(Vec::new, |blocked_on| blocked_on.by)),
@@ -78,7 +78,7 @@ impl Txn {
     }
 
     fn waited(&self, timer: &WaitTimer) -> Duration {
-        self.gateway()
+        self.txn_context()
             .runtime
             .monotonic()
             .saturating_sub(timer.began)

@@ -36,9 +36,9 @@ impl Txn {
         if !pending.is_empty() {
             let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
                 async move {
-                    let gateway = self.gateway();
+                    let txn_context = self.txn_context();
                     self.prepare_follower_read(&route, read_at, &deadline).await;
-                    let values = gateway
+                    let values = txn_context
                         .router
                         .get_many(&route, keys.clone(), read_at, &deadline)
                         .await?;
@@ -66,13 +66,13 @@ impl Txn {
     /// When keys were last written, once every commit that is under way on them is applied.
     pub(super) async fn last_written(&self, keys: &[Key]) -> Result<Vec<Option<Timestamp>>, Error> {
         let first = keys.first().filter(|_| keys.is_sorted());
-        let replica = first.and_then(|first| self.gateway().router.ranges.at(first));
+        let replica = first.and_then(|first| self.txn_context().router.ranges.at(first));
         if let Some(written) = replica.and_then(|replica| replica.try_last_written_of(keys)) {
             return written;
         }
         let (mut found, mut pending) = (Vec::with_capacity(keys.len()), Vec::new());
         for (index, key) in keys.iter().enumerate() {
-            let replica = self.gateway().router.ranges.at(key);
+            let replica = self.txn_context().router.ranges.at(key);
             let written = replica.and_then(|replica| replica.try_last_written(key));
             if written.is_none() {
                 pending.push(index);
@@ -84,8 +84,8 @@ impl Txn {
         }
         let request = |route: Route, keys: Vec<Key>, deadline: Arc<Deadline>| {
             async move {
-                let gateway = self.gateway();
-                gateway
+                let txn_context = self.txn_context();
+                txn_context
                     .router
                     .last_written(&route, keys, Timestamp::MAX, &deadline)
                     .await
@@ -130,7 +130,7 @@ impl Txn {
             };
             match batches.last_mut().filter(|last| fits(last)) {
                 Some((_, batch)) => batch.push(index),
-                None => batches.push((self.gateway().router.route(key).ok(), vec![index])),
+                None => batches.push((self.txn_context().router.route(key).ok(), vec![index])),
             }
         }
         let requests = batches
@@ -165,7 +165,7 @@ impl Txn {
                 .iter()
                 .filter_map(|index| keys.get(*index))
                 .collect();
-            let router = &self.gateway().router;
+            let router = &self.txn_context().router;
             let deadline = Arc::new(router.deadline());
             let attempt = || async {
                 let Some(first) = wanted.first() else {

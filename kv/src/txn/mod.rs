@@ -32,8 +32,8 @@ mod buffer;
 mod catalog_cache;
 mod catalog_dependencies;
 mod commit;
+mod context;
 mod deadlock;
-mod gateway;
 mod large;
 mod lock;
 mod long_wait;
@@ -62,9 +62,9 @@ pub use api::{
     CommitInfo, IsolationLevel, KvBatch, LeaderSpan, Savepoint, ScanOptions, TxnOptions,
 };
 pub use catalog_cache::CatalogCacheEntry;
+pub use context::TxnContext;
+pub(crate) use context::sweep_abandoned;
 pub(crate) use deadlock::remove_stale_session_locks;
-pub use gateway::Gateway;
-pub(crate) use gateway::sweep_abandoned;
 pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
 pub use numbers::RowNumbers;

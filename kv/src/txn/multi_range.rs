@@ -42,7 +42,7 @@ use crate::range::{
 use crate::requests::{FinishPrewrites, HeartbeatTxn};
 use crate::routing::{Deadline, PushPolicy, Route, unambiguous};
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 use crate::txn::buffer::WriteView;
 use crate::txn::catalog_dependencies::CatalogDependencies;
 
@@ -116,7 +116,7 @@ impl RangeWrites {
 
 /// A multi-range commit in progress. Dropping it cleans up its intents and record in the background.
 pub(super) struct Commit {
-    pub(super) gateway: Arc<Gateway>,
+    pub(super) txn_context: Arc<TxnContext>,
     start: Timestamp,
     primary: Bytes,
     /// The spans that may contain its intents, by range id; empty before the first prewrite.
@@ -136,14 +136,14 @@ pub(super) struct Commit {
 /// [`Error::Conflict`] on a conflict with another transaction; [`Error::Ambiguous`] when the decision was
 /// proposed and its outcome cannot be determined.
 pub(super) async fn commit(
-    gateway: &Arc<Gateway>,
+    txn_context: &Arc<TxnContext>,
     start: Timestamp,
     written: &WriteSet,
     reads: &[ReadEntry],
     dependencies: Option<CatalogDependencies>,
 ) -> Result<Timestamp, Error> {
     let mut commit = Commit {
-        gateway: Arc::clone(gateway),
+        txn_context: Arc::clone(txn_context),
         start,
         primary: written.primary()?,
         spans: Mutex::default(),
@@ -156,7 +156,7 @@ pub(super) async fn commit(
 
 /// Groups writes by range.
 pub(super) fn group_by_range(
-    gateway: &Gateway,
+    txn_context: &TxnContext,
     writes: &Writes,
 ) -> Result<Vec<RangeWrites>, Refusal> {
     let mut by_range: BTreeMap<u64, (Route, Writes)> = BTreeMap::new();
@@ -165,7 +165,7 @@ pub(super) fn group_by_range(
         let route = match &current {
             Some((route, span)) if span.contains(key) => route,
             _ => {
-                let route = gateway.router.route(key)?;
+                let route = txn_context.router.route(key)?;
                 let span = route.span();
                 &current.insert((route, span)).0
             }
@@ -197,7 +197,8 @@ impl Commit {
         let changes_catalog = written.changes_catalog()?;
         // A known catalog change needs validation, which rules out an async commit. A change that this node
         // has not seen yet makes the async commit fail with a conflict.
-        let catalog_changed_at = Timestamp(self.gateway.catalog_changed_at.load(Ordering::Relaxed));
+        let catalog_changed_at =
+            Timestamp(self.txn_context.catalog_changed_at.load(Ordering::Relaxed));
         let is_catalog_unchanged = dependencies
             .as_ref()
             .is_none_or(|dependencies| catalog_changed_at <= dependencies.at);
@@ -205,9 +206,10 @@ impl Commit {
             true => written.async_writes(),
             false => None,
         };
-        let async_writes = async_writes.filter(|_| !self.gateway.router.planted.needs_txn_record());
+        let async_writes =
+            async_writes.filter(|_| !self.txn_context.router.planted.needs_txn_record());
         let outcome = {
-            let heartbeats = send_txn_heartbeats(&self.gateway, &self.primary, self.start);
+            let heartbeats = send_txn_heartbeats(&self.txn_context, &self.primary, self.start);
             let working = async {
                 match async_writes {
                     Some(writes) => self.commit_async(writes, dependencies).await,
@@ -269,7 +271,7 @@ impl Commit {
         reads: &[ReadEntry],
         dependencies: Option<&CatalogDependencies>,
     ) -> Result<Outcome, Error> {
-        let router = &self.gateway.router;
+        let router = &self.txn_context.router;
         let early = match router.planted.has(Fault::EarlyTimestamps) {
             true => Some(router.timestamps.now().await?),
             false => None,
@@ -324,7 +326,7 @@ impl Commit {
 
     /// Writes all intents. For an async commit, returns the largest of their timestamps.
     async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Error> {
-        let router = &self.gateway.router;
+        let router = &self.txn_context.router;
         let deadline = &router.deadline();
         let attempt = || self.try_prewrite_all(writes, by, deadline);
         router
@@ -339,7 +341,7 @@ impl Commit {
         by: &DecidedBy,
         deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {
-        let mut parts = group_by_range(&self.gateway, writes)?;
+        let mut parts = group_by_range(&self.txn_context, writes)?;
         self.record_spans(&parts);
         let primary_range_keys = parts
             .iter()
@@ -350,7 +352,7 @@ impl Commit {
             .keys()
             .cloned()
             .collect();
-        if self.gateway.router.planted.has(Fault::DecidesEarly) {
+        if self.txn_context.router.planted.has(Fault::DecidesEarly) {
             parts.retain(|part| part.writes.contains_key(&self.primary));
         }
         let prewrites = parts
@@ -393,7 +395,7 @@ impl Commit {
         };
         loop {
             match self
-                .gateway
+                .txn_context
                 .router
                 .send(&part.route, request.clone(), deadline)
                 .await?
@@ -404,7 +406,7 @@ impl Commit {
                         upto: Timestamp::MAX,
                         force: self.start < foreign.start,
                     };
-                    self.gateway
+                    self.txn_context
                         .router
                         .wait_for_intent(&foreign, policy)
                         .await?;
@@ -418,7 +420,7 @@ impl Commit {
     /// a conflict in place of [`Error::Ambiguous`].
     async fn resolve_outcome(&mut self, error: Error) -> Result<Timestamp, Error> {
         match self
-            .gateway
+            .txn_context
             .router
             .push(&self.primary, self.start, Push::End)
             .await
@@ -435,15 +437,15 @@ impl Commit {
 enum Never {}
 
 /// Sends transaction heartbeats until dropped.
-async fn send_txn_heartbeats(gateway: &Gateway, primary: &Bytes, start: Timestamp) -> Never {
+async fn send_txn_heartbeats(txn_context: &TxnContext, primary: &Bytes, start: Timestamp) -> Never {
     loop {
-        gateway.runtime.sleep(HEARTBEAT_INTERVAL).await;
+        txn_context.runtime.sleep(HEARTBEAT_INTERVAL).await;
         let request = HeartbeatTxn {
             primary: primary.clone(),
             start,
         };
         // A lost heartbeat risks only a rollback.
-        let _ = gateway.router.send_to_key(primary, request).await;
+        let _ = txn_context.router.send_to_key(primary, request).await;
     }
 }
 
@@ -453,16 +455,16 @@ impl Drop for Commit {
         if spans.is_empty() {
             return;
         }
-        let gateway = Arc::clone(&self.gateway);
+        let txn_context = Arc::clone(&self.txn_context);
         let (primary, start, known_outcome) =
             (self.primary.clone(), self.start, self.known_outcome);
         let primary_range_keys = Arc::clone(&self.primary_range_keys.lock());
         let unrecorded = self.unrecorded;
-        let runtime = gateway.runtime.clone();
+        let runtime = txn_context.runtime.clone();
         runtime.spawn(async move {
             let cleared = async {
                 if let (true, Some(Outcome::Committed(commit))) = (unrecorded, known_outcome) {
-                    let recorded = gateway.router.record_commit(
+                    let recorded = txn_context.router.record_commit(
                         &primary,
                         (start, commit),
                         &primary_range_keys,
@@ -475,7 +477,7 @@ impl Drop for Commit {
                         "Invariant: the record agrees with an acknowledged commit"
                     );
                 }
-                gateway
+                txn_context
                     .router
                     .clean_up(&primary, start, known_outcome, &spans)
                     .await

@@ -23,7 +23,7 @@ use crate::concurrency::Owner;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 
 /// The lease duration as the node itself counts it.
 const HOLDER_LEASE: Duration = Duration::from_secs(7);
@@ -57,7 +57,7 @@ impl NodeLease {
     }
 }
 
-impl Gateway {
+impl TxnContext {
     /// Renews the lease: the coordinator has acknowledged the heartbeat sent at `sent_at`.
     pub(crate) fn renew_lease(&self, sent_at: Duration) {
         self.lease.lock().renew_lease(sent_at);

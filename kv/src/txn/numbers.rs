@@ -80,7 +80,7 @@ impl Txn {
                 found.push(taken);
                 continue;
             }
-            let timestamps = &self.gateway().router.timestamps;
+            let timestamps = &self.txn_context().router.timestamps;
             let block = |first: Timestamp, count: u32| first.0..first.0 + u64::from(count);
             if let Some(first) = timestamps.try_block(missing) {
                 found.push(block(first, missing));

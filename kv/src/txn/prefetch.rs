@@ -79,14 +79,16 @@ impl Txn {
         rows: impl IntoIterator<Item = PrefetchRow>,
     ) -> Option<BoxFuture<'_, ()>> {
         // Without peers every leader is local, and a follower read does not go to the leader.
-        if self.gateway().router.peers.is_none() || self.inner.allows_follower_reads {
+        if self.txn_context().router.peers.is_none() || self.inner.allows_follower_reads {
             return None;
         }
         let mut rows = rows.into_iter();
         let first = rows.next()?;
-        let gateway = self.gateway();
-        let route = gateway.router.route(&first.key).ok()?;
-        if gateway.router.led_by(&route) == Some(gateway.router.id()) || self.is_known(&first.key) {
+        let txn_context = self.txn_context();
+        let route = txn_context.router.route(&first.key).ok()?;
+        if txn_context.router.led_by(&route) == Some(txn_context.router.id())
+            || self.is_known(&first.key)
+        {
             return None;
         }
         let span = route.span();
@@ -142,7 +144,7 @@ impl Txn {
             // Register first, so that the locks are released even if the call fails or is cancelled.
             self.inner.state.lock().note_remote(&route);
         }
-        let (read, router) = (request.at, &self.gateway().router);
+        let (read, router) = (request.at, &self.txn_context().router);
         // Errors are ignored: the statement that needs a row requests it again and gets the error.
         if let Ok(found) = router.send(&route, request, &router.deadline()).await {
             self.inner

@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use crate::error::Error;
 use crate::keys;
-use crate::txn::{Gateway, Txn, TxnOptions};
+use crate::txn::{Txn, TxnContext, TxnOptions};
 
-impl Gateway {
+impl TxnContext {
     /// Takes a timestamp and reads from the catalog's first range, which every statement needs.
     ///
     /// # Errors

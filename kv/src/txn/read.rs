@@ -49,14 +49,14 @@ impl Txn {
             return value;
         }
         // The slow path is boxed, so that the callers' futures stay small.
-        let gateway = &self.inner.gateway;
-        let deadline = &gateway.router.deadline();
+        let txn_context = &self.inner.txn_context;
+        let deadline = &txn_context.router.deadline();
         let found = || async {
-            let route = gateway.router.route(key)?;
+            let route = txn_context.router.route(key)?;
             self.prepare_follower_read(&route, read, deadline).await;
-            gateway.router.get(&route, key, read, deadline).await
+            txn_context.router.get(&route, key, read, deadline).await
         };
-        let value = gateway
+        let value = txn_context
             .router
             .retry_past_intents(read, deadline, found)
             .boxed()
@@ -80,7 +80,7 @@ impl Txn {
     ) {
         if self.inner.allows_follower_reads {
             self.inner
-                .gateway
+                .txn_context
                 .router
                 .prepare_follower_read(route, at, deadline)
                 .await;
@@ -93,7 +93,7 @@ impl Txn {
         key: &[u8],
         read: Timestamp,
     ) -> Option<Result<Option<Value>, Error>> {
-        let replica = self.inner.gateway.router.ranges.at(key)?;
+        let replica = self.inner.txn_context.router.ranges.at(key)?;
         let value = replica.try_get(key, read)?;
         if self.inner.request_stats.is_enabled() {
             self.note_request(key, |_| Vec::new());
@@ -118,9 +118,9 @@ impl Txn {
         key: &[u8],
         received: impl FnOnce(bool) -> Vec<(&'a [u8], &'a Bytes)>,
     ) {
-        if let Ok(route) = self.inner.gateway.router.route(key) {
+        if let Ok(route) = self.inner.txn_context.router.route(key) {
             let leader = self.preferred_node(&route);
-            let remote = leader != Some(self.inner.gateway.router.id());
+            let remote = leader != Some(self.inner.txn_context.router.id());
             self.inner
                 .request_stats
                 .note(route.range(), leader, received(remote));
@@ -129,10 +129,10 @@ impl Txn {
 
     /// The node to read a range from: its leader or, for follower reads, this node if it has a replica.
     fn preferred_node(&self, route: &Route) -> Option<NodeId> {
-        let gateway = &self.inner.gateway;
+        let txn_context = &self.inner.txn_context;
         match self.inner.allows_follower_reads && route.local_replica().is_some() {
-            true => Some(gateway.router.id()),
-            false => gateway.router.led_by(route),
+            true => Some(txn_context.router.id()),
+            false => txn_context.router.led_by(route),
         }
     }
 
@@ -219,18 +219,18 @@ impl Txn {
 
     /// The end of the range that holds `key`, as currently known on this node.
     pub fn range_end(&self, key: &[u8]) -> Option<Key> {
-        let route = self.inner.gateway.router.route(key).ok()?;
+        let route = self.inner.txn_context.router.route(key).ok()?;
         Some(route.span().end)
     }
 
     /// Divides `span` by range, in order, each part with the best node to read it from: its leader or, for a
     /// follower read, this node. Only a hint: that node may have to read remotely.
     pub fn leaders(&self, span: &Span) -> Vec<LeaderSpan> {
-        let gateway = &self.inner.gateway;
+        let txn_context = &self.inner.txn_context;
         let mut parts = Vec::new();
         let mut left = span.clone();
         while left.start < left.end {
-            let part = match gateway.router.route_part(&left, false) {
+            let part = match txn_context.router.route_part(&left, false) {
                 Ok((route, span)) => LeaderSpan {
                     span,
                     range: Some(route.range()),
@@ -257,8 +257,8 @@ impl Txn {
         if state.finished || is_temporary_table || self.own_writes(&mut state, span).touches(span) {
             return None;
         }
-        let replica = self.inner.gateway.router.local_replica_of(span)?;
-        let leads = self.inner.gateway.router.leads(&replica);
+        let replica = self.inner.txn_context.router.local_replica_of(span)?;
+        let leads = self.inner.txn_context.router.leads(&replica);
         leads.then(|| replica.watch(span.clone(), state.read))
     }
 
@@ -272,9 +272,9 @@ impl Txn {
             }
             (state.read, self.own_writes(&mut state, within))
         };
-        let gateway = &self.inner.gateway;
-        let replica = gateway.router.local_replica_of(within);
-        let Some(replica) = replica.filter(|replica| gateway.router.leads(replica)) else {
+        let txn_context = &self.inner.txn_context;
+        let replica = txn_context.router.local_replica_of(within);
+        let Some(replica) = replica.filter(|replica| txn_context.router.leads(replica)) else {
             return Ok(None);
         };
         let written = || async {
@@ -284,7 +284,7 @@ impl Txn {
                 other => other,
             }
         };
-        let router = &self.inner.gateway.router;
+        let router = &self.inner.txn_context.router;
         let deadline = &router.deadline();
         let Some(mut keys) = router
             .retry_past_intents(read, deadline, written)
@@ -316,17 +316,17 @@ impl Txn {
         if self.inner.state.lock().finished {
             return Err(Error::Finished);
         }
-        let gateway = &self.inner.gateway;
-        let deadline = &gateway.router.deadline();
+        let txn_context = &self.inner.txn_context;
+        let deadline = &txn_context.router.deadline();
         let opened = || async {
-            let (route, part) = gateway.router.route_part(span, reverse)?;
+            let (route, part) = txn_context.router.route_part(span, reverse)?;
             self.prepare_follower_read(&route, at, deadline).await;
-            gateway
+            txn_context
                 .router
                 .scan(&route, part, reverse, at, deadline)
                 .await
         };
-        let opened = gateway
+        let opened = txn_context
             .router
             .retry_past_intents(at, deadline, opened)
             .await?;

@@ -74,7 +74,7 @@ impl SpanGuard {
     pub fn keep(self) {
         if self
             .txn
-            .gateway()
+            .txn_context()
             .router
             .planted
             .has(Fault::IgnoresChildren)
@@ -183,7 +183,12 @@ impl Txn {
         if !are_unchanged && !self.are_current(&removals).await? {
             return Ok(false);
         }
-        if self.gateway().router.planted.has(Fault::IgnoresRemovals) {
+        if self
+            .txn_context()
+            .router
+            .planted
+            .has(Fault::IgnoresRemovals)
+        {
             return Ok(true);
         }
         let mut state = self.inner.state.lock();
@@ -254,10 +259,12 @@ impl Txn {
 
     /// Whether the reads would return the same results now.
     async fn are_current(&self, reads: &[ReadEntry]) -> Result<bool, Error> {
-        let gateway = self.gateway();
-        let now = gateway.router.timestamps.now().await?;
+        let txn_context = self.txn_context();
+        let now = txn_context.router.timestamps.now().await?;
         // `false`: waits for conflicting transactions instead of aborting the younger ones.
-        let validated = gateway.router.validate(reads, self.inner.start, now, false);
+        let validated = txn_context
+            .router
+            .validate(reads, self.inner.start, now, false);
         match validated.boxed().await {
             Ok(()) => Ok(true),
             Err(Error::Conflict { .. }) => Ok(false),

@@ -30,7 +30,7 @@ use crate::keys::{self, Key};
 use crate::range::Unlock;
 use crate::requests::ReleaseLocks;
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 use crate::txn::api::{ScanOptions, TxnOptions};
 use crate::txn::long_wait::WaitObserver;
 use crate::txn::transaction::Txn;
@@ -79,7 +79,11 @@ pub struct SessionLock {
 
 impl SessionLock {
     /// Creates an unacquired lock for a session (see [`TxnOptions::session`]).
-    pub async fn new(gateway: &Arc<Gateway>, name: &[u8], session: i32) -> Result<Self, Error> {
+    pub async fn new(
+        txn_context: &Arc<TxnContext>,
+        name: &[u8],
+        session: i32,
+    ) -> Result<Self, Error> {
         let options = TxnOptions {
             isolation: super::IsolationLevel::ReadCommitted,
             session,
@@ -87,7 +91,7 @@ impl SessionLock {
             ..TxnOptions::default()
         };
         Ok(Self {
-            txn: Txn::begin(gateway, options).await?,
+            txn: Txn::begin(txn_context, options).await?,
             key: keys::session_lock_key(name).into(),
             held: Mutex::default(),
             may_have_entry: AtomicBool::default(),
@@ -111,8 +115,8 @@ impl SessionLock {
         if self.held.lock().is_some_and(enough) {
             return Ok(true);
         }
-        let gateway = self.txn.gateway();
-        let began = gateway.runtime.monotonic();
+        let txn_context = self.txn.txn_context();
+        let began = txn_context.runtime.monotonic();
         let row = std::slice::from_ref(&self.key);
         match self.txn.lock(row, strength(exclusive), wait).boxed().await {
             Ok(_) => {}
@@ -125,9 +129,9 @@ impl SessionLock {
         };
         let mut timer = self.txn.time_wait(&self.key, strength(exclusive));
         loop {
-            let lease_epoch = gateway.wait_for_lease().await?;
+            let lease_epoch = txn_context.wait_for_lease().await?;
             self.may_have_entry.store(true, Ordering::Relaxed);
-            let others = add_holder(gateway, &self.key, me).boxed().await?;
+            let others = add_holder(txn_context, &self.key, me).boxed().await?;
             if others.is_empty() {
                 *self.held.lock() = Some(HeldMode {
                     exclusive,
@@ -143,24 +147,24 @@ impl SessionLock {
             match wait {
                 LockWait::Wait(None) => {}
                 LockWait::Wait(Some(ms)) => {
-                    let waited = gateway.runtime.monotonic().saturating_sub(began);
+                    let waited = txn_context.runtime.monotonic().saturating_sub(began);
                     if waited >= Duration::from_millis(ms) {
                         return Err(Error::LockNotAvailable);
                     }
                 }
                 LockWait::NoWait | LockWait::SkipLocked => return Ok(false),
             }
-            let _waiting = gateway.waits.begin_for_holders(me.owner, others);
-            gateway.detect_deadlock(me.owner).boxed().await?;
+            let _waiting = txn_context.waits.begin_for_holders(me.owner, others);
+            txn_context.detect_deadlock(me.owner).boxed().await?;
             self.txn.note_waiting(&mut timer).await;
-            gateway.runtime.sleep(POLL_INTERVAL).await;
+            txn_context.runtime.sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Whether the lock is still held. False once the node's lease has lapsed, since another session may then
     /// hold it.
     pub fn is_held(&self) -> bool {
-        let lease_epoch = self.txn.gateway().valid_lease();
+        let lease_epoch = self.txn.txn_context().valid_lease();
         self.held
             .lock()
             .is_some_and(|held| lease_epoch == Some(held.lease_epoch))
@@ -169,12 +173,15 @@ impl SessionLock {
     /// Releases the row lock at a remote leader and drops this handle. The session lock is free on return
     /// only if `self` was the last handle.
     pub async fn unlock(self: Arc<Self>) {
-        let (gateway, txn) = (self.txn.gateway(), self.txn.start_timestamp());
+        let (txn_context, txn) = (self.txn.txn_context(), self.txn.start_timestamp());
         for route in self.txn.remote_ranges() {
             let what = Unlock::All;
             let request = ReleaseLocks { txn, what };
             // If the request is lost, the leader finds out later that the transaction has ended.
-            gateway.router.send_once(&route, request, RPC_TIMEOUT).await;
+            txn_context
+                .router
+                .send_once(&route, request, RPC_TIMEOUT)
+                .await;
         }
     }
 }
@@ -183,7 +190,7 @@ impl Drop for SessionLock {
     fn drop(&mut self) {
         if *self.may_have_entry.get_mut() {
             let entry = (self.key.clone(), self.txn.start_timestamp());
-            self.txn.gateway().queue_entry_removal(entry);
+            self.txn.txn_context().queue_entry_removal(entry);
         }
     }
 }
@@ -204,10 +211,14 @@ fn store(txn: &Txn, key: Key, holders: &[Holder]) -> Result<(), Error> {
 }
 
 /// Writes a holder entry and returns an empty list, or returns the conflicting holders.
-async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec<Owner>, Error> {
+async fn add_holder(
+    txn_context: &Arc<TxnContext>,
+    key: &Key,
+    me: Holder,
+) -> Result<Vec<Owner>, Error> {
     let mut attempt = 0;
     loop {
-        let txn = Txn::begin(gateway, TxnOptions::default()).await?;
+        let txn = Txn::begin(txn_context, TxnOptions::default()).await?;
         let mut all = holders(&txn, key).await?;
         all.retain(|holder| holder.owner.txn != me.owner.txn);
         let is_compatible = |holder: &Holder| !(me.exclusive || holder.exclusive);
@@ -215,7 +226,7 @@ async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec
             all.into_iter().partition(is_compatible);
         let mut others: Vec<Owner> = conflicting.iter().map(|holder| holder.owner).collect();
         if !others.is_empty() {
-            let open = gateway.filter_open(others.iter().copied()).await;
+            let open = txn_context.filter_open(others.iter().copied()).await;
             others.retain(|owner| open.contains(&owner.txn));
             if !others.is_empty() {
                 return Ok(others);
@@ -239,7 +250,7 @@ async fn add_holder(gateway: &Arc<Gateway>, key: &Key, me: Holder) -> Result<Vec
 /// Identifies a holder entry by row and transaction.
 pub(crate) type HolderEntryId = (Bytes, Timestamp);
 
-impl Gateway {
+impl TxnContext {
     /// Queues the entry of a released lock for removal in the background; it is already invalid.
     fn queue_entry_removal(&self, entry: HolderEntryId) {
         let mut stale = self.stale_lock_entries.lock();
@@ -250,11 +261,11 @@ impl Gateway {
         stale.insert(entry);
         drop(stale);
         if is_first {
-            let (gateway, runtime) = (Weak::clone(&self.weak_self), self.runtime.clone());
+            let (txn_context, runtime) = (Weak::clone(&self.weak_self), self.runtime.clone());
             self.runtime.spawn(async move {
                 runtime.sleep(REMOVAL_DELAY).await;
-                if let Some(gateway) = gateway.upgrade() {
-                    gateway.remove_queued_lock_entries().await;
+                if let Some(txn_context) = txn_context.upgrade() {
+                    txn_context.remove_queued_lock_entries().await;
                 }
             });
         }
@@ -328,8 +339,11 @@ async fn entries(txn: &Txn) -> Result<Vec<(Bytes, Holder)>, Error> {
     Ok(found)
 }
 
-async fn remove(gateway: &Arc<Gateway>, entries: &BTreeSet<HolderEntryId>) -> Result<(), Error> {
-    let txn = Txn::begin(gateway, TxnOptions::default()).await?;
+async fn remove(
+    txn_context: &Arc<TxnContext>,
+    entries: &BTreeSet<HolderEntryId>,
+) -> Result<(), Error> {
+    let txn = Txn::begin(txn_context, TxnOptions::default()).await?;
     let keys: BTreeSet<&Bytes> = entries.iter().map(|(key, _)| key).collect();
     for key in keys {
         let mut found = holders(&txn, key).await?;

@@ -12,7 +12,7 @@ use crate::oracle::OracleReading;
 use crate::range::Unlock;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
@@ -139,7 +139,7 @@ impl State {
 
 /// What all handles of one transaction share.
 pub(super) struct Inner {
-    pub(super) gateway: Arc<Gateway>,
+    pub(super) txn_context: Arc<TxnContext>,
     pub(super) options: TxnOptions,
     /// The start timestamp, which is its id.
     pub(super) start: Timestamp,
@@ -240,10 +240,10 @@ impl Drop for Inner {
         );
         self.release_all(&keys, has_compressed, &remote);
         if self.holder != self.start {
-            self.gateway.lock_only_txns.leave(self.holder);
+            self.txn_context.lock_only_txns.leave(self.holder);
         }
         // Lock-only transactions have their own registry, which does not hold back garbage collection.
-        let open = self.gateway.registry_for(&self.options);
+        let open = self.txn_context.registry_for(&self.options);
         open.leave(self.registered_at);
         if let Some(snapshot) = self.options.snapshot {
             open.leave(snapshot);

@@ -17,7 +17,7 @@ use crate::oracle::OracleReading;
 use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
-use crate::txn::Gateway;
+use crate::txn::TxnContext;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
@@ -47,19 +47,22 @@ pub struct Txn {
 }
 
 impl Txn {
-    pub(crate) async fn begin(gateway: &Arc<Gateway>, options: TxnOptions) -> Result<Self, Error> {
+    pub(crate) async fn begin(
+        txn_context: &Arc<TxnContext>,
+        options: TxnOptions,
+    ) -> Result<Self, Error> {
         if let Some(at) = options.as_of.or(options.snapshot) {
-            let now = gateway.router.timestamps.now().await?;
+            let now = txn_context.router.timestamps.now().await?;
             // A read of the future would not be repeatable.
             if at > now {
                 let message = format!("timestamp {at} is in the future");
                 return Err(Error::Unavailable { message });
             }
             if options.as_of.is_some() {
-                gateway.active.enter(|| Some(at));
+                txn_context.active.enter(|| Some(at));
                 let allows_follower_reads = at.millis() + FOLLOWER_READ_AGE_MIN_MS <= now.millis();
                 return Ok(Self::begun(
-                    gateway,
+                    txn_context,
                     options,
                     OracleReading::with_unknown_catalog(at),
                     allows_follower_reads,
@@ -67,24 +70,24 @@ impl Txn {
             }
         }
         let mut taken = None;
-        let registry = gateway.registry_for(&options);
+        let registry = txn_context.registry_for(&options);
         registry.enter(|| {
-            taken = gateway.router.timestamps.try_reading();
+            taken = txn_context.router.timestamps.try_reading();
             taken.map(|reading| reading.at)
         });
         let reading = match taken {
             Some(reading) => reading,
             None => {
-                let reading = gateway.router.timestamps.reading().await?;
+                let reading = txn_context.router.timestamps.reading().await?;
                 registry.enter(|| Some(reading.at));
                 reading
             }
         };
-        let txn = Self::begun(gateway, options, reading, false);
+        let txn = Self::begun(txn_context, options, reading, false);
         if let Some(at) = txn.inner.options.snapshot {
             // Registered after the last await, so that cancellation cannot leak it: dropping `txn` removes
             // it. `Timestamp::MAX` means that the last catalog change is unknown.
-            gateway.active.enter(|| Some(at));
+            txn_context.active.enter(|| Some(at));
             let mut state = txn.inner.state.lock();
             (state.read, state.catalog_changed_at) = (at, Timestamp::MAX);
         }
@@ -94,11 +97,11 @@ impl Txn {
     /// Ends this transaction and starts a new one with its options and locks but none of its writes. The
     /// locked rows therefore stay unchanged for the retry after a conflict.
     pub async fn begin_retry(&self) -> Result<Self, Error> {
-        let (gateway, holder) = (&self.inner.gateway, self.inner.holder);
-        let txn = Self::begin(gateway, self.inner.options.clone()).await?;
+        let (txn_context, holder) = (&self.inner.txn_context, self.inner.holder);
+        let txn = Self::begin(txn_context, self.inner.options.clone()).await?;
         let mut inner = Arc::into_inner(txn.inner).ok_or(Error::Finished)?;
         // The lock owner must stay registered as open.
-        gateway.lock_only_txns.enter(|| Some(holder));
+        txn_context.lock_only_txns.enter(|| Some(holder));
         inner.holder = holder;
         let mut old = self.inner.state.lock();
         old.end();
@@ -114,15 +117,19 @@ impl Txn {
     /// A read-only transaction that does part of another transaction's work, at that one's read timestamp.
     /// Each protects the timestamp from garbage collection on its own node. With `records_reads` it records its
     /// reads for the other to validate.
-    pub(crate) fn begin_at(gateway: &Arc<Gateway>, at: Timestamp, records_reads: bool) -> Self {
-        gateway.active.enter(|| Some(at));
+    pub(crate) fn begin_at(
+        txn_context: &Arc<TxnContext>,
+        at: Timestamp,
+        records_reads: bool,
+    ) -> Self {
+        txn_context.active.enter(|| Some(at));
         let options = TxnOptions {
             read_only: true,
             as_of: Some(at),
             ..TxnOptions::default()
         };
         let txn = Self::begun(
-            gateway,
+            txn_context,
             options,
             OracleReading::with_unknown_catalog(at),
             false,
@@ -134,16 +141,16 @@ impl Txn {
 
     /// Builds a transaction whose timestamp is already registered as active.
     fn begun(
-        gateway: &Arc<Gateway>,
+        txn_context: &Arc<TxnContext>,
         options: TxnOptions,
         reading: OracleReading,
         allows_follower_reads: bool,
     ) -> Self {
         let (start, catalog_changed_at) = (reading.at, reading.catalog_changed_at);
         if catalog_changed_at < Timestamp::MAX
-            && catalog_changed_at.0 > gateway.catalog_changed_at.load(Ordering::Relaxed)
+            && catalog_changed_at.0 > txn_context.catalog_changed_at.load(Ordering::Relaxed)
         {
-            gateway
+            txn_context
                 .catalog_changed_at
                 .fetch_max(catalog_changed_at.0, Ordering::Relaxed);
         }
@@ -169,7 +176,7 @@ impl Txn {
             finished: false,
         };
         let inner = Inner {
-            gateway: Arc::clone(gateway),
+            txn_context: Arc::clone(txn_context),
             options,
             start,
             holder: start,
@@ -255,7 +262,7 @@ impl Txn {
         let takes_new_snapshot = self.inner.options.isolation == IsolationLevel::ReadCommitted
             && self.inner.options.as_of.is_none();
         let now = if takes_new_snapshot {
-            Some(self.inner.gateway.router.timestamps.next().await?)
+            Some(self.inner.txn_context.router.timestamps.next().await?)
         } else {
             None
         };
@@ -327,7 +334,7 @@ impl Txn {
     /// A read-only transaction at the same read timestamp, without this one's writes. Its reads are not
     /// validated: the caller must do that by other means.
     pub fn unvalidated_reader(&self) -> Self {
-        Self::begin_at(self.gateway(), self.read_timestamp(), false)
+        Self::begin_at(self.txn_context(), self.read_timestamp(), false)
     }
 
     /// While on, all reads are validated at commit, at any isolation level. For reads that constraints and
@@ -353,8 +360,8 @@ impl Txn {
     }
 
     /// Its gateway node.
-    pub(super) fn gateway(&self) -> &Arc<Gateway> {
-        &self.inner.gateway
+    pub(super) fn txn_context(&self) -> &Arc<TxnContext> {
+        &self.inner.txn_context
     }
 
     /// Buffers a write.
@@ -400,7 +407,7 @@ impl Txn {
         // Bulk writers call `spill_if_full`, which spills well below this limit.
         let limit = self
             .inner
-            .gateway
+            .txn_context
             .router
             .config
             .txn_bytes_max
@@ -424,7 +431,7 @@ impl Txn {
     /// # Errors
     /// [`Error::DiskFull`].
     pub async fn spill_if_full(&self) -> Result<(), Error> {
-        let bytes_max = self.inner.gateway.router.config.txn_bytes_max;
+        let bytes_max = self.inner.txn_context.router.config.txn_bytes_max;
         let (bytes, has_grown, private) = {
             let mut state = self.inner.state.lock();
             let bytes = state.writes.bytes();
@@ -439,8 +446,8 @@ impl Txn {
             }
         }
         if has_grown {
-            let gateway = &self.inner.gateway;
-            wait_for_compaction(&*gateway.engine, &gateway.runtime)
+            let txn_context = &self.inner.txn_context;
+            wait_for_compaction(&*txn_context.engine, &txn_context.runtime)
                 .boxed()
                 .await;
         }
@@ -468,9 +475,9 @@ impl Txn {
 
     /// Writes the in-memory layers of a view to a file.
     async fn write_run(&self, view: &WriteView) -> Result<Run, Error> {
-        let (scratch, written) = (Arc::clone(&self.inner.gateway.scratch), view.clone());
+        let (scratch, written) = (Arc::clone(&self.inner.txn_context.scratch), view.clone());
         let write = move || Run::write(&*scratch, written.layers().1);
-        let run = self.inner.gateway.runtime.blocking(write).await;
+        let run = self.inner.txn_context.runtime.blocking(write).await;
         run.ok_or_else(|| Error::Unavailable {
             message: "the node is shutting down".into(),
         })?

@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
     use crate::ids::LogPosition;
-    use crate::membership::NodeStore;
+    use crate::membership::NodeAndStore;
 
     const ME: ReplicaId = ReplicaId(1);
 
@@ -174,7 +174,7 @@ mod tests {
             position: Some(LogPosition { term: 1, index }),
             members: voters
                 .iter()
-                .map(|id| (*id, NodeStore::default()))
+                .map(|id| (*id, NodeAndStore::default()))
                 .collect::<BTreeMap<_, _>>(),
             configs: vec![voters],
         }

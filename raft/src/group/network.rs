@@ -32,7 +32,7 @@ use crate::clock::runtime_now;
 use crate::counts::Counters;
 use crate::group::pacer::{AppendPacer, paced};
 use crate::ids::{GroupId, LogPosition, ReplicaId};
-use crate::membership::{NodeStore, Peer};
+use crate::membership::{NodeAndStore, Peer};
 use crate::snapshot::SnapshotData;
 use crate::state_machine::{AppliedState, SnapshotSource, StorageError};
 use crate::transport::{
@@ -81,7 +81,7 @@ pub(crate) struct Network {
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
-    async fn new_client(&mut self, target: u64, node_store: &NodeStore) -> Connection {
+    async fn new_client(&mut self, target: u64, node_store: &NodeAndStore) -> Connection {
         self.pacer.forget(ReplicaId(target));
         Connection {
             group: self.group,

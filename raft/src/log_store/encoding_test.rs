@@ -8,7 +8,7 @@ use super::frame::{self, ChecksumSeed, Head};
 use super::record::{self, GroupMeta, Record};
 use crate::transport::Vote;
 use crate::{
-    Entry, EntryPayload, GroupId, LogPosition, Membership, NodeId, NodeStore, ReplicaId, StoreId,
+    Entry, EntryPayload, GroupId, LogPosition, Membership, NodeAndStore, NodeId, ReplicaId, StoreId,
 };
 
 fn records() -> [(&'static str, Record); 9] {
@@ -18,7 +18,7 @@ fn records() -> [(&'static str, Record); 9] {
         candidate: ReplicaId(4),
         committed: true,
     };
-    let node_store = NodeStore {
+    let node_store = NodeAndStore {
         node: NodeId(5),
         store: StoreId(6),
     };

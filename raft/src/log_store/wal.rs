@@ -1,8 +1,8 @@
-//! [`RaftLog`]: the log of a store and its writer thread.
+//! [`RaftLog`]: the Raft log that all groups of a node share, and its writer thread.
 //!
 //! Group commit: the thread drains the queue, writes the batch, syncs once and runs the callbacks. The next
-//! batch accumulates during the sync, so there is no batching timer. In a simulation a task of the paused
-//! runtime does the same.
+//! batch accumulates during the sync, so there is no batching timer. In a simulation a tokio task on the
+//! simulated clock does the same.
 //!
 //! While the disk is fast and the writer is idle, a caller can write the queue inline
 //! ([`GroupLog::write_inline`]). The queue is drained under the writer lock, so batches stay in order
@@ -446,6 +446,7 @@ impl LogEngine for RaftLog {
         }
     }
 
+    /// Asks the writer thread to compact segments and to delete spare ones.
     fn shrink(&self) {
         self.shared.shrink_due.store(true, Ordering::Release);
         let mut queue = self.shared.queue.lock();

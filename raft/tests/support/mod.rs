@@ -16,7 +16,7 @@ use bytes::Bytes;
 use pontoon_raft::log_store::{LogOptions, RaftLog, SimDisk};
 use pontoon_raft::{
     AppliedState, Entry, EntryPayload, Group, GroupId, Host, HostConfig, HostEvents, LogEngine,
-    LogPosition, MemoryNetwork, MemorySpool, NodeId, NodeStore, Peer, ReplicaId, SimClock,
+    LogPosition, MemoryNetwork, MemorySpool, NodeAndStore, NodeId, Peer, ReplicaId, SimClock,
     SpooledSnapshot, StateMachine, StorageError, StoreId, Timing,
 };
 
@@ -254,7 +254,7 @@ pub struct Cluster {
 }
 
 pub fn peer(n: u64) -> Peer {
-    let node_store = NodeStore {
+    let node_store = NodeAndStore {
         node: NodeId(n),
         store: StoreId(n),
     };

@@ -265,7 +265,7 @@ pub(crate) fn metrics(monitor: &Monitor, network: Option<&Network>, to: &mut Str
         "commit_duration_seconds",
         "Duration of commits that write, including those of internal transactions.",
     );
-    histogram(node.gateway.commit_times(), name, help, to);
+    histogram(node.txn_context.commit_times(), name, help, to);
     let Some(network) = network else { return };
     let _ = write!(
         to,

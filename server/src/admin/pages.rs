@@ -109,9 +109,9 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
     let probe = match scope {
         "node" if diagnosis.stops_everything() => return Page::text(OK, problem + &role(node)),
         "node" => Ok(Ok(())),
-        "read" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_read()).await,
+        "read" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_read()).await,
         "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, problem),
-        "write" => tokio::time::timeout(PROBE_TIME_MAX, node.gateway.probe_write()).await,
+        "write" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_write()).await,
         _ => return Page::text("400 Bad Request", "scope must be node, read or write\n"),
     };
     let reason = match probe {

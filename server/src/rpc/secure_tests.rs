@@ -9,7 +9,7 @@ use pontoon_kv::cluster::{
     Call, CallAnswer, JoinRequest, NodeRow, NodeState, NodeStatus, PeerError, Peers, Recipient,
     Secret, View,
 };
-use pontoon_raft::{NodeId, NodeStore, StoreId};
+use pontoon_raft::{NodeAndStore, NodeId, StoreId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -140,7 +140,7 @@ async fn a_watch_requires_a_cluster_certificate() {
     // A decommissioned node gets a specific error.
     let decommissioned = NodeStatus {
         row: NodeRow {
-            node_store: NodeStore {
+            node_store: NodeAndStore {
                 node: ME,
                 store: StoreId(ME.0),
             },
@@ -321,7 +321,7 @@ async fn a_decommissioned_node_is_refused() {
     let network = network_of(&peer.address, me());
     request_timestamp(&network).await.unwrap();
     let row = NodeRow {
-        node_store: NodeStore {
+        node_store: NodeAndStore {
             node: ME,
             store: StoreId(1),
         },

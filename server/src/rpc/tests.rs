@@ -19,7 +19,7 @@ use pontoon_raft::transport::{
     AppendReply, AppendRequest, Envelope, Refusal, Reply, Request as RaftRequest, Vote,
 };
 use pontoon_raft::{
-    Entry, EntryPayload, GroupId, LogPosition, NodeId, NodeStore, Peer, ReplicaId, StoreId,
+    Entry, EntryPayload, GroupId, LogPosition, NodeAndStore, NodeId, Peer, ReplicaId, StoreId,
     Transport, TransportError,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
@@ -223,7 +223,7 @@ pub(super) fn network_of(peer: &str, identity: Identity) -> Network {
 fn envelope(body: RaftRequest) -> Envelope {
     let at = |node| Peer {
         replica: ReplicaId(1),
-        node_store: NodeStore {
+        node_store: NodeAndStore {
             node,
             store: StoreId(1),
         },

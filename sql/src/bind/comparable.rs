@@ -13,7 +13,7 @@ fn is_text(oid: Oid) -> bool {
 
 /// Whether equal values of the two types have the same sort key (order-preserving byte encoding), for
 /// integers after conversion to one width.
-pub(crate) fn comparable(a: Oid, b: Oid) -> bool {
+pub(crate) fn share_sort_keys(a: Oid, b: Oid) -> bool {
     a == b || (is_int(a) && is_int(b)) || share_keys(a, b)
 }
 

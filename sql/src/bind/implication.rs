@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use super::comparable::{comparable, is_int, strip_casts};
+use super::comparable::{is_int, share_sort_keys, strip_casts};
 use super::same::same;
 use super::tree::{CastKind, Expr};
 use crate::parse::depth::with_stack;
@@ -130,7 +130,7 @@ impl<'a> ConstantTest<'a> {
             }
             _ => return None,
         };
-        let is_usable = comparable(operand.ty().oid, ty)
+        let is_usable = share_sort_keys(operand.ty().oid, ty)
             && ty != Oid::RECORD
             && (1..=LIST_ITEMS_MAX).contains(&values.len())
             && values.iter().all(|value| !value.is_null());

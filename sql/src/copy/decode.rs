@@ -427,7 +427,10 @@ fn read_header(cursor: &mut Cursor<'_>) -> Result<Option<()>, SqlError> {
 }
 
 /// `None`: not complete; `Some(None)`: the trailer.
-#[expect(clippy::option_option, reason = "three cases of one reading")]
+#[expect(
+    clippy::option_option,
+    reason = "incomplete input, the trailer, or a tuple"
+)]
 fn read_tuple(cursor: &mut Cursor<'_>) -> Result<Option<Option<Tuple>>, SqlError> {
     let Some(count) = cursor.i16() else {
         return Ok(None);

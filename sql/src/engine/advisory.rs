@@ -197,7 +197,8 @@ impl AdvisoryLocks {
             None => {
                 let name = name(lock, session.catalog.database);
                 Arc::new(
-                    SessionLock::new(&session.engine.db.node().gateway, &name, session.pid).await?,
+                    SessionLock::new(&session.engine.db.node().txn_context, &name, session.pid)
+                        .await?,
                 )
             }
         };

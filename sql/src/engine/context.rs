@@ -189,7 +189,7 @@ impl SharedSession {
     }
 
     /// Restores the variables and clears per-transaction state after a rollback.
-    pub(crate) fn roll_back_to(&self, settings: &SavedSettings) {
+    pub(crate) fn end_rolled_back_transaction(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
         self.deferred.clear();
         self.clear_sequence_replay();
@@ -427,7 +427,7 @@ impl EvalContext for StatementContext {
         let node = self.shared.engine.db.node();
         let locks = wait_blocking(
             self.interrupts
-                .run(async { Ok(node.gateway.locks().await) }),
+                .run(async { Ok(node.txn_context.locks().await) }),
         )?;
         Ok(blocking_sessions(&locks, backend))
     }

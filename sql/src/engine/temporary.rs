@@ -54,7 +54,7 @@ impl TemporaryObjects {
         catalog: Arc<CatalogSnapshot>,
         txn: &Txn,
     ) -> Result<Arc<CatalogSnapshot>, SqlError> {
-        if !txn.has_temporary_rows() && catalog.temporary_version == 0 {
+        if !txn.has_private_rows() && catalog.temporary_version == 0 {
             return Ok(catalog);
         }
         let wanted = (catalog.version, temporary::version(txn).boxed().await?);

@@ -279,7 +279,7 @@ fn describe_move(
 pub(super) mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use pontoon_kv::cluster::{Membership, NodeRow, NodeStore, Peer, ReplicaId, View};
+    use pontoon_kv::cluster::{Membership, NodeAndStore, NodeRow, Peer, ReplicaId, View};
     use pontoon_kv::range::Descriptor;
     use pontoon_kv::{NodeId, Span};
 
@@ -287,10 +287,10 @@ pub(super) mod tests {
     use crate::types::io;
     use crate::types::testing::FixedContext;
 
-    fn node_store(node: u64) -> NodeStore {
-        NodeStore {
+    fn node_store(node: u64) -> NodeAndStore {
+        NodeAndStore {
             node: NodeId(node),
-            ..NodeStore::default()
+            ..NodeAndStore::default()
         }
     }
 

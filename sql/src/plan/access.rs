@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pontoon_kv::{Key, Span};
 
-use crate::bind::comparable::{comparable, is_int, strip_casts};
+use crate::bind::comparable::{is_int, share_sort_keys, strip_casts};
 use crate::bind::implication::implies;
 use crate::bind::index::{BoundIndex, normalized};
 use crate::bind::same::same;
@@ -73,7 +73,7 @@ fn recognise(
                 (p, oid, left, comparison.flipped())
             };
             let value = strip_casts(value);
-            if !constant(value) || !comparable(oid, value.ty().oid) {
+            if !constant(value) || !share_sort_keys(oid, value.ty().oid) {
                 return None;
             }
             let value = value.clone();
@@ -101,7 +101,7 @@ fn recognise(
             let element = crate::types::registry::registry()
                 .type_info(array.ty().oid)
                 .map_or(Oid::INVALID, |t| t.element);
-            if !comparable(oid, element) {
+            if !share_sort_keys(oid, element) {
                 return None;
             }
             let term = match array.as_ref() {

@@ -55,7 +55,7 @@ pub enum JoinType {
 pub struct JoinKey {
     /// Over the left side.
     pub left: Expr,
-    /// Over the right side, of a type that is [`comparable`](crate::bind::comparable::comparable) with the
+    /// Over the right side, of a type that is [`share_sort_keys`](crate::bind::comparable::comparable) with the
     /// left one.
     pub right: Expr,
 }

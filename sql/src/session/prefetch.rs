@@ -21,7 +21,7 @@ pub(super) type PipelinedStatement = (Arc<Prepared>, Arc<[Datum]>);
 impl Session {
     /// Whether [`Self::queue_prefetch`] may be of use now.
     pub fn wants_prefetch(&self) -> bool {
-        self.prefetch_queue.is_empty() && self.shared.engine.db.has_peers()
+        self.pipelined_statements.is_empty() && self.shared.engine.db.has_peers()
     }
 
     /// Registers the names and parameters of the statements pipelined after `portal` in the same transaction.
@@ -42,16 +42,16 @@ impl Session {
             }
         }
         if let Some(first) = self.portals.get(portal).filter(|_| !following.is_empty()) {
-            self.prefetch_queue.push_back(first.to_pipelined());
-            self.prefetch_queue.extend(following);
+            self.pipelined_statements.push_back(first.to_pipelined());
+            self.pipelined_statements.extend(following);
         }
     }
 
     /// Advances the queue past `prepared`, or clears it on a mismatch.
     pub(super) fn advance_pipeline(&mut self, prepared: &Arc<Prepared>) {
-        match self.prefetch_queue.pop_front() {
+        match self.pipelined_statements.pop_front() {
             Some((next, _)) if Arc::ptr_eq(&next, prepared) => {}
-            _ => self.prefetch_queue.clear(),
+            _ => self.pipelined_statements.clear(),
         }
     }
 
@@ -66,18 +66,21 @@ impl Session {
         let current_rows = exec::rows_to_prefetch(statement, cx)?;
         // A lone statement gains only if it locks rows or finds them `through` an index entry: a plain read
         // by key takes one round trip anyway.
-        if self.prefetch_queue.is_empty()
+        if self.pipelined_statements.is_empty()
             && !current_rows
                 .iter()
                 .any(|row| row.locks() || row.through.is_some())
         {
             return None;
         }
-        let next = self.prefetch_queue.iter().map_while(|(prepared, params)| {
-            let bound = prepared.bound(runner, &cx.catalog).ok()?;
-            let cx = runner.context(&cx.catalog, Arc::clone(params));
-            exec::rows_to_prefetch(&bound.statement, &cx)
-        });
+        let next = self
+            .pipelined_statements
+            .iter()
+            .map_while(|(prepared, params)| {
+                let bound = prepared.bound(runner, &cx.catalog).ok()?;
+                let cx = runner.context(&cx.catalog, Arc::clone(params));
+                exec::rows_to_prefetch(&bound.statement, &cx)
+            });
         runner
             .txn
             .prefetch(current_rows.into_iter().chain(next.flatten()))

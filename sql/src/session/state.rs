@@ -113,7 +113,7 @@ pub struct Session {
     /// The query id and the text under which the running statement counts in `pg_stat_statements`.
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
-    pub(super) prefetch_queue: VecDeque<PipelinedStatement>,
+    pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
     /// Keeps the session in this node's list of open sessions.
     _registration: Registration,
 }
@@ -137,7 +137,7 @@ impl Session {
             deadline: None,
             duration_log: None,
             statistics_key: None,
-            prefetch_queue: VecDeque::new(),
+            pipelined_statements: VecDeque::new(),
         }
     }
 

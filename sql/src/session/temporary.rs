@@ -21,7 +21,7 @@ impl Session {
         let (txn, _) = self.begin_kv_statement().await?;
         // Declares that no change to the shared catalog conflicts with this statement.
         txn.depend_on(&[]);
-        if txn.has_temporary_rows() {
+        if txn.has_private_rows() {
             txn.set_private_rows(&PrivateRows::default());
             self.transaction().statements += 1;
         }

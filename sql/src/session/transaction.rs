@@ -308,7 +308,7 @@ impl Session {
 
     async fn commit_once(&mut self, txn: &Txn) -> Result<(), SqlError> {
         self.check_deferred(true).await?;
-        if txn.has_temporary_rows() {
+        if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }
         self.interrupts().await_commit(txn).await
@@ -317,7 +317,7 @@ impl Session {
     /// Rolls the open transaction back and closes it.
     pub(crate) async fn rollback_work(&mut self) {
         if let Some(mut tx) = self.transaction.take() {
-            self.shared.roll_back_to(&tx.settings);
+            self.shared.end_rolled_back_transaction(&tx.settings);
             tx.roll_back();
         }
         self.release_advisory().await;
@@ -333,7 +333,7 @@ impl Session {
 
     /// Handles an error: rolls back an implicit transaction, or marks a block as failed.
     pub(crate) fn abort(&mut self) {
-        self.prefetch_queue.clear();
+        self.pipelined_statements.clear();
         let Some(tx) = &mut self.transaction else {
             return;
         };
@@ -344,7 +344,7 @@ impl Session {
                 return;
             }
         } else {
-            self.shared.roll_back_to(&tx.settings);
+            self.shared.end_rolled_back_transaction(&tx.settings);
         }
         // Locks are released now, not when the client sends ROLLBACK.
         tx.roll_back();

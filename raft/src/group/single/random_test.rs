@@ -14,7 +14,7 @@ use super::*;
 use crate::config::HostConfig;
 use crate::ids::{GroupId, NodeId, StoreId};
 use crate::log_store::{LogEngine, LogOptions, RaftLog, SimDisk};
-use crate::membership::NodeStore;
+use crate::membership::NodeAndStore;
 use crate::state_machine::{AppliedState, SpooledSnapshot, StateMachine};
 
 const GROUP: GroupId = GroupId(1);
@@ -52,7 +52,7 @@ pub(super) struct Recorder(pub(super) Data);
 
 /// The membership of a group with one member.
 pub(super) fn sole_membership(me: ReplicaId) -> Membership {
-    let node_store = NodeStore {
+    let node_store = NodeAndStore {
         node: NodeId(1),
         store: StoreId(1),
     };
@@ -179,7 +179,7 @@ async fn run(seed: u64, fault: Fault) -> Result<(), String> {
     let mut acked = Acked::default();
     let config = HostConfig {
         log_entries_kept: 8,
-        ..HostConfig::new(NodeStore::default())
+        ..HostConfig::new(NodeAndStore::default())
     };
     let mut node = begin(&disk, &data, fault).await?;
     let mut term = node.single.term();

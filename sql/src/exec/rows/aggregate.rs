@@ -12,7 +12,7 @@ use crate::types::{Datum, PgType};
 use super::Values;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
-use super::order::group_key;
+use super::order::append_group_key;
 
 /// The aggregate implementation of a function.
 pub(super) fn aggregate_impl(
@@ -126,7 +126,7 @@ impl Grouper {
                 let mut bytes = Vec::with_capacity(set.len() * 9);
                 for at in set {
                     if let (Some(value), Some(key)) = (values.get(*at), keys.get(*at)) {
-                        group_key(value, key.ty().oid, &mut bytes);
+                        append_group_key(value, key.ty().oid, &mut bytes);
                     }
                 }
                 let at = match index.get(&bytes) {
@@ -267,7 +267,7 @@ fn accumulate(
         if let Some(seen) = &mut running.seen {
             let mut bytes = Vec::new();
             for (value, arg) in args.iter().zip(&call.args) {
-                group_key(value, arg.ty().oid, &mut bytes);
+                append_group_key(value, arg.ty().oid, &mut bytes);
             }
             memory_limit::track_allocation(bytes.len())?;
             if !seen.insert(bytes.clone()) {

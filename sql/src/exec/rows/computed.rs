@@ -1,6 +1,6 @@
-//! Produces the rows of virtual tables: the catalog, locks, and the coordinator's view of the cluster.
+//! Produces the rows of virtual tables: the catalog, locks, and the coordinator's overview of the cluster.
 //!
-//! The coordinator is the leader of range 1, to which all nodes report.
+//! The coordinator is the leader of range 1, to which all nodes report. The overview's `view` lists the nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ impl Executor {
             }
             VirtualRowSource::Locks(rows) => {
                 let store = self.cx.runtime.store().ok_or_else(no_coordinator)?;
-                rows(&store.node().gateway.locks().await, catalog, eval)?
+                rows(&store.node().txn_context.locks().await, catalog, eval)?
             }
         };
         let project = |row: Vec<_>| -> Values {

@@ -6,7 +6,7 @@
 //! cannot express. Buffered rows count against the statement's memory limit (53200).
 //!
 //! * `computed`: the rows of virtual tables. `watch`: changes of the cluster metadata, as rows.
-//! * `diff`: compares a table at two timestamps.
+//! * `diff`: compares a table at two timestamps. `sets`: set operations, DISTINCT, LIMIT and recursive CTEs.
 //! * `Deep`: a future that grows the stack for nested plans.
 //! * `Env`: the current row and its outer rows. `Slots`: the position of each column in a row.
 //! * `RowFilter`: the hash-based filter of DISTINCT and the set operations.
@@ -31,7 +31,7 @@ pub use aggregate::Grouper;
 pub use deep::Deep;
 pub use env::{Env, Slots};
 pub use executor::{Executor, keys_of};
-pub use order::{group_key, sort_rows};
+pub use order::{append_group_key, sort_rows};
 pub use row_filter::RowFilter;
 
 /// One row of values.

@@ -14,7 +14,7 @@ use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 
 /// Appends a value to a key under which equal values (NULLs too) are equal.
-pub fn group_key(value: &Datum, oid: Oid, to: &mut Vec<u8>) {
+pub fn append_group_key(value: &Datum, oid: Oid, to: &mut Vec<u8>) {
     append_secondary(value, oid, false, false, to);
 }
 
@@ -84,7 +84,7 @@ impl Executor {
     pub(super) fn key_of(&self, exprs: &[Expr], env: &Env<'_>) -> Result<Vec<u8>, SqlError> {
         let mut key = Vec::with_capacity(exprs.len() * 10);
         for expr in exprs {
-            group_key(&self.eval(expr, env)?, expr.ty().oid, &mut key);
+            append_group_key(&self.eval(expr, env)?, expr.ty().oid, &mut key);
         }
         memory_limit::track_allocation(key.len())?;
         Ok(key)

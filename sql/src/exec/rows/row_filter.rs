@@ -11,7 +11,7 @@ use crate::memory_limit;
 use crate::types::{Datum, KEEPS_BLANKS_TYPMOD};
 
 use super::Values;
-use super::order::group_key;
+use super::order::append_group_key;
 
 /// Encodes a row as an equality key.
 pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlError> {
@@ -21,9 +21,9 @@ pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlE
             // Such `bpchar` values keep their trailing blanks for output only; equality ignores them.
             Datum::Text(text) if column.ty.typmod == KEEPS_BLANKS_TYPMOD => {
                 let trimmed = Datum::text(text.trim_end_matches(' '));
-                group_key(&trimmed, column.ty.oid, &mut key);
+                append_group_key(&trimmed, column.ty.oid, &mut key);
             }
-            _ => group_key(value, column.ty.oid, &mut key),
+            _ => append_group_key(value, column.ty.oid, &mut key),
         }
     }
     memory_limit::track_allocation(key.len())?;

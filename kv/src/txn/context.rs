@@ -1,4 +1,4 @@
-//! [`Gateway`]: the state that the transactions of a node share. Also allocates ids from cluster-wide
+//! [`TxnContext`]: the state that the transactions of a node share. Also allocates ids from cluster-wide
 //! counters, and runs the periodic sweep for abandoned intents and row locks.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ use crate::txn::{HolderEntryId, NodeLease, Txn, TxnOptions};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Registers a node's open transactions, their lock waits and its session (advisory) locks.
-pub struct Gateway {
+pub struct TxnContext {
     /// For tasks that outlive the call that starts them.
     pub(crate) weak_self: Weak<Self>,
     pub(crate) runtime: Runtime,
@@ -50,7 +50,7 @@ pub struct Gateway {
     pub(crate) engine: Arc<dyn Engine>,
 }
 
-impl Gateway {
+impl TxnContext {
     pub(crate) fn new(
         router: &Arc<Router>,
         engine: Arc<dyn Engine>,
@@ -89,7 +89,7 @@ impl Gateway {
     /// Begins an internal transaction; `None` during shutdown.
     pub(crate) async fn internal_txn(&self, options: TxnOptions) -> Result<Option<Txn>, Error> {
         match self.weak_self.upgrade() {
-            Some(gateway) => Ok(Some(Txn::begin(&gateway, options).await?)),
+            Some(txn_context) => Ok(Some(Txn::begin(&txn_context, options).await?)),
             None => Ok(None),
         }
     }
@@ -125,16 +125,16 @@ impl Gateway {
 }
 
 /// Sweeps for abandoned intents and row locks until the node is dropped.
-pub(crate) async fn sweep_abandoned(gateway: Weak<Gateway>) {
+pub(crate) async fn sweep_abandoned(txn_context: Weak<TxnContext>) {
     let mut sweeps = SweepTimes::default();
     loop {
-        let Some(strong) = gateway.upgrade() else {
+        let Some(strong) = txn_context.upgrade() else {
             return;
         };
         let runtime = strong.runtime.clone();
         drop(strong);
         runtime.sleep(POLL_INTERVAL).await;
-        let Some(strong) = gateway.upgrade() else {
+        let Some(strong) = txn_context.upgrade() else {
             return;
         };
         if let Err(error) = strong.router.sweep_intents(&mut sweeps).await {
