@@ -2,6 +2,8 @@
 //!
 //! A component calls [`Planted::has`] at the place of the fault. Outside tests [`Planted`] is zero-sized and
 //! `has` is always false, so the compiler removes the faulty branch.
+//!
+//! The *coordinator* is the leader of range 1, which runs the timestamp oracle.
 
 #[cfg(test)]
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -49,7 +51,8 @@ pub(crate) enum Fault {
     SkipFreezeWait,
     /// Commits over several ranges take their timestamps before their intents are in place.
     EarlyTimestamps,
-    /// Span watches are notified of only the first commit in an apply batch.
+    /// Span watches, which record written keys for the column cache, see only the first commit in an apply
+    /// batch.
     SkipWatchEvents,
     /// Splits do not wait for requests in progress, and entries are applied without a bounds check.
     SkipBounds,

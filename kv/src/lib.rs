@@ -11,7 +11,7 @@
 //! * `fault`: injected bugs that the simulator (`sim`) must detect.
 //! * `Watch`: records the keys written in a span, for cache invalidation.
 //! * `LeaderSpan`: the part of a span that lies in one range.
-//! * `PrivateRows`: the rows of temporary tables. `RowNumbers`: row ids for tables without a primary key.
+//! * `PrivateRows`: the rows of temporary tables. `AllocatedRowIds`: row ids for tables without a primary key.
 //! * `Relationship`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock. `LongWait`: a long lock wait, reported to a `WaitObserver`.
@@ -65,9 +65,9 @@ pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
 pub use storage::DiskStats;
 pub use timestamp::Timestamp;
 pub use txn::{
-    CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID, IsolationLevel, KvBatch, LeaderSpan,
-    LongWait, ParentLookup, PrivateRows, Relationship, RequestStats, RowNumbers, Savepoint, Scan,
-    ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
+    AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID, IsolationLevel,
+    KvBatch, LeaderSpan, LongWait, ParentLookup, PrivateRows, Relationship, RequestStats,
+    Savepoint, Scan, ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

@@ -128,7 +128,7 @@ async fn no_write_is_missed_between_the_read_and_the_wait() {
         let timed_out = began.elapsed() >= wait;
         assert_eq!(
             timed_out, late,
-            "the planted fault, and nothing else, is found"
+            "the watch times out only with the injected fault"
         );
     }
 }

@@ -295,7 +295,7 @@ fn a_recently_silent_node_gets_no_leadership() {
     assert_eq!(model.counts()[&2].1, 0, "it may be dead");
     model.node(2).1 = Duration::from_millis(700);
     model.settle();
-    assert!(model.counts()[&2].1 >= 3, "it is there again");
+    assert!(model.counts()[&2].1 >= 3, "its heartbeats resumed");
 }
 
 #[test]
@@ -479,7 +479,7 @@ fn replicas_move_off_a_full_node_and_return_only_after_a_cooldown() {
     assert_eq!(
         model.voter_counts(),
         BTreeSet::from([3]),
-        "no vote is given up"
+        "no voter is removed"
     );
     assert_eq!(model.counts()[&3].1, 0, "it leads nothing");
     model.planner_input.nodes.push(node(4));

@@ -1,7 +1,7 @@
 //! The replicated commands of a range, and their encoding.
 //!
 //! ```text
-//! version (1) ‖ kind (1) ‖ term (8) ‖ generation (8) ‖ request (8) ‖ body
+//! version (1) ‖ kind (1) ‖ term (8) ‖ generation (8) ‖ latch_holder (8) ‖ body
 //! commit: count (4) ‖ { flags (1) ‖ key length (4) ‖ stored length (4) ‖ key ‖ stored
 //!         ‖ [length (4) ‖ replaced version] }
 //! window, catalog change, safe point: timestamp (8)
@@ -71,7 +71,7 @@ pub struct Command {
     /// The generation of the range's descriptor for which it was evaluated.
     pub generation: u64,
     /// The request whose latches are released on apply; 0 for none.
-    pub request: u64,
+    pub latch_holder: u64,
     /// The operation.
     pub body: Body,
 }
@@ -263,7 +263,7 @@ impl Command {
         to.extend_from_slice(&[VERSION, self.kind()]);
         to.extend_from_slice(&self.term.to_be_bytes());
         to.extend_from_slice(&self.generation.to_be_bytes());
-        to.extend_from_slice(&self.request.to_be_bytes());
+        to.extend_from_slice(&self.latch_holder.to_be_bytes());
         match &self.body {
             Body::Commit(writes) => put_writes(&mut to, writes),
             Body::Window(at)
@@ -326,7 +326,7 @@ impl Command {
             return Err(Unreadable);
         }
         let kind = from.get_u8();
-        let (term, generation, request) = (from.get_u64(), from.get_u64(), from.get_u64());
+        let (term, generation, latch_holder) = (from.get_u64(), from.get_u64(), from.get_u64());
         let body = match kind {
             COMMIT => Body::Commit(decode_writes(&mut from)?),
             WINDOW if from.len() == 8 => Body::Window(from.get_u64()),
@@ -365,7 +365,7 @@ impl Command {
             Ok(Self {
                 term,
                 generation,
-                request,
+                latch_holder,
                 body,
             })
         } else {

@@ -115,7 +115,7 @@ fn encodings_are_as_pinned() {
     let command = |body| Command {
         term: 2,
         generation: 1,
-        request: 3,
+        latch_holder: 3,
         body,
     };
     for (name, body) in writing_commands().into_iter().chain(other_commands()) {

@@ -96,7 +96,7 @@ impl RangeMachine {
                 self.state.range
             ))
         })?;
-        let (term, request) = (command.term, command.request);
+        let (term, request) = (command.term, command.latch_holder);
         if request != 0 {
             effects.requests.push((term, request));
         }

@@ -78,7 +78,7 @@ impl TestReplica {
             let command = Command {
                 term: 1,
                 generation,
-                request: 0,
+                latch_holder: 0,
                 body,
             };
             EntryPayload::Command(command.encode())
@@ -230,7 +230,7 @@ fn a_merge_fails_if_the_local_right_replica_is_not_frozen() {
     let command = Command {
         term: 1,
         generation: 1,
-        request: 0,
+        latch_holder: 0,
         body,
     };
     let entry = Entry {

@@ -626,7 +626,7 @@ impl Replica {
         let command = Command {
             term: leadership.term,
             generation: self.state.descriptor.read().generation,
-            request: guard.id(),
+            latch_holder: guard.id(),
             body,
         };
         #[cfg(test)]
@@ -693,7 +693,7 @@ impl Replica {
         let command = Command {
             term: leadership.term,
             generation,
-            request: 0,
+            latch_holder: 0,
             body,
         };
         let unavailable = |message: String| Refusal::from(Error::Unavailable { message });

@@ -65,7 +65,7 @@ fn commit(term: u64, writes: Vec<Write>) -> Command {
     Command {
         term,
         generation: 1,
-        request: 0,
+        latch_holder: 0,
         body: Body::Commit(writes),
     }
 }
@@ -103,7 +103,7 @@ fn an_entry_with_an_overlong_key_is_refused_as_a_whole() {
     let command = |body| Command {
         term: 1,
         generation: 1,
-        request: 0,
+        latch_holder: 0,
         body,
     };
     let prewrite = |key: String| {
@@ -326,7 +326,7 @@ fn command(body: Body) -> Command {
     Command {
         term: 1,
         generation: 1,
-        request: 0,
+        latch_holder: 0,
         body,
     }
 }
@@ -566,7 +566,7 @@ proptest! {
             10 => Body::CatalogChange(Timestamp(numbers.0)),
             _ => Body::Commit(writes),
         };
-        let command = Command { term: numbers.0, generation: numbers.1, request: numbers.2, body };
+        let command = Command { term: numbers.0, generation: numbers.1, latch_holder: numbers.2, body };
         let bytes = command.encode();
         prop_assert_eq!(Command::decode(bytes.clone()).unwrap(), command);
         for cut in 0..bytes.len() {

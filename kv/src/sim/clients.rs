@@ -361,7 +361,7 @@ impl Client {
             }
             Operation::CatalogWrite { version, row } => {
                 *version = self.version(&txn).await?;
-                txn.require_catalog();
+                txn.require_unchanged_catalog();
                 let row = key(ROWS_TABLE, *row);
                 prefetch(&txn, &[(row.clone(), true)]).await;
                 if self.rng.random_bool(0.5) {

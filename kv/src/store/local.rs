@@ -94,7 +94,7 @@ impl Store {
     }
 
     /// Registers a new local replica with the oracle if it belongs to range 1.
-    pub(crate) fn register_system_range(&self, replica: &Arc<Replica>) {
+    pub(crate) fn register_with_oracle(&self, replica: &Arc<Replica>) {
         if replica.state().range == SYSTEM_RANGE {
             self.oracle.set_replica(Arc::clone(replica));
         }

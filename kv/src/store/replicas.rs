@@ -40,7 +40,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) me: Peer,
     /// The members with which to bootstrap those ranges.
     pub(crate) bootstrap_members: Option<Vec<Peer>>,
-    /// How long a request waits for its replica to lead.
+    /// How long a request waits for its replica to become leader.
     pub(crate) time_limit: Duration,
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
@@ -328,7 +328,7 @@ impl Store {
         let initial_state = InitialState::Awaits(descriptor.clone());
         if let Some(opened) = open(&self.opener, initial_state).await? {
             tracing::debug!(range, %replica, "created a replica");
-            self.register_system_range(&opened);
+            self.register_with_oracle(&opened);
             self.router.ranges.insert(opened);
         }
         Ok(Some(*replica))

@@ -53,7 +53,7 @@ async fn propose(db: &Db, body: Body) -> Outcome {
     let command = Command {
         term: replica.await_leadership().await.unwrap().term,
         generation: replica.state().descriptor().generation,
-        request: 0,
+        latch_holder: 0,
         body,
     };
     let proposed = replica.group().propose(command.encode()).await.unwrap();

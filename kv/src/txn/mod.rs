@@ -9,7 +9,7 @@
 //!
 //! Isolation: SERIALIZABLE validates reads; REPEATABLE READ does not; READ COMMITTED advances its read
 //! timestamp with every statement. Every level detects write conflicts and changes to dependencies that the
-//! caller declares ([`Txn::require_catalog`], [`Txn::validate_reads`], [`references`]).
+//! caller declares ([`Txn::require_unchanged_catalog`], [`Txn::validate_reads`], [`references`]).
 //!
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
@@ -67,7 +67,7 @@ pub(crate) use context::sweep_abandoned;
 pub(crate) use deadlock::remove_stale_session_locks;
 pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
-pub use numbers::RowNumbers;
+pub use numbers::AllocatedRowIds;
 pub use private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use references::{ParentLookup, Relationship, SpanGuard};
 pub use request_stats::RequestStats;

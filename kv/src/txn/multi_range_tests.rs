@@ -136,7 +136,7 @@ async fn a_catalog_dependency_costs_a_raft_round_only_after_a_reported_change() 
         // The oracle also reports a catalog change that fails. That costs `txn` a round, but no conflict.
         other.put(keys::CATALOG_VERSION.into(), "2".into()).unwrap();
         other.get(&key("a")).await.unwrap();
-        txn.require_catalog();
+        txn.require_unchanged_catalog();
         txn.put(key(name), "new".into()).unwrap();
         if is_change_attempted {
             put(&db, "a", "new").await;
@@ -149,7 +149,7 @@ async fn a_catalog_dependency_costs_a_raft_round_only_after_a_reported_change() 
         await_cleanup(&db).await;
     }
     let writer = begin(&db).await;
-    writer.require_catalog();
+    writer.require_unchanged_catalog();
     writer.put(key("z"), "new".into()).unwrap();
     change_catalog(&db, "3").await;
     assert!(matches!(writer.commit().await, Err(Error::Conflict { .. })));

@@ -59,14 +59,14 @@ impl UnusedRowNumbers {
 }
 
 /// Row ids in ascending order.
-pub type RowNumbers = Flatten<IntoIter<Range<u64>>>;
+pub type AllocatedRowIds = Flatten<IntoIter<Range<u64>>>;
 
 impl Txn {
     /// Allocates `count` unique, ascending row ids.
     ///
     /// # Errors
     /// [`Error::Unavailable`] when no node issues timestamps.
-    pub async fn allocate_row_ids(&self, count: u32) -> Result<RowNumbers, Error> {
+    pub async fn allocate_row_ids(&self, count: u32) -> Result<AllocatedRowIds, Error> {
         let mut found = Vec::with_capacity(2);
         let mut missing = count;
         while missing > 0 {

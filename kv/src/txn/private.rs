@@ -105,7 +105,7 @@ impl Txn {
     }
 
     /// Whether a private table has a write, counting deletions.
-    pub fn has_temporary_rows(&self) -> bool {
+    pub fn has_private_rows(&self) -> bool {
         !self.inner.state.lock().private.0.is_empty()
     }
 

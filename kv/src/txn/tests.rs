@@ -184,14 +184,14 @@ async fn catalog_dependencies_are_validated_at_every_level() {
         let db = Db::in_memory();
         change_catalog(&db, "1").await;
         let writer = begin_at(&db, level).await;
-        writer.require_catalog();
+        writer.require_unchanged_catalog();
         writer.put(key("row"), "x".into()).unwrap();
         change_catalog(&db, "2").await;
         assert!(is_conflict(writer.commit().await), "{level:?}");
 
         // An unchanged catalog causes no conflict.
         let writer = begin_at(&db, level).await;
-        writer.require_catalog();
+        writer.require_unchanged_catalog();
         writer.put(key("row"), "y".into()).unwrap();
         put(&db, "other", "x").await;
         writer.commit().await.unwrap();
@@ -199,7 +199,7 @@ async fn catalog_dependencies_are_validated_at_every_level() {
         // Nor does a change to catalog rows that the writer does not use.
         for (row, conflicts) in [("mine", true), ("other", false)] {
             let writer = begin_at(&db, level).await;
-            writer.require_catalog();
+            writer.require_unchanged_catalog();
             writer.depend_on(&[key("mine")]);
             writer.put(key("row"), row.into()).unwrap();
             let change = begin(&db).await;

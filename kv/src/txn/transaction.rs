@@ -315,7 +315,7 @@ impl Txn {
     /// Makes the commit depend on the catalog: at any isolation level it fails with [`Error::Conflict`] if
     /// the catalog changes after the current read timestamp. Writes depend on the schema even though the read
     /// set does not show that.
-    pub fn require_catalog(&self) {
+    pub fn require_unchanged_catalog(&self) {
         if !self.inner.is_read_only() {
             self.inner.state.lock().depend_on_catalog();
         }

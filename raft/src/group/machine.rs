@@ -36,7 +36,7 @@ pub(crate) struct Machine {
     unsynced: Arc<Unsynced>,
     /// False while openraft starts. It then asks for the current snapshot only to see whether the state
     /// machine lags behind it, and gets none: snapshots are read from the state machine, so none is newer.
-    running: Arc<AtomicBool>,
+    has_started: Arc<AtomicBool>,
 }
 
 impl Machine {
@@ -44,13 +44,13 @@ impl Machine {
         applier: Applier,
         log: Arc<dyn GroupLog>,
         unsynced: Arc<Unsynced>,
-        running: Arc<AtomicBool>,
+        has_started: Arc<AtomicBool>,
     ) -> Self {
         Self {
             applier,
             log,
             unsynced,
-            running,
+            has_started,
         }
     }
 
@@ -169,7 +169,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        if !self.running.load(Ordering::Acquire) {
+        if !self.has_started.load(Ordering::Acquire) {
             return Ok(None);
         }
         let source = self.applier.lock().machine.open_snapshot()?;

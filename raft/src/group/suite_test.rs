@@ -70,17 +70,23 @@ impl StoreBuilder<Types, LogAdapter, Machine, Arc<RaftLog>> for Builder {
         let log = engine.open_group(GroupId(1), ReplicaId(1)).unwrap();
         engine.begin_anywhere(GroupId(1));
         let cell = Arc::new(LeaderCell::new(ReplicaId(1)));
-        let running = Arc::new(AtomicBool::new(true));
+        let has_started = Arc::new(AtomicBool::new(true));
         let unsynced = Arc::default();
         let machine = Box::<NoopMachine>::default();
         let applier = Applier::new(machine, Arc::clone(&cell), Arc::default()).unwrap();
-        let machine = Machine::new(applier, Arc::clone(&log), Arc::clone(&unsynced), running);
+        let machine = Machine::new(
+            applier,
+            Arc::clone(&log),
+            Arc::clone(&unsynced),
+            has_started,
+        );
         Ok((
             engine,
             LogAdapter {
                 log,
                 cell,
                 unsynced,
+                // Delays the appends that the quorum does not need, to batch them.
                 pacer: Arc::default(),
                 counters: Arc::default(),
             },

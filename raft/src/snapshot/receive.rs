@@ -162,7 +162,7 @@ mod tests {
         let mut staging = Staging::default();
         let from = Peer::default();
         let Received::Append(first) = staging.receive(from, &chunk(7, 0, false)) else {
-            panic!("not kept");
+            panic!("expected Append");
         };
         assert!(keeps(&mut staging, &chunk(7, 1, false)));
         let Received::Complete(slot) = staging.receive(from, &chunk(7, 2, true)) else {
@@ -180,7 +180,7 @@ mod tests {
             match received {
                 Received::Append(_) => assert!(new),
                 Received::Duplicate => assert!(!new),
-                _ => panic!("not taken"),
+                _ => panic!("expected Append or Duplicate"),
             }
         }
         let last = chunk(7, 2, true);
@@ -220,7 +220,7 @@ mod tests {
         // Aborting a failed transfer does not affect a newer one.
         let mut staging = Staging::default();
         let Received::Append(slot) = staging.receive(from, &chunk(7, 0, false)) else {
-            panic!("not kept");
+            panic!("expected Append");
         };
         let mut begun_anew = begin();
         begun_anew.give_up(&slot);

@@ -38,7 +38,7 @@ where
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
+        .map_err(|e| Failure::Message(format!("cannot start threads: {e}")))?;
     let done = runtime.block_on(command);
     runtime.shutdown_timeout(Duration::from_millis(100));
     done
@@ -51,7 +51,7 @@ pub(super) fn keyring(contact: &ContactArguments) -> Result<Option<Arc<Keyring>>
         (Some(certs), _) => CertDir::at(certs),
         (None, Some(data_dir)) => CertDir::of_data_dir(data_dir),
         (None, None) => {
-            return Err(Failure::Usage(
+            return Err(Failure::Message(
                 "no credentials: give --data-dir DIR of a node on this machine (or --insecure, if \
                  the nodes run with that)"
                     .to_owned(),
@@ -116,7 +116,7 @@ impl Contact {
         let answer = self
             .with_majority(timeout(ANSWER_TIME_MAX, attempts))
             .await?;
-        Err(Failure::Usage(match answer {
+        Err(Failure::Message(match answer {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => message,
             Ok(Err(PeerError::Unreachable { reason })) => {
@@ -178,12 +178,12 @@ impl Contact {
             Ok(Ok(answer)) => return Ok(Some(answer)),
             Ok(Err(PeerError::Refused(Refusal::NotLeader(_)))) => return Ok(None),
             Ok(Err(PeerError::Refused(Refusal::Error(Error::Unavailable { message })))) => {
-                return Err(Failure::Usage(message));
+                return Err(Failure::Message(message));
             }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "it does not answer".to_owned(),
         };
-        Err(Failure::Usage(format!(
+        Err(Failure::Message(format!(
             "cannot reach the coordinator {coordinator} at {address}: {reason}"
         )))
     }
@@ -213,7 +213,7 @@ impl Contact {
                 Ok(())
             }
             Ok(_) => Err(self.unexpected_response()),
-            Err(reason) => Err(Failure::Usage(reason)),
+            Err(reason) => Err(Failure::Message(reason)),
         }
     }
 
@@ -227,7 +227,7 @@ impl Contact {
 
     /// The error for an unexpected response type.
     pub(super) fn unexpected_response(&self) -> Failure {
-        Failure::Usage(format!(
+        Failure::Message(format!(
             "the node at {} sent an unexpected response",
             self.host
         ))
@@ -238,7 +238,7 @@ impl Contact {
 pub(super) fn parse_node_id(text: &str) -> Result<NodeId, Failure> {
     let digits = text.strip_prefix('n').unwrap_or(text);
     digits.parse().map(NodeId).map_err(|_| {
-        Failure::Usage(format!(
+        Failure::Message(format!(
             "{text:?} is not a node; give a number as `pontoon node ls` shows it"
         ))
     })

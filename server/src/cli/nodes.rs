@@ -66,7 +66,7 @@ impl Contact {
                     ranges.join(", ")
                 ));
                 let message = format!("no majority: this is the local view of {}", diagnosis.node);
-                return Err(Failure::Usage(message));
+                return Err(Failure::Message(message));
             }
             overview => overview?,
         };
@@ -111,13 +111,13 @@ impl Contact {
     /// Generates a join token and prints it. The cluster receives only the hash of its secret.
     async fn token(&self, ttl: Duration) -> Result<(), Failure> {
         let loaded_cert = self.loaded_cert.as_ref().ok_or_else(|| {
-            Failure::Usage(
+            Failure::Message(
                 "nodes that run with --insecure are joined without a token: give a new one \
                  --insecure and --join HOST:PORT"
                     .to_owned(),
             )
         })?;
-        let token = JoinToken::generate(loaded_cert.authority()).map_err(Failure::Usage)?;
+        let token = JoinToken::generate(loaded_cert.authority()).map_err(Failure::Message)?;
         let call = Call::StoreToken {
             hash: JoinToken::hash(token.secret()),
             ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),

@@ -90,7 +90,7 @@ fn find(overview: &Overview, range: u64) -> Result<&RangeReport, Failure> {
     let mut ranges = overview.ranges.iter();
     let found = ranges.find(|report| report.descriptor.range == range);
     found.ok_or_else(|| {
-        Failure::Usage(format!(
+        Failure::Message(format!(
             "no node leads range {range}: it does not exist, or too few of its replicas are up; \
              `pontoon range ls` shows the ranges"
         ))
@@ -136,7 +136,7 @@ impl Contact {
         match (table, &naming_error) {
             (Some(_), Some(reason)) => {
                 let message = format!("could not map tables to ranges: {reason}");
-                return Err(Failure::Usage(message));
+                return Err(Failure::Message(message));
             }
             (None, Some(reason)) => {
                 print_flushed(&format!("table names are unavailable: {reason}\n\n"))
@@ -150,7 +150,7 @@ impl Contact {
         let shown: Vec<_> = shown.filter(|(_, named)| wanted(named)).collect();
         let leaderless: Vec<_> = leaderless.iter().filter(|named| wanted(named)).collect();
         if let (Some(table), true) = (table, shown.is_empty() && leaderless.is_empty()) {
-            return Err(Failure::Usage(format!(
+            return Err(Failure::Message(format!(
                 "there is no table {table:?}; `pontoon range ls` shows the tables that ranges hold \
                  (schema-qualified, except in public)"
             )));
@@ -188,7 +188,7 @@ impl Contact {
         match self.call_coordinator(overview, request).await? {
             Some(CallAnswer::Done) => Ok(()),
             Some(_) => Err(self.unexpected_response()),
-            None => Err(Failure::Usage(
+            None => Err(Failure::Message(
                 "the coordinator has changed; try again".to_owned(),
             )),
         }
@@ -201,7 +201,7 @@ impl Contact {
         let mut ranges = overview.ranges.iter();
         let left = ranges.find(|left| left.descriptor.span.end == *start);
         let left = left.ok_or_else(|| {
-            Failure::Usage(match start.is_empty() {
+            Failure::Message(match start.is_empty() {
                 true => format!("there is no range before range {range}"),
                 false => format!("no node leads the range before range {range}"),
             })
@@ -236,7 +236,7 @@ impl Contact {
                     .iter()
                     .any(|replica_move| replica_move.range == range)
                 {
-                    return Err(Failure::Usage(format!(
+                    return Err(Failure::Message(format!(
                         "the move was aborted: see the log of {} for the reason, and `pontoon \
                          range status {range}` for the range's state",
                         overview.view.coordinator

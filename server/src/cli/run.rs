@@ -38,9 +38,9 @@ fn execute(command: Command) -> Result<(), Failure> {
     };
     let is_demo = demo_nodes.is_some();
     let nodes = demo_nodes.map_or(1, usize::from);
-    let config = NodeConfig::new(args, nodes).map_err(Failure::Usage)?;
+    let config = NodeConfig::new(args, nodes).map_err(Failure::Message)?;
     if is_demo && config.roles != Roles::default() {
-        return Err(Failure::Usage(
+        return Err(Failure::Message(
             "the nodes of the demo hold data and answer clients: leave out --role".to_owned(),
         ));
     }
@@ -50,7 +50,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         (Some(dir), _) => dir.clone(),
         (None, true) => demo_dir()?,
         (None, false) => {
-            return Err(Failure::Usage(
+            return Err(Failure::Message(
                 "specify a data directory: --data-dir DIR (it is created if it does not exist)"
                     .to_owned(),
             ));
@@ -60,7 +60,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         .enable_all()
         .thread_name("pontoon")
         .build()
-        .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
+        .map_err(|e| Failure::Message(format!("cannot start threads: {e}")))?;
     runtime.spawn(allocator::collect_thread_heap());
     let done = runtime.block_on(serve(config, &data_dir, demo_nodes));
     // Durability does not depend on the remaining tasks.
@@ -122,6 +122,6 @@ fn demo_dir() -> Result<PathBuf, Failure> {
         .or_else(home)
         .map(|dir| dir.join("pontoon/demo"))
         .ok_or_else(|| {
-            Failure::Usage("HOME is not set; specify a data directory: --data-dir DIR".to_owned())
+            Failure::Message("HOME is not set; specify a data directory: --data-dir DIR".to_owned())
         })
 }

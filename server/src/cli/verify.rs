@@ -50,7 +50,7 @@ pub(crate) struct VerifyCommand {
 }
 
 fn address(host: &str) -> Result<Address, Failure> {
-    let invalid = || Failure::Usage(format!("{host:?} is not an address; write HOST:PORT"));
+    let invalid = || Failure::Message(format!("{host:?} is not an address; write HOST:PORT"));
     let (name, port) = host.rsplit_once(':').ok_or_else(invalid)?;
     let port = port.parse().map_err(|_| invalid())?;
     Ok(Address {
@@ -60,7 +60,7 @@ fn address(host: &str) -> Result<Address, Failure> {
 }
 
 fn connection_failure(error: WireError) -> Failure {
-    Failure::Usage(format!(
+    Failure::Message(format!(
         "cannot run the workload: {error}\n\
          Give the --listen-sql of running nodes: --host HOST:PORT"
     ))
@@ -94,7 +94,7 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
             let secs = began.elapsed().as_secs();
             print_flushed(&format!("{secs:>5} s  {} committed\n", committed()));
         }
-        print_flushed("judging\n");
+        print_flushed("checking the history\n");
     });
     let verdicts = verdicts.map_err(connection_failure)?;
     for verdict in &verdicts {
@@ -111,7 +111,7 @@ pub(super) fn run(command: &VerifyCommand) -> Result<(), Failure> {
             print_flushed("no anomalies found\n");
             Ok(())
         }
-        Some(about) => Err(Failure::Usage(format!(
+        Some(about) => Err(Failure::Message(format!(
             "anomaly found at {name}; violated property: {about}"
         ))),
     }

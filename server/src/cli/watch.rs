@@ -78,7 +78,7 @@ async fn follow(command: &WatchCommand) -> Result<(), Failure> {
         if status.code() != Code::Unavailable || progressed_at.elapsed() > TIMEOUT {
             let host = &command.contact.host;
             let reason = status.message();
-            return Err(Failure::Usage(format!(
+            return Err(Failure::Message(format!(
                 "cannot watch at {host}: {reason}\n\
                  Resume on this node or another: --host HOST:PORT --since {since}"
             )));

@@ -84,7 +84,7 @@ impl BoundNode {
 pub(super) fn address(listener: &TcpListener) -> Result<SocketAddr, Failure> {
     listener
         .local_addr()
-        .map_err(|e| Failure::Usage(format!("cannot get the local address: {e}")))
+        .map_err(|e| Failure::Message(format!("cannot get the local address: {e}")))
 }
 
 /// Binds `wanted` or, with `port_fallback`, a free port if it is in use. Errors name the option `flag`.

@@ -43,7 +43,7 @@ impl Clients {
         let (alive, sessions) = mpsc::channel(1);
         let session_threads = SessionThreads::start(engine.long_threads())
             .map(Arc::new)
-            .map_err(|e| Failure::Usage(format!("cannot start threads: {e}")))?;
+            .map_err(|e| Failure::Message(format!("cannot start threads: {e}")))?;
         let sql_listener = Arc::new(SqlListener {
             engine: Arc::clone(engine),
             cancels: CancelRegistry::of(engine.node()),
@@ -58,7 +58,7 @@ impl Clients {
             shutdown,
         });
         listener::start(listener, Arc::clone(&sql_listener), alive)
-            .map_err(|e| Failure::Usage(format!("cannot accept connections: {e}")))?;
+            .map_err(|e| Failure::Message(format!("cannot accept connections: {e}")))?;
         Ok(Self {
             address,
             sessions,

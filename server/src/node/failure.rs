@@ -12,7 +12,7 @@ use crate::diagnosis::Diagnosis;
 pub(crate) enum Failure {
     /// Invalid arguments or configuration, or a failed command; the complete message.
     #[error("{0}")]
-    Usage(String),
+    Message(String),
     /// The directory cannot be made or opened.
     #[error("cannot use the data directory {}: {reason}\n{advice}", path.display())]
     DataDir {

@@ -241,12 +241,12 @@ impl Certificates {
                 };
                 Ok((Arc::new(by_token), !valid))
             }
-            Some(_) if !valid => Err(Failure::Usage(
+            Some(_) if !valid => Err(Failure::Message(
                 "a join token does not contain an address: give the --listen-rpc of a node too, as \
                  in --join 10.0.0.1:26257"
                     .to_owned(),
             )),
-            None if !valid && !config.join.is_empty() => Err(Failure::Usage(
+            None if !valid && !config.join.is_empty() => Err(Failure::Message(
                 "joining a cluster needs a join token: run `pontoon node token` on the machine of \
                  a running node, and start again with --join-token TOKEN\n\
                  (a cluster whose nodes run with --insecure is joined with --insecure)"

@@ -67,7 +67,7 @@ impl Node {
         let (config, data_dir) = (&config, data_dir.as_path());
         let admin_address = address(&admin)?;
         let tls = match &config.tls {
-            Some((cert, key)) => Some(tls::acceptor(cert, key).map_err(Failure::Usage)?),
+            Some((cert, key)) => Some(tls::acceptor(cert, key).map_err(Failure::Message)?),
             None => None,
         };
         if let Some(sql) = &sql {
@@ -148,7 +148,7 @@ impl Node {
     /// process. Without others, removal from the cluster also ends it. A further signal abandons the
     /// shutdown.
     pub(crate) async fn run_until_signal(self, others: Vec<Self>) -> Result<(), Failure> {
-        let no_signals = |e| Failure::Usage(format!("cannot wait for signals: {e}"));
+        let no_signals = |e| Failure::Message(format!("cannot wait for signals: {e}"));
         let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
         tokio::select! {

@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_session_gets_the_thread_of_its_incoming_cpu_unless_it_is_overloaded() {
         assert_eq!(choose(&[0, 0], Some(1)), 1);
-        assert_eq!(choose(&[0, 0], Some(3)), 1, "more processors than homes");
+        assert_eq!(choose(&[0, 0], Some(3)), 1, "more processors than threads");
         assert_eq!(choose(&[0, 2], Some(1)), 1);
         assert_eq!(choose(&[0, 3], Some(1)), 0);
         assert_eq!(choose(&[40, 52], Some(1)), 1);
@@ -293,7 +293,7 @@ mod tests {
             session_threads
                 .session_threads
                 .iter()
-                .all(|h| h.sessions.load(Ordering::Relaxed) == 0)
+                .all(|thread| thread.sessions.load(Ordering::Relaxed) == 0)
         );
     }
 }

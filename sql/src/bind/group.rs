@@ -431,7 +431,7 @@ impl Binder<'_> {
                 || t.match_marker.as_ref().is_some_and(|p| p.id() == id);
             let primary = table
                 .primary_key()
-                .filter(|key| has_column && key.is_always_unique())?;
+                .filter(|key| has_column && key.is_unique_not_deferrable())?;
             let is_grouped = primary.columns.iter().all(|k| {
                 let attnum = table.columns.get(k.column).map(|c| c.attnum);
                 t.columns.iter().any(|c| {

@@ -6,7 +6,7 @@
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
 //! * `index`: the expressions of an index. `implication`: whether conditions imply an index's predicate.
-//! * `share_sort_keys`: types that share their sort keys.
+//! * `comparable`: types and casts that preserve sort keys.
 //! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.

@@ -133,7 +133,7 @@ impl CatalogCache {
     /// snapshot. Otherwise a READ COMMITTED writer, whose reads are not validated, would leave rows without
     /// entries in a concurrently created index.
     pub fn require_unchanged(&self, txn: &Txn) {
-        txn.require_catalog();
+        txn.require_unchanged_catalog();
     }
 
     /// The most recently loaded snapshot; it may be stale.

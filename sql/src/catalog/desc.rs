@@ -146,7 +146,7 @@ pub struct IndexDesc {
 
 impl IndexDesc {
     /// Whether uniqueness is enforced on every write. A deferrable index is encoded as a non-unique one.
-    pub fn is_always_unique(&self) -> bool {
+    pub fn is_unique_not_deferrable(&self) -> bool {
         self.is_unique() && !self.deferral.is_deferrable()
     }
 

@@ -115,7 +115,7 @@ impl IndexSql {
 
 impl IndexDesc {
     /// Whether it is partial or has an expression as a key.
-    pub fn is_computed(&self) -> bool {
+    pub fn is_partial_or_has_expressions(&self) -> bool {
         self.all_sql().next().is_some()
     }
 

@@ -80,7 +80,11 @@ pub(crate) fn to_store(text: &str, catalog: &CatalogSnapshot, search_path: &[Str
 }
 
 /// A stored text as a session with this search path sees it.
-pub(crate) fn to_show(text: &str, catalog: &CatalogSnapshot, search_path: &[String]) -> String {
+pub(crate) fn for_search_path(
+    text: &str,
+    catalog: &CatalogSnapshot,
+    search_path: &[String],
+) -> String {
     rewrite_names(text, catalog, &["public".to_owned()], |r| {
         visible_name(catalog, search_path, r.schema(), r.name())
     })

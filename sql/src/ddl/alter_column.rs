@@ -10,7 +10,7 @@ use super::execute::Ddl;
 use super::expression::serial_default;
 use crate::bind::resolve_type;
 use crate::catalog::desc::{ColumnDesc, Identity, IndexDesc, TableDesc};
-use crate::catalog::named_relations::to_show;
+use crate::catalog::named_relations::for_search_path;
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::keywords::quoted;
@@ -133,7 +133,7 @@ impl Ddl {
         // `nextval` of an owned sequence makes the column serial; dumps declare serials this way.
         let catalog = self.catalog();
         let own = catalog.sequences.values().find(|s| {
-            let serial = || to_show(&serial_default(&s.schema_name, &s.name), catalog, &[]);
+            let serial = || for_search_path(&serial_default(&s.schema_name, &s.name), catalog, &[]);
             s.owned_by == Some((table.oid, position)) && default == Some(serial())
         });
         let sequence = own.map(|sequence| sequence.oid);
@@ -229,8 +229,9 @@ impl Ddl {
         if !is_assignable(from, ty.oid) {
             return Err(no_assignment_cast(ty, &name.value, using.is_some(), self));
         }
-        let is_in_index_sql =
-            |index: &Arc<IndexDesc>| index.is_computed() && index.depends_on(position);
+        let is_in_index_sql = |index: &Arc<IndexDesc>| {
+            index.is_partial_or_has_expressions() && index.depends_on(position)
+        };
         let in_place = using.is_none()
             && needs_no_rewrite(old.ty, ty)
             && !table.indexes.iter().any(is_in_index_sql);

@@ -70,7 +70,7 @@ impl CatalogChange {
         let key = rows::version_key();
         // Every isolation level must detect rows inserted during an index backfill or constraint validation.
         txn.validate_reads(true);
-        txn.require_catalog();
+        txn.require_unchanged_catalog();
         let stored = match txn.get(&key).await? {
             Some(bytes) => rows::decode_u64(&bytes)?,
             None => return Err(rows::damaged("there is no version row")),

@@ -165,7 +165,7 @@ fn check_concurrent(view: &TableDesc, with_data: bool) -> Result<(), SqlError> {
     if view
         .indexes
         .iter()
-        .any(|index| index.is_unique() && !index.is_computed())
+        .any(|index| index.is_unique() && !index.is_partial_or_has_expressions())
     {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use sqlparser::ast::Ident;
 
 use super::constraint::{duplicate_constraint, no_constraint};
 use super::execute::Ddl;
-use super::temporary::check_same_lifetime;
+use super::temporary::check_parent_lifetime;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
 use crate::catalog::names;
@@ -75,7 +75,7 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
     let deferrable = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
     if named.is_empty() {
         return match parent.primary_key() {
-            Some(key) if key.is_always_unique() => Ok((key.positions(), key.oid)),
+            Some(key) if key.is_unique_not_deferrable() => Ok((key.positions(), key.oid)),
             Some(_) => Err(refusal(deferrable, "cannot use a deferrable primary key")),
             None => Err(refusal(
                 SqlState::UNDEFINED_OBJECT,
@@ -94,11 +94,13 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
         return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
     }
     let fits = |index: &&Arc<IndexDesc>| {
-        index.is_unique() && !index.is_computed() && sorted(index.positions()) == wanted
+        index.is_unique()
+            && !index.is_partial_or_has_expressions()
+            && sorted(index.positions()) == wanted
     };
     let fitting = parent.indexes.iter().filter(fits);
     match fitting.min_by_key(|index| index.deferral.is_deferrable()) {
-        Some(index) if index.is_always_unique() => Ok((columns, index.oid)),
+        Some(index) if index.is_unique_not_deferrable() => Ok((columns, index.oid)),
         Some(_) => Err(refusal(
             deferrable,
             "cannot use a deferrable unique constraint",
@@ -177,7 +179,7 @@ impl Ddl {
             }
             None => return Err(self.missing("relation", &def.parent)),
         };
-        check_same_lifetime(&table, &parent)?;
+        check_parent_lifetime(&table, &parent)?;
         let columns = positions(&table, &def.columns)?;
         let delete_sets = delete_sets(&table, def, &columns)?;
         let (parent_columns, parent_index) = referenced_key(&parent, &def.parent_columns)?;
@@ -329,8 +331,9 @@ impl Ddl {
                 .tables
                 .get(&key.parent)
                 .is_some_and(|parent| {
-                    let is_key =
-                        |i: &Arc<IndexDesc>| i.oid == key.parent_index && i.is_always_unique();
+                    let is_key = |i: &Arc<IndexDesc>| {
+                        i.oid == key.parent_index && i.is_unique_not_deferrable()
+                    };
                     parent.indexes.iter().any(is_key)
                         && check_columns(old, parent, key, self).is_ok()
                 });

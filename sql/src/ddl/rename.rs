@@ -95,7 +95,11 @@ impl Ddl {
         for check in &mut new.checks {
             check.expr = rename_in_text(&check.expr, &from.value, &to.value)?;
         }
-        for index in new.indexes.iter_mut().filter(|index| index.is_computed()) {
+        for index in new
+            .indexes
+            .iter_mut()
+            .filter(|index| index.is_partial_or_has_expressions())
+        {
             let index = Arc::make_mut(index);
             let keys = index.columns.iter_mut().flat_map(|key| &mut key.expression);
             for sql in keys.map(|key| &mut key.sql).chain(&mut index.predicate) {

@@ -72,7 +72,7 @@ pub(super) fn on_commit_in(
 /// Rejects a foreign key from `child` to `parent` whose referenced rows could disappear unchecked: a
 /// temporary parent ends with the session, other sessions delete from a permanent parent without seeing a
 /// temporary child, and ON COMMIT DELETE ROWS empties a parent while the child keeps its rows.
-pub(super) fn check_same_lifetime(child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
+pub(super) fn check_parent_lifetime(child: &TableDesc, parent: &TableDesc) -> Result<(), SqlError> {
     match (child.schema == TEMPORARY, parent.schema == TEMPORARY) {
         (false, true) => Err(invalid(
             "constraints on permanent tables may reference only permanent tables",

@@ -15,7 +15,7 @@ use super::row::*;
 use super::sizes::{SizeParts, database_size, relation_size, tablespace_size};
 use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
-use crate::catalog::named_relations::{name_parts, to_show, visible_name};
+use crate::catalog::named_relations::{for_search_path, name_parts, visible_name};
 use crate::catalog::names;
 use crate::catalog::pretty::pretty;
 use crate::catalog::type_scope::with_type_names;
@@ -48,7 +48,8 @@ pub fn describe(
         "pg_get_userbyid" => Datum::text(role_name(oid(0))),
         "to_regrole" => text(0).and_then(role_oid).map_or(NULL, Datum::Oid),
         "pg_get_expr" => {
-            let shown = text(0).map(|expr| to_show(&with_type_names(expr, cx), s, search_path));
+            let shown =
+                text(0).map(|expr| for_search_path(&with_type_names(expr, cx), s, search_path));
             text_or_null(shown.map(|expr| if flag(2) { pretty(&expr) } else { expr }))
         }
         "pg_get_indexdef" => {

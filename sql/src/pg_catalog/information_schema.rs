@@ -10,7 +10,7 @@ use super::tables::TABLES;
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
 };
-use crate::catalog::named_relations::to_show;
+use crate::catalog::named_relations::for_search_path;
 use crate::catalog::type_scope::with_type_names;
 use crate::catalog::virtual_tables::CatalogRowsFn;
 use crate::error::SqlError;
@@ -283,7 +283,9 @@ fn column_row(
         Datum::text(d.table),
         Datum::text(d.name),
         Datum::Int4(d.ordinal),
-        text_or_null(default.map(|text| to_show(&with_type_names(text, cx), s, search_path))),
+        text_or_null(
+            default.map(|text| for_search_path(&with_type_names(text, cx), s, search_path)),
+        ),
         yes_or_no(!not_null),
         Datum::text(x.data_type),
         x.length,

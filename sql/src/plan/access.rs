@@ -143,7 +143,7 @@ pub fn choose(
         .map(|c| recognise(c, scan_columns, &position_of))
         .collect();
     let secondary = table.indexes.iter().filter(|i| !key::is_primary(i));
-    let plain = secondary.filter(|i| !i.is_computed());
+    let plain = secondary.filter(|i| !i.is_partial_or_has_expressions());
     let plain = plain.map(|index| candidate(Some(index), &index.positions(), &bounds, table_rows));
     let primary = candidate(None, &table.storage_key, &bounds, table_rows);
     let computed = computed_candidates(table, computed, scan_columns, conditions, table_rows);
@@ -289,8 +289,9 @@ fn candidate(
     if consumed.is_empty() && index.is_none_or(|index| index.predicate.is_none()) {
         return None;
     }
-    let unique =
-        equal.len() == columns.len() && !nulls && index.is_none_or(|i| i.is_always_unique());
+    let unique = equal.len() == columns.len()
+        && !nulls
+        && index.is_none_or(|i| i.is_unique_not_deferrable());
     let rows = if unique {
         alternatives
     } else {

@@ -55,8 +55,7 @@ pub enum JoinType {
 pub struct JoinKey {
     /// Over the left side.
     pub left: Expr,
-    /// Over the right side, of a type that is [`share_sort_keys`](crate::bind::comparable::comparable) with the
-    /// left one.
+    /// Over the right side, of a type that shares its sort keys with the left one's.
     pub right: Expr,
 }
 

@@ -1,7 +1,7 @@
 //! Our own cases, `cases/<topic>/*.slt`, run by the `sqllogictest` crate.
 //!
-//! The same files run against Pontoon and against PostgreSQL 15. Values are written as in
-//! [`crate::corpus`]'s row dialect (`NULL`, `(empty)`, COPY escapes, tabs between columns) and are
+//! The same files run against Pontoon and against PostgreSQL 15. Results have one row per line, in
+//! PostgreSQL's text form (`NULL`, `(empty)`, COPY escapes, tabs between columns) and are
 //! compared exactly. `connection NAME` lines open further sessions.
 //!
 //! `rewrite` records a server's results as a file's expectations.

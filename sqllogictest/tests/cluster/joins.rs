@@ -55,8 +55,8 @@ const QUERIES: &[&str] = &[
      GROUP BY o.id HAVING count(*) > 2 ORDER BY s DESC, o.id LIMIT 10",
     "SELECT k.name, s.c FROM kinds k JOIN (SELECT kind, count(*) c FROM items GROUP BY kind) s \
      ON s.kind = k.id ORDER BY k.id",
-    "WITH dear AS (SELECT * FROM items WHERE price > 90) \
-     SELECT count(*), sum(d.n) FROM dear d JOIN orders o ON o.id = d.order_id",
+    "WITH expensive_items AS (SELECT * FROM items WHERE price > 90) \
+     SELECT count(*), sum(d.n) FROM expensive_items d JOIN orders o ON o.id = d.order_id",
     "SELECT count(*) FROM orders o JOIN items i ON i.order_id = o.id WHERE false",
     "SELECT sum(1 / (o.id - 700)) FROM orders o JOIN items i ON i.order_id = o.id",
     "SELECT o.id FROM orders o JOIN items i ON i.order_id = o.id ORDER BY i.price DESC, i.id LIMIT 7",

@@ -1,5 +1,5 @@
 //! `pontoon_internal.watch` and `pontoon_internal.revision`: cluster metadata and its changes, as rows.
-//! Also dispatches `pontoon_diff`.
+//! Also dispatches `pontoon_diff`, which compares a table's rows at two timestamps.
 //!
 //! The last row of a watch has no id and carries the revision to resume from. `watch` and `revision` are not
 //! transactional: they return the current state.

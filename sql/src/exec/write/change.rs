@@ -160,8 +160,9 @@ impl<'a> KeyChanges<'a> {
                 continue;
             };
             let (entry, value) = indexed.entry(table, &row_key)?;
-            self.removes_keys |=
-                index.is_always_unique() && !index.is_computed() && !is_kept(&entry);
+            self.removes_keys |= index.is_unique_not_deferrable()
+                && !index.is_partial_or_has_expressions()
+                && !is_kept(&entry);
             self.removed.insert(entry, Some(value));
         }
         self.rows.push(row_key.clone());
@@ -171,7 +172,7 @@ impl<'a> KeyChanges<'a> {
 }
 
 /// Locks, checks uniqueness and buffers the changes, and notes them for the constraints that are checked
-/// later.
+/// at the end of the statement.
 pub async fn apply(
     table: &Arc<TableDesc>,
     changes: &[RowChange],

@@ -16,7 +16,7 @@ pub(super) fn indexed_row<'a>(
     row: &'a [Datum],
     cx: &ExecContext,
 ) -> Result<Option<IndexedRow<'a>>, SqlError> {
-    if !index.is_computed() {
+    if !index.is_partial_or_has_expressions() {
         return Ok(Some(IndexedRow::of_columns(index, row)));
     }
     let bound = BoundIndex::of(&cx.for_stored_expressions(), table, index)?;

@@ -195,7 +195,7 @@ impl<'a> Arbiter<'a> {
         } else {
             conflict.arbiters.clone()
         };
-        if let Some(index) = given.iter().find(|index| !index.is_always_unique()) {
+        if let Some(index) = given.iter().find(|index| !index.is_unique_not_deferrable()) {
             let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
                            constraints as arbiters";
             let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);

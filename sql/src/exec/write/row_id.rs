@@ -1,6 +1,6 @@
 //! Ids of rows that have no primary key, drawn from the timestamp oracle.
 
-use pontoon_kv::{RowNumbers, Txn};
+use pontoon_kv::{AllocatedRowIds, Txn};
 
 use crate::catalog::desc::TableDesc;
 use crate::error::SqlError;
@@ -14,7 +14,7 @@ const ORACLE_ID_BIT: u64 = 1 << 62;
 pub(super) struct RowIds {
     /// The position of the hidden row id column, if the table has one.
     position: Option<usize>,
-    numbers: RowNumbers,
+    numbers: AllocatedRowIds,
 }
 
 impl RowIds {
