@@ -35,11 +35,11 @@ use pontoon_raft::{
 };
 
 #[derive(Default)]
-struct Count {
+struct NoopMachine {
     applied: AppliedState,
 }
 
-impl StateMachine for Count {
+impl StateMachine for NoopMachine {
     fn applied(&self) -> Result<AppliedState, StorageError> {
         Ok(self.applied.clone())
     }
@@ -168,7 +168,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     )?;
     let replica = ReplicaId(1);
     let group = host
-        .open_group(GroupId(1), replica, || Ok(Box::<Count>::default()))
+        .open_group(GroupId(1), replica, || Ok(Box::<NoopMachine>::default()))
         .await?;
     group
         .initialize(vec![Peer {

@@ -159,7 +159,7 @@ impl Coordinator {
                 let members = range.membership.members.iter();
                 let mut on_node = members.filter(|(_, node_store)| node_store.node == node);
                 // Validation has already refused a node without a replica.
-                let (replica, _) = on_node.next().ok_or(Refusal::Moved)?;
+                let (replica, _) = on_node.next().ok_or(Refusal::NotServed)?;
                 self.term_state.operator_requests(|operator_requests| {
                     operator_requests.pinned_ranges.insert(number, now)
                 });

@@ -264,7 +264,7 @@ impl Coordinator {
             let done = strong.router.call_node(node, call).await;
             let now = strong.runtime.monotonic();
             // A change that was planned from an outdated report has not failed.
-            let has_not_failed = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::Moved));
+            let has_not_failed = matches!(done, Ok(_) | Err(Refusal::NotLeader(_) | Refusal::NotServed));
             let failing = range.map(|range| strong.term_state.note_outcome(range, has_not_failed, now));
             match (done.map_err(into_error), range.zip(failing)) {
                 (Ok(_), _) => {}

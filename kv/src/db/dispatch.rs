@@ -111,7 +111,7 @@ impl Node {
             }
             Call::Locks => Ok(CallAnswer::Locks(self.txn_context.local_locks())),
             Call::TransferLocks { range, locks } => {
-                let replica = self.router.ranges.of(range).ok_or(Refusal::Moved)?;
+                let replica = self.router.ranges.of(range).ok_or(Refusal::NotServed)?;
                 replica.state().inherit_locks(locks);
                 Ok(CallAnswer::Done)
             }

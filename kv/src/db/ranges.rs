@@ -92,7 +92,8 @@ impl Db {
             {
                 Err(Refusal::NotLeader(Some(other))) => {
                     left.try_other_node(other.node_store.node);
-                    Err(Refusal::Moved)
+                    // The retry goes to that leader.
+                    Err(Refusal::NotServed)
                 }
                 done => done.map(|_| ()),
             }

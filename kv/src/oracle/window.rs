@@ -241,7 +241,7 @@ mod tests {
                 .map_or(Timestamp::ZERO, |at| catalog_changed_at[at]);
             assert!(
                 last <= reading.catalog_changed_at,
-                "{last} was announced before {reading:?}"
+                "{last} was issued before {reading:?}"
             );
         }
     }

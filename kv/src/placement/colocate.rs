@@ -114,7 +114,7 @@ fn colocation_step(
     let is_settled = |range: &RangeReport| {
         range.is_membership_stable && !planner_input.changing.contains(&range.descriptor.range)
     };
-    // A range in mid-change cannot be judged; a later round checks it.
+    // The result of a change in progress is not known yet; a later round checks it.
     (!is_settled(moving) || !is_settled(other) || is_stable(plan, (moving, other), replica_move))
         .then_some(Colocation {
             range: moving.descriptor.range,

@@ -43,9 +43,10 @@ impl Replica {
             self.wait_for_commits(&all, upto).await?;
         }
         let applied = self.state().applied().position;
-        match (self.leadership(), self.state().holds(&all)) {
+        match (self.leadership(), self.state().serves_span(&all)) {
             (Some(_), true) => Ok((upto, applied)),
-            _ => Err(Refusal::Moved),
+            // During the wait, the replica lost its leadership, or the range split or froze.
+            _ => Err(Refusal::NotServed),
         }
     }
 
@@ -82,7 +83,7 @@ impl Replica {
         read: impl FnOnce() -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
         let epoch = self.rows_epoch();
-        if at > self.state().closed_timestamp() || !self.state().holds(span) {
+        if at > self.state().closed_timestamp() || !self.state().serves_span(span) {
             return None;
         }
         match self.state().intents.foreign(span, NO_TXN, at) {

@@ -186,7 +186,7 @@ impl Replica {
         let mut locked = vec![Locked::Yes(None); compressed_count];
         for key in keys.iter().skip(compressed_count) {
             let queue = matches!(wait, LockWait::Wait(_));
-            let locks = self.lock_table_for(key).ok_or(Refusal::Moved)?;
+            let locks = self.lock_table_for(key).ok_or(Refusal::NotServed)?;
             match locks.acquire_remote(*owner, key, *strength, queue) {
                 Ok(LockOutcome::Granted | LockOutcome::Held) => {}
                 Ok(LockOutcome::Queued(mut ticket)) => {
@@ -277,7 +277,7 @@ impl Replica {
         };
         let mut locked = None;
         if is_new_lock && value.is_none() {
-            let table = self.lock_table_for(&key).ok_or(Refusal::Moved)?;
+            let table = self.lock_table_for(&key).ok_or(Refusal::NotServed)?;
             table.release(txn, [&key]);
         } else if strength.is_some() {
             let Ok(written) = self.last_written(&key, Timestamp::MAX).await else {

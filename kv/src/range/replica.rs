@@ -71,14 +71,14 @@ pub(super) enum ProposalOutcome {
     Unknown,
 }
 
-/// Why a range rejected a request.
+/// Why a request to a range failed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Refusal {
     /// An intent of another transaction blocks the request.
     Intent(ForeignIntent),
     /// The range does not hold the keys, is frozen, or has no replica on this node. Nothing happened.
-    Moved,
-    /// Anything else.
+    NotServed,
+    /// Any other failure. After [`Error::Ambiguous`] the request may have been applied.
     Error(Error),
     /// This replica is not the leader; holds the leader, if known. Nothing happened.
     NotLeader(Option<Peer>),
@@ -246,7 +246,7 @@ impl Replica {
         if self.rows_epoch() == before {
             Ok(())
         } else {
-            Err(Refusal::Moved)
+            Err(Refusal::NotServed)
         }
     }
 
@@ -291,8 +291,8 @@ impl Replica {
             self.wait_for_commits(span, at).await?;
         }
         // If the keys move after this check, writes in their new range commit above `at`.
-        if !self.state.holds(span) {
-            return Err(Refusal::Moved);
+        if !self.state.serves_span(span) {
+            return Err(Refusal::NotServed);
         }
         if self.state.planted.has(Fault::SkipIntents) {
             return Ok(());
@@ -555,13 +555,13 @@ impl Replica {
             || !request
                 .reads
                 .iter()
-                .all(|read| self.state.holds(&read.span));
+                .all(|read| self.state.serves_span(&read.span));
         if moved {
             // Only the range that now holds the keys knows the outcome of the earlier attempt.
             return Err(if retry {
                 Error::Ambiguous.into()
             } else {
-                Refusal::Moved
+                Refusal::NotServed
             });
         }
         if retry && let Some(at) = self.committed(request)? {
@@ -777,7 +777,7 @@ pub(crate) fn into_error(refusal: Refusal) -> Error {
         Refusal::CatalogChange => Error::Conflict {
             reason: ConflictReason::ReadWrite,
         },
-        Refusal::Moved => Error::Unavailable {
+        Refusal::NotServed => Error::Unavailable {
             message: "the range does not hold the key any more".into(),
         },
         Refusal::NotLeader(leader) => Error::Unavailable {

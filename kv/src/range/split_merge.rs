@@ -84,7 +84,7 @@ impl Replica {
         let (guard, leadership) = self.latch_range().await?;
         let before = self.state().descriptor();
         if !before.serves(key) || before.span.start == *key {
-            return Err(Refusal::Moved);
+            return Err(Refusal::NotServed);
         }
         let split = Split {
             child,
@@ -172,7 +172,7 @@ impl Replica {
         let (guard, leadership) = self.latch_range().await?;
         let before = self.state().descriptor();
         if before.frozen.is_some() || before.span.end != right.span.start {
-            return Err(Refusal::Moved);
+            return Err(Refusal::NotServed);
         }
         let abort = AbortMerge {
             start: before.span.start.clone(),
@@ -245,7 +245,7 @@ impl Replica {
         };
         // A merge may have widened the range during the wait.
         if self.state().descriptor().span.end > span.end {
-            return Err(Refusal::Moved);
+            return Err(Refusal::NotServed);
         }
         Ok((guard, leadership))
     }

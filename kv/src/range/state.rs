@@ -257,7 +257,7 @@ impl RangeState {
     }
 
     /// Like [`Self::contains`], for all keys of `read`.
-    pub(crate) fn holds(&self, read: &ReadSpan) -> bool {
+    pub(crate) fn serves_span(&self, read: &ReadSpan) -> bool {
         let descriptor = self.descriptor.read();
         descriptor.frozen.is_none() && read.lies_in(&descriptor.span)
     }

@@ -38,8 +38,8 @@ impl AddAssign for StoredBytes {
 impl Replica {
     /// The storage size of a span of this range. Does not wake a quiescent range.
     pub(crate) async fn stored_bytes(&self, span: Span) -> Result<StoredBytes, Refusal> {
-        if !self.state().holds(&ReadSpan::Range(span.clone())) {
-            return Err(Refusal::Moved);
+        if !self.state().serves_span(&ReadSpan::Range(span.clone())) {
+            return Err(Refusal::NotServed);
         }
         let engine = Arc::clone(&self.state().engine);
         let measure = move || {

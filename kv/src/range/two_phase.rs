@@ -153,7 +153,7 @@ impl Replica {
                 // Only another leader or range knows the outcome of the earlier attempt.
                 Err(
                     Refusal::Error(Error::Unavailable { .. } | Error::Storage { .. })
-                    | Refusal::Moved
+                    | Refusal::NotServed
                     | Refusal::NotLeader(_),
                 ) if may_have_applied => return Err(Error::Ambiguous.into()),
                 Err(refusal) => return Err(refusal),
@@ -317,7 +317,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Fails with [`Refusal::Moved`] unless the range serves `first` and `last`, and so all keys between
+    /// Fails with [`Refusal::NotServed`] unless the range serves `first` and `last`, and so all keys between
     /// them. `None` is not checked.
     pub(super) fn check_serves_first_and_last(
         &self,
@@ -328,7 +328,7 @@ impl Replica {
         if ends.all(|key| self.state().contains(key)) {
             Ok(())
         } else {
-            Err(Refusal::Moved)
+            Err(Refusal::NotServed)
         }
     }
 
@@ -442,7 +442,7 @@ impl Replica {
     ///
     /// Invariant: `None` is definitive, because the transaction record may then be removed. So at the check
     /// this replica leads, has applied all acknowledged commands and holds all of `span`. A concurrent split
-    /// yields [`Refusal::Moved`].
+    /// yields [`Refusal::NotServed`].
     pub async fn resolve(
         &self,
         primary: &Bytes,
@@ -459,7 +459,7 @@ impl Replica {
                 self.await_leadership().await?;
             }
             let Some(mut unresolved) = self.state().descriptor().span.intersection(span) else {
-                return Err(Refusal::Moved);
+                return Err(Refusal::NotServed);
             };
             unresolved.start = unresolved.start.max(from.clone());
             if !self.state().latches.is_empty() {
@@ -472,10 +472,10 @@ impl Replica {
                 .intents
                 .keys_of_txn(start, &unresolved, RESOLVED_MAX)?;
             let Some(first) = keys.first() else {
-                let holds = self.state().holds(&ReadSpan::Range(span.clone()));
+                let holds = self.state().serves_span(&ReadSpan::Range(span.clone()));
                 match (leads, holds) {
                     (true, true) => return Ok(None),
-                    (true, false) => return Err(Refusal::Moved),
+                    (true, false) => return Err(Refusal::NotServed),
                     (false, _) => continue,
                 }
             };

@@ -169,7 +169,7 @@ impl Router {
                     if self.has_moved_away(route, &mut look_up_at).await
                         && !(maybe_executed && request.decides())
                     {
-                        return Err(Refusal::Moved);
+                        return Err(Refusal::NotServed);
                     }
                     format!("range {} has no leader", route.range())
                 }
@@ -225,7 +225,7 @@ impl Router {
     {
         loop {
             match operation().await {
-                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
+                Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
                 other => return other,
@@ -295,9 +295,9 @@ impl Router {
             },
             (Route::Remote(remote), Some(peers)) => match remote.recipient() {
                 Some(node) => (node, peers),
-                None => return Err(PeerError::Refused(Refusal::Moved)),
+                None => return Err(PeerError::Refused(Refusal::NotServed)),
             },
-            (Route::Remote(_), None) => return Err(PeerError::Refused(Refusal::Moved)),
+            (Route::Remote(_), None) => return Err(PeerError::Refused(Refusal::NotServed)),
         };
         let call = Call::Range {
             range: route.range(),
@@ -353,7 +353,7 @@ impl Router {
         request: Request,
     ) -> Result<Response, Refusal> {
         let Some(replica) = self.ranges.of(range) else {
-            return Err(Refusal::Moved);
+            return Err(Refusal::NotServed);
         };
         if replica.leadership().is_none() {
             let leader = replica.group().leader_hint();

@@ -292,7 +292,7 @@ impl Router {
         loop {
             match operation().await {
                 Ok(done) => return Ok(done),
-                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
+                Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
                 Err(Refusal::Intent(foreign)) => {
@@ -332,7 +332,7 @@ impl Router {
                     left = elsewhere;
                     deadline.reset();
                 }
-                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
+                Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
                     self.wait_for_ranges(deadline).await?;
                 }
                 Err(Refusal::Intent(foreign)) => {

@@ -41,7 +41,7 @@ impl Router {
             }
             (Some(remote), _) => Ok(Route::Remote(remote)),
             (None, Some(local)) => Ok(Route::Local(local)),
-            (None, None) => Err(Refusal::Moved),
+            (None, None) => Err(Refusal::NotServed),
         }
     }
 
@@ -86,7 +86,7 @@ impl Router {
             let part = route.span().intersection(span)?;
             Some((route, part))
         });
-        part.ok_or(Refusal::Moved)
+        part.ok_or(Refusal::NotServed)
     }
 
     /// The replica on this node that holds all of `span`, if there is one.

@@ -26,7 +26,7 @@ fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
         let splits = futures::join!(leader.split(&key, 1_000), leader.split(&key, 1_001));
         sees.set(matches!(
             splits,
-            (Ok(()), Err(Refusal::Moved)) | (Err(Refusal::Moved), Ok(()))
+            (Ok(()), Err(Refusal::NotServed)) | (Err(Refusal::NotServed), Ok(()))
         ));
     });
     sees.get() && failures.is_empty()

@@ -313,7 +313,7 @@ impl DiskBudget {
         if self.closed.swap(closed, Ordering::Relaxed) != closed {
             tracing::debug!(closed, sample.free, floor, "commit admission changed");
         }
-        self.ballast_move(&sample, reopens_at)
+        self.ballast_action(&sample, reopens_at)
     }
 
     /// The reserve is exhausted once free space and ballast stay below the headroom plus a quarter of the
@@ -349,7 +349,7 @@ impl DiskBudget {
         self.filling_for.store(filling_for, Ordering::Relaxed);
     }
 
-    fn ballast_move(&self, sample: &Sample, reopens_at: u64) -> BallastAction {
+    fn ballast_action(&self, sample: &Sample, reopens_at: u64) -> BallastAction {
         let needed = match sample.reclaims && !self.is_contested() {
             true => sample.headroom.saturating_add(self.soft_reserve() / 2),
             false if sample.busy => self.soft_reserve() / 2,
@@ -545,7 +545,7 @@ mod tests {
             disk_budget.stats().is_exhausted
         };
         assert!(!after(99, 90, 60, false), "it is only full");
-        assert!(!after(99, 20, 60, true), "a merge runs");
+        assert!(!after(99, 20, 60, true), "a compaction runs");
         assert!(!after(USED_UP_SAMPLES - 1, 20, 60, false));
         assert!(after(1, 20, 60, false) && after(99, 50, 60, false));
         assert!(!after(1, 60, 60, false), "the soft reserve is back");
@@ -580,7 +580,7 @@ mod tests {
         assert!(!disk_budget.admits_from_reserve(0, ReserveUse::Deletes(MIB)));
         assert!(
             disk_budget.admits_from_reserve(4 * MIB, ReserveUse::Metadata),
-            "deletes leave that"
+            "metadata has its own allowance"
         );
         assert!(!disk_budget.admits_from_reserve(1, ReserveUse::Metadata));
         for _ in 0..100 {
@@ -623,7 +623,7 @@ mod tests {
         disk_budget.observe(sample(32 * MIB));
         assert!(disk_budget.stats().refuses && disk_budget.admit(0).is_err());
         disk_budget.observe(sample(33 * MIB));
-        assert!(disk_budget.stats().refuses, "no flutter");
+        assert!(disk_budget.stats().refuses, "admission does not flap");
         disk_budget.observe(sample(37 * MIB));
         assert!(!disk_budget.stats().refuses && disk_budget.admit(1).is_ok());
         disk_budget.observe(Sample {
@@ -688,7 +688,7 @@ mod tests {
         assert!(!disk_budget.stats().refuses);
         for _ in 0..2 {
             disk_budget.observe(without_ballast(0));
-            assert!(disk_budget.stats().refuses, "no flutter");
+            assert!(disk_budget.stats().refuses, "admission does not flap");
         }
         disk_budget.observe(without_ballast(1));
         assert!(!disk_budget.stats().refuses);

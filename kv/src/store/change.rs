@@ -33,7 +33,7 @@ impl Store {
     /// Applies a change to a range that this node leads.
     pub(crate) async fn change_range(&self, change: RangeChange) -> Result<(), Refusal> {
         let Some(replica) = self.router.ranges.of(change.range) else {
-            return Err(Refusal::Moved);
+            return Err(Refusal::NotServed);
         };
         if !replica.leads() {
             return Err(Refusal::NotLeader(replica.group().leader_hint()));

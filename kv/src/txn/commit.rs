@@ -223,7 +223,7 @@ impl Txn {
         loop {
             match refused {
                 Refusal::Error(error) => return Err(error),
-                Refusal::Moved | Refusal::NotLeader(_) => {
+                Refusal::NotServed | Refusal::NotLeader(_) => {
                     txn_context.router.wait_for_ranges(deadline).await?
                 }
                 Refusal::Intent(foreign) => {

@@ -356,7 +356,7 @@ impl Txn {
             };
             match locked {
                 Ok(done) => return Ok(done),
-                Err(Refusal::Moved | Refusal::NotLeader(_)) => {
+                Err(Refusal::NotServed | Refusal::NotLeader(_)) => {
                     txn_context.router.wait_for_ranges(deadline).await?;
                 }
                 Err(refusal) => return Err(into_error(refusal)),
@@ -377,7 +377,7 @@ impl Txn {
             replica.await_leadership().await?;
         }
         let outcome = replica.request_lock(owner, key, policy.strength, policy.queues());
-        let mut ticket = match outcome.ok_or(Refusal::Moved)? {
+        let mut ticket = match outcome.ok_or(Refusal::NotServed)? {
             Ok(LockOutcome::Granted) => {
                 self.inner.state.lock().locks.push(key.clone());
                 return Ok(true);
@@ -411,7 +411,7 @@ impl Txn {
                 }
                 None if !txn_context.router.leads(replica) => return Err(Refusal::NotLeader(None)),
                 // The range may have been merged into another, whose leader now manages the locks.
-                None if !replica.state().contains(key) => return Err(Refusal::Moved),
+                None if !replica.state().contains(key) => return Err(Refusal::NotServed),
                 None => {
                     txn_context.detect_deadlock(owner).await?;
                     self.note_waiting(&mut timer).await;

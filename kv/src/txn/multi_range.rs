@@ -347,7 +347,7 @@ impl Commit {
             .iter()
             .find(|part| part.writes.contains_key(&self.primary));
         *self.primary_range_keys.lock() = primary_range_keys
-            .ok_or(Refusal::Moved)?
+            .ok_or(Refusal::NotServed)?
             .writes
             .keys()
             .cloned()

@@ -280,7 +280,7 @@ impl Txn {
         let written = || async {
             match replica.written_since(watch, within, read).await {
                 // The watch belongs to this replica: no other can answer.
-                Err(Refusal::Moved | Refusal::NotLeader(_)) => Ok(None),
+                Err(Refusal::NotServed | Refusal::NotLeader(_)) => Ok(None),
                 other => other,
             }
         };

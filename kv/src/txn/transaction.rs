@@ -359,7 +359,7 @@ impl Txn {
         self.inner.state.lock().remote.clone()
     }
 
-    /// Its gateway node.
+    /// The state that this node's transactions share.
     pub(super) fn txn_context(&self) -> &Arc<TxnContext> {
         &self.inner.txn_context
     }

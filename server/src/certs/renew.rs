@@ -71,6 +71,7 @@ async fn renew(
     keyring: &Keyring,
 ) -> Result<(), String> {
     let node = db.node();
+    // The cluster coordinator keeps the certificate authority in the system range.
     let stored = match node
         .coordinator
         .authority()

@@ -55,7 +55,7 @@ pub(crate) trait Handler: Send + Sync + 'static {
     /// Handles a Raft message; see [`pontoon_raft::Host::handle`].
     fn raft(&self, envelope: Envelope) -> BoxFuture<'static, Result<Reply, Refusal>>;
 
-    /// Handles a request of the key-value layer.
+    /// Handles a request of the key-value layer. After an error, the request may still have been applied.
     fn call(&self, call: Call) -> BoxFuture<'static, Result<CallAnswer, CallRefusal>>;
 
     /// Handles a request of the SQL layer.

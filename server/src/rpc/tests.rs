@@ -120,7 +120,7 @@ impl Handler for Echo {
                 Call::Heartbeat(_) => Ok(CallAnswer::Done),
                 Call::Close { range: 0, .. } => futures::future::pending().await,
                 Call::Close { .. } => panic!("asked to"),
-                _ => Err(CallRefusal::Moved),
+                _ => Err(CallRefusal::NotServed),
             }
         }
         .boxed()
@@ -355,7 +355,7 @@ async fn kv_calls_and_raft_messages_are_answered() {
     let refused = network.call(Recipient::Node(PEER), joining).await;
     assert!(matches!(
         refused,
-        Err(PeerError::Refused(CallRefusal::Moved))
+        Err(PeerError::Refused(CallRefusal::NotServed))
     ));
 
     let reply = network.send(append(&["a".into(), "b".into()]), LONG).await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{AccessExpr, DataType, Expr, Query, SelectItem, SetExpr, UnaryOperator};
+use sqlparser::ast::{AccessExpr, DataType, Expr, Query, SelectItem, SetExpr};
 
 use super::tree::Expr as BoundExpr;
 
@@ -48,10 +48,7 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
             }
         }
         Expr::Function(f) => match f.name.0.last().and_then(|p| p.as_ident()) {
-            Some(i) => strong(match i.value.as_str() {
-                "current_role" => "current_role",
-                other => other,
-            }),
+            Some(i) => strong(&i.value),
             None => None,
         },
         Expr::Cast {
@@ -70,10 +67,6 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
         Expr::Tuple(_) | Expr::Struct { .. } => strong("row"),
         Expr::Exists { .. } => strong("exists"),
         Expr::Subquery(q) => Some((subquery(q), 2)),
-        Expr::UnaryOp {
-            op: UnaryOperator::Not,
-            ..
-        } => None,
         _ => None,
     }
 }

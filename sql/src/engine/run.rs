@@ -89,7 +89,7 @@ impl Runner {
             catalog: Arc::clone(catalog),
             eval: self.eval(catalog),
             params,
-            runtime: Arc::clone(&self.shared.engine.runtime),
+            node_runtime: Arc::clone(&self.shared.engine.node_runtime),
             fast_path: self.values.fast_path,
             distribute: self.values.distribute,
             broadcast_max: self.values.broadcast_max,

@@ -38,7 +38,7 @@ pub struct ExecContext {
     /// Values of the parameters.
     pub params: Arc<[Datum]>,
     /// The node's shared runtime.
-    pub runtime: Arc<Runtime>,
+    pub node_runtime: Arc<NodeRuntime>,
     /// Whether a statement that accesses rows by key may bypass the planner ([`super::point`]).
     pub fast_path: bool,
     /// Whether plan fragments may run on other nodes.
@@ -75,7 +75,7 @@ impl ExecContext {
 
     /// The layout of a table's rows.
     pub fn layout(&self, table: &TableDesc) -> Result<Arc<Layout>, SqlError> {
-        self.runtime.layout(table, self.eval.as_ref())
+        self.node_runtime.layout(table, self.eval.as_ref())
     }
 }
 
@@ -124,7 +124,7 @@ const CACHED_MAX: usize = 4_096;
 const CACHED_COLUMNS_MAX: usize = 1 << 17;
 
 /// State shared by all statements of a node: DataFusion's memory pool and spill files, and caches.
-pub struct Runtime {
+pub struct NodeRuntime {
     environment: Arc<RuntimeEnv>,
     config: SessionConfig,
     /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
@@ -140,7 +140,7 @@ pub struct Runtime {
     fragment_counter: AtomicU64,
 }
 
-impl Runtime {
+impl NodeRuntime {
     /// Creates a runtime whose queries may use `memory_max` bytes and spill the excess to `files`.
     pub fn new(
         memory_max: usize,
@@ -326,8 +326,8 @@ impl Runtime {
     }
 }
 
-impl std::fmt::Debug for Runtime {
+impl std::fmt::Debug for NodeRuntime {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Runtime")
+        f.write_str("NodeRuntime")
     }
 }

@@ -75,7 +75,9 @@ pub async fn explain(
         BoundStatement::Update(u) => (Some("Update"), Some(&u.table), &u.source, u.source.output()),
         BoundStatement::Delete(d) => (Some("Delete"), Some(&d.table), &d.source, d.source.output()),
     };
-    let plan = build::plan(rel, &wanted, &|storage| cx.runtime.row_estimate(storage))?;
+    let plan = build::plan(rel, &wanted, &|storage| {
+        cx.node_runtime.row_estimate(storage)
+    })?;
     let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
     out.collect_names(&plan);
     let mut depth = 0;
@@ -170,7 +172,7 @@ impl Printer<'_> {
         let engine = match point {
             Some(PointPlan::Insert { .. }) => "Compiled: insert of values",
             Some(_) => "Compiled: access by key",
-            None if super::query::is_large(plan, &self.cx.runtime) => "Engine: vectorized",
+            None if super::query::is_large(plan, &self.cx.node_runtime) => "Engine: vectorized",
             None => return,
         };
         self.lines.push(engine.to_owned());
@@ -396,7 +398,7 @@ impl Printer<'_> {
                 return;
             }
             Op::CteRef { cte, .. } => self.line(depth, format!("CTE Scan on {cte}"), rows),
-            Op::ExchangeInput(number) => self.line(depth, format!("Rows Given {number}"), rows),
+            Op::ExchangeInput(number) => self.line(depth, format!("Exchange Input {number}"), rows),
         }
         for child in children(plan) {
             self.plan(child, depth + 1);

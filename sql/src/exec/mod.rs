@@ -8,7 +8,7 @@
 //! ("events"). Nothing here begins or ends transactions.
 //!
 //! * `Executable`: a bound statement with its cached point plan and query plan.
-//! * `Runtime`: the memory pool, spill files and caches that a node's statements share.
+//! * `NodeRuntime`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 //! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.
 //! * `ColumnCache`: caches table data as decoded columns for scans.
@@ -35,7 +35,7 @@ use pontoon_kv::PrefetchRow;
 use crate::bind::tree::BoundStatement;
 use crate::result::Outcome;
 
-pub use context::{ExecContext, Runtime};
+pub use context::{ExecContext, NodeRuntime};
 pub use error::{is_rerun, rerun};
 pub use explain::{ExplainOptions, explain};
 pub use prepared::Executable;

@@ -13,7 +13,7 @@ use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
 use crate::scheduling;
 use crate::types::Datum;
 
-use super::context::{ExecContext, Runtime};
+use super::context::{ExecContext, NodeRuntime};
 use super::prepared::{Executable, StatementSource};
 use super::rows::{Executor, Slots};
 use super::vector;
@@ -48,10 +48,10 @@ const SMALL_TABLE_ROWS_MAX: f64 = 500.0;
 
 /// Whether DataFusion is worth its set-up: the plan reads a whole table that is not known to be small, a
 /// large key range, or the input of a plan fragment.
-pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
+pub fn is_large(plan: &Plan, node_runtime: &NodeRuntime) -> bool {
     match &plan.op {
         Op::Scan(scan) => match &scan.access {
-            Access::Full => runtime
+            Access::Full => node_runtime
                 .row_estimate(scan.table.storage)
                 .is_none_or(|n| n > SMALL_TABLE_ROWS_MAX),
             Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE_ROWS_MAX,
@@ -75,8 +75,10 @@ pub fn is_large(plan: &Plan, runtime: &Runtime) -> bool {
             lateral: true,
             left,
             ..
-        } => is_large(left, runtime),
-        _ => children(plan).into_iter().any(|p| is_large(p, runtime)),
+        } => is_large(left, node_runtime),
+        _ => children(plan)
+            .into_iter()
+            .any(|p| is_large(p, node_runtime)),
     }
 }
 
@@ -129,7 +131,7 @@ pub async fn run(
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
-    if is_large(&plan, &cx.runtime) && !query.takes_locks {
+    if is_large(&plan, &cx.node_runtime) && !query.takes_locks {
         let executor = Executor::new(cx.clone());
         let source = vector::stream(&executor, &plan, &wanted).await?;
         return Ok(Outcome::Rows {
@@ -152,7 +154,7 @@ pub async fn collect(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if !is_large(&plan, &cx.runtime) {
+    if !is_large(&plan, &cx.node_runtime) {
         return collect_by_rows(&plan, wanted, cx).await;
     }
     collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await
@@ -178,7 +180,7 @@ pub async fn collect_by_batches(
             }
         }
         // A rough estimate: 24 bytes per row and 24 per value.
-        if out.len().saturating_mul(24 + wanted.len() * 24) > cx.runtime.memory_max() {
+        if out.len().saturating_mul(24 + wanted.len() * 24) > cx.node_runtime.memory_max() {
             return Err(SqlError::new(
                 crate::SqlState::OUT_OF_MEMORY,
                 "out of memory",

@@ -352,7 +352,7 @@ pub(super) mod tests {
                 ..View::default()
             },
             ranges: vec![report(1, b"", &[0x10]), report(3, &[0x20], keys::END)],
-            stuck: vec![(3, "it has no luck".to_owned())],
+            stuck: vec![(3, "no node can take a replica".to_owned())],
             moves: vec![moved],
         }
     }
@@ -407,7 +407,7 @@ pub(super) mod tests {
                 "1|replicas 11 on n1, 13 on n3 become the voters|its replicas are ready",
                 "1|replica 13 on n3 catches up|it is 12 entries behind",
                 "3|replica 33 on n3 catches up|it is 12 entries behind",
-                "3|stuck|it has no luck",
+                "3|stuck|no node can take a replica",
                 "-|missing|no leader reports the keys from \\x10 to \\x20",
             ]
         );

@@ -4,7 +4,7 @@
 //! index followed by the sort keys (order-preserving encodings) of the storage key's columns, which are never
 //! NULL. An index key is the index prefix followed, per column, by a NULL-ordering marker and the sort key
 //! (inverted for DESC). In a non-deferrable unique index, a key that must be unique ends there; any other key
-//! has the row key appended, without its prefix. The same bytes are the value of every entry.
+//! has the row key appended, without its prefix. An entry's value is always the row key without its prefix.
 //!
 //! `storage` is the id of a table in keys; TRUNCATE assigns a new one. The *storage key* is the primary key
 //! that orders the rows, or else a hidden row id.
@@ -22,7 +22,7 @@ use crate::types::{Datum, Oid, sort_key};
 /// Index id of the primary storage.
 pub const PRIMARY: u32 = 1;
 /// Index id of foreign key markers: keys without a value, written so that a transaction that adds a
-/// referencing row conflicts with one that removes the referenced row ([`pontoon_kv::Relationship`]).
+/// referencing row conflicts with one that removes the referenced row ([`pontoon_kv::ForeignKeyPrefixes`]).
 pub const MARKERS: u32 = 0;
 /// Length of a [`prefix`].
 pub const PREFIX_LEN: usize = 9;

@@ -73,7 +73,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
             return Ok(v);
         }
         v.checked_add(POSTGRES_EPOCH_MICROS).map_or_else(
-            || Err(super::fault::datetime_out_of_range("timestamp")),
+            || Err(super::errors::datetime_out_of_range("timestamp")),
             civil::check_timestamp,
         )
     };
@@ -169,7 +169,7 @@ fn time_of_day(micros: i64) -> Result<i64, SqlError> {
     if (0..=super::datetime::DAY).contains(&micros) {
         Ok(micros)
     } else {
-        Err(super::fault::datetime_out_of_range("time"))
+        Err(super::errors::datetime_out_of_range("time"))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::array::ArrayValue;
 use super::datum::{Datum, Interval};
-use super::fault::wrong_argument;
+use super::errors::wrong_argument;
 use super::numeric::Numeric;
 use super::oid::Oid;
 use super::registry::{ScalarFn, SetFn, VectorFn};

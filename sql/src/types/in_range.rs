@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use super::compare::compare;
 use super::datetime::arith;
 use super::datum::Datum;
-use super::fault::wrong_argument;
+use super::errors::wrong_argument;
 use super::numeric::Numeric;
 use super::registry::EvalContext;
 use crate::error::{SqlError, SqlState};

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::body::{Args, Scalar, Value};
 use super::datum::Datum;
-use super::fault::{invalid_input, wrong_argument};
+use super::errors::{invalid_input, wrong_argument};
 use super::oid::Oid;
 use super::other::{OtherValue, TypeOps};
 use crate::error::{SqlError, SqlState};

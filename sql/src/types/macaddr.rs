@@ -5,7 +5,7 @@
 use super::binary::fixed;
 use super::body::{Args, Scalar, Value};
 use super::datum::Datum;
-use super::fault::{invalid_input, wrong_argument};
+use super::errors::{invalid_input, wrong_argument};
 use super::io::is_space;
 use super::oid::Oid;
 use super::other::{OtherValue, TypeOps};

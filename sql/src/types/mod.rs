@@ -10,7 +10,7 @@
 //!   their conversions and functions.
 //! * `Representation`: maps a type to its `Datum` variant. `load`: builds the registry.
 //! * `user`: user-defined types. `reference`: how SQL text in the catalog refers to them.
-//! * `elements`: hash lookup in a constant array. `search`: text search. `fault`: common errors.
+//! * `elements`: hash lookup in a constant array. `search`: text search. `errors`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
 //! * `KEEPS_BLANKS_TYPMOD`: marks a `bpchar` expression of mixed widths, whose values keep trailing blanks.
@@ -45,7 +45,7 @@ pub mod datum;
 mod differential;
 pub mod elements;
 pub(crate) mod enumeration;
-pub mod fault;
+pub mod errors;
 mod format_type;
 mod functions;
 pub(crate) mod in_range;

@@ -14,7 +14,7 @@ use arrow::datatypes::{Date32Type, Float32Type, Float64Type, Int16Type, Int32Typ
 
 use super::body::Vector;
 use super::column_builder::TextBuilder;
-use super::fault::{division_by_zero, float_overflow, float_underflow, out_of_range};
+use super::errors::{division_by_zero, float_overflow, float_underflow, out_of_range};
 use super::numeric::Numeric;
 use super::registry::EvalContext;
 use crate::error::{SqlError, SqlState};

@@ -124,7 +124,7 @@ async fn update(
     returning_row: &[(usize, Column)],
     cx: &ExecContext,
 ) -> Result<Outcome, SqlError> {
-    let checks = cx.runtime.checks(&read.table, cx)?;
+    let checks = cx.node_runtime.checks(&read.table, cx)?;
     let (mut changes, mut decoded) = (Vec::new(), Vec::new());
     read.rows(cx, |row, env| {
         let old = read.full(row);

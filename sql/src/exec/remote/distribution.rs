@@ -154,7 +154,7 @@ fn draft_with_spans<'p>(
     // inputs runs a fragment, which is never distributed again.
     let may_distribute =
         cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
-    let Some(sql_peers) = cx.runtime.sql_peers().filter(|_| may_distribute) else {
+    let Some(sql_peers) = cx.node_runtime.sql_peers().filter(|_| may_distribute) else {
         return Ok(None);
     };
     let Some(draft) = Draft::of(plan, wanted.clone(), &cx.params, broadcast_state) else {
@@ -192,7 +192,7 @@ async fn collect_broadcast(
 ) -> Result<Option<Bytes>, SqlError> {
     let lowered = lower(executor, plan).await?;
     let exec = with_columns(lowered, &plan.columns)?;
-    let stream = exec.execute(0, executor.cx.runtime.task_context());
+    let stream = exec.execute(0, executor.cx.node_runtime.task_context());
     let mut stream = stream.map_err(from_datafusion)?;
     let (mut batches, mut bytes) = (Vec::new(), 0);
     while let Some(batch) = stream.next().await {

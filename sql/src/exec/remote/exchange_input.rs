@@ -45,11 +45,11 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
             Ok(stream::iter(batches.into_iter().map(Ok)).boxed())
         }
         Some(ExchangeInput::Shuffled { from, partitions }) => {
-            let runtime = &executor.cx.runtime;
-            let sql_peers = runtime.sql_peers();
+            let node_runtime = &executor.cx.node_runtime;
+            let sql_peers = node_runtime.sql_peers();
             let read_state = SharedReadState {
                 sql_peers: sql_peers.ok_or_else(|| SqlError::internal("there is no other node"))?,
-                runtime: Arc::clone(runtime),
+                node_runtime: Arc::clone(node_runtime),
                 txn: None,
                 rows_read: Arc::default(),
                 schema: Arc::clone(schema),

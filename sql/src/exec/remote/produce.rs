@@ -58,7 +58,7 @@ async fn batches_of(
     read: &Arc<AtomicUsize>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
     let exec = fragment.lowered(cx, read).await?;
-    let stream = exec.execute(0, cx.runtime.task_context());
+    let stream = exec.execute(0, cx.node_runtime.task_context());
     stream.map_err(from_datafusion)
 }
 

@@ -90,11 +90,11 @@ impl Executor {
     pub fn reserve_rows(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if reserved_bytes > self.cx.runtime.memory_max() {
+        if reserved_bytes > self.cx.node_runtime.memory_max() {
             return Err(
                 SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
                     "The statement's rows exceed {} bytes.",
-                    self.cx.runtime.memory_max()
+                    self.cx.node_runtime.memory_max()
                 )),
             );
         }
@@ -459,7 +459,9 @@ impl Executor {
             self.reserve_rows(out.len() - before, plan.columns.len())?;
         }
         if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !is_unfiltered) {
-            self.cx.runtime.set_row_estimate(scan.table.storage, read);
+            self.cx
+                .node_runtime
+                .set_row_estimate(scan.table.storage, read);
         }
         Ok(out)
     }

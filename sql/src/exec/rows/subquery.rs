@@ -68,7 +68,7 @@ struct SubqueryCache {
 
 impl SubPlan {
     fn new(query: &Subquery, cx: &ExecContext) -> Result<Self, SqlError> {
-        let sizes = |storage| cx.runtime.row_estimate(storage);
+        let sizes = |storage| cx.node_runtime.row_estimate(storage);
         let plan = build::plan(&query.rel, &query.columns, &sizes)?;
         let slots = Slots::new(&plan.columns);
         let order = query
@@ -181,7 +181,7 @@ impl Executor {
         let is_vectorized = subplan.free.is_empty()
             && subplan.ctes.is_empty()
             && self.depth < VECTORIZED_DEPTH_MAX
-            && is_large(plan, &self.cx.runtime)
+            && is_large(plan, &self.cx.node_runtime)
             && !(wanted.is_some() && is_scan(plan))
             && !walk::is_volatile_rel(&query.rel);
         if !is_vectorized {

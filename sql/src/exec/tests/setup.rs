@@ -12,7 +12,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, RelationKind, TableDesc,
 };
 use crate::error::SqlError;
-use crate::exec::context::{ExecContext, Runtime};
+use crate::exec::context::{ExecContext, NodeRuntime};
 use crate::exec::{ColumnCache, Executable, SpillFiles};
 use crate::result::{Outcome, RowBatch};
 use crate::types::registry::{FunctionBody, registry};
@@ -110,15 +110,15 @@ pub(crate) fn heap() -> Arc<TableDesc> {
 
 pub(crate) struct Database {
     pub(crate) db: Db,
-    pub(crate) runtime: Arc<Runtime>,
+    pub(crate) node_runtime: Arc<NodeRuntime>,
 }
 
 impl Database {
     pub(crate) fn new() -> Self {
         Self {
             db: Db::in_memory(),
-            runtime: Arc::new(
-                Runtime::new(
+            node_runtime: Arc::new(
+                NodeRuntime::new(
                     64 << 20,
                     SpillFiles::in_memory(),
                     ColumnCache::new(16 << 20),
@@ -134,7 +134,7 @@ impl Database {
             catalog: Arc::new(CatalogSnapshot::default()),
             eval: Arc::new(FixedContext::UTC),
             params: params.into(),
-            runtime: Arc::clone(&self.runtime),
+            node_runtime: Arc::clone(&self.node_runtime),
             fast_path: true,
             distribute: true,
             broadcast_max: 8 << 20,

@@ -88,7 +88,7 @@ async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
         // A fresh runtime does not know that the tables are small, which would send the plan to the row
         // engine.
         let mut cx = cx.clone();
-        cx.runtime = Database::new().runtime;
+        cx.node_runtime = Database::new().node_runtime;
         let executor = Executor::new(cx);
         let mut source = vector::stream(&executor, &plan, &query.columns).await?;
         let mut found = Vec::new();

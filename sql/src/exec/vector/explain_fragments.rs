@@ -16,7 +16,7 @@ use super::aggregate::has_two_stages;
 
 /// Assigns a plan's fragments and records them in the statistics of the executor's context.
 pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
-    if !is_large(plan, &executor.cx.runtime) {
+    if !is_large(plan, &executor.cx.node_runtime) {
         return Ok(());
     }
     match &plan.op {

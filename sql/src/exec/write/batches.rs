@@ -70,7 +70,7 @@ impl<'a> BatchedWrite<'a> {
             savepoint: None,
             is_stale: false,
         };
-        if in_one_batch || !query::is_large(&plan, &cx.runtime) {
+        if in_one_batch || !query::is_large(&plan, &cx.node_runtime) {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {
@@ -166,7 +166,7 @@ impl<'a> BatchedWrite<'a> {
 
     /// Fails if the rows of RETURNING exceed the memory limit.
     pub(super) fn check_returning_memory(&self, rows: usize, width: usize) -> Result<(), SqlError> {
-        let bytes_max = self.cx.runtime.memory_max();
+        let bytes_max = self.cx.node_runtime.memory_max();
         // An estimate: 24 bytes for a row's `Vec` and for each of its `width` values, without their heap
         // data.
         if rows.saturating_mul(24 + width * 24) > bytes_max {

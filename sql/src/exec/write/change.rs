@@ -235,7 +235,7 @@ pub async fn apply(
         .filter(|c| c.old.is_none() && c.new.is_some())
         .count();
     if inserted > 0 {
-        cx.runtime.add_to_row_estimate(table.storage, inserted);
+        cx.node_runtime.add_to_row_estimate(table.storage, inserted);
     }
     match &cx.events {
         Some(events) => events.note(table, changes, cx).await,

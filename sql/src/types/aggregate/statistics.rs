@@ -3,7 +3,7 @@
 use super::State;
 use crate::error::SqlError;
 use crate::types::datum::Datum;
-use crate::types::fault::float_overflow;
+use crate::types::errors::float_overflow;
 use crate::types::numeric::{Numeric, NumericSum};
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};

@@ -4,7 +4,7 @@ use super::State;
 use crate::error::SqlError;
 use crate::types::datetime::arith;
 use crate::types::datum::{Datum, Interval};
-use crate::types::fault::{float_overflow, out_of_range};
+use crate::types::errors::{float_overflow, out_of_range};
 use crate::types::numeric::NumericSum;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};

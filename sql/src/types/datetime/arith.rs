@@ -6,7 +6,7 @@ use super::parse::finite;
 use super::{DAY, HOUR, INFINITY, NEG_INFINITY, SECOND, Zone};
 use crate::error::{SqlError, SqlState};
 use crate::types::Interval;
-use crate::types::fault::datetime_out_of_range;
+use crate::types::errors::datetime_out_of_range;
 
 fn is_infinite(micros: i64) -> bool {
     micros == INFINITY || micros == NEG_INFINITY
@@ -182,7 +182,7 @@ pub fn multiply(a: Interval, factor: f64) -> Result<Interval, SqlError> {
 /// `a / divisor`
 pub fn divide(a: Interval, divisor: f64) -> Result<Interval, SqlError> {
     if divisor == 0.0 {
-        return Err(crate::types::fault::division_by_zero());
+        return Err(crate::types::errors::division_by_zero());
     }
     scale(a, |v| v / divisor)
 }
@@ -264,7 +264,7 @@ pub fn interval_zone(span: Interval) -> Result<Zone, SqlError> {
     if span.months != 0 || span.days != 0 {
         let mut text = String::new();
         super::write_interval(span, &mut text);
-        return Err(crate::types::fault::invalid_parameter(format!(
+        return Err(crate::types::errors::invalid_parameter(format!(
             "interval time zone \"{text}\" must not include months or days"
         )));
     }

@@ -4,7 +4,7 @@
 
 use super::{DAY, INFINITY, NEG_INFINITY};
 use crate::error::SqlError;
-use crate::types::fault::datetime_out_of_range;
+use crate::types::errors::datetime_out_of_range;
 
 /// Year (astronomical: 0 is 1 BC), month, day, microseconds of the day.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@ use super::words::{Shape, Unit, split, unit};
 use super::{HOUR, MINUTE, SECOND};
 use crate::error::{SqlError, SqlState};
 use crate::types::Interval;
-use crate::types::fault::invalid_datetime;
+use crate::types::errors::invalid_datetime;
 
 /// The interval parsed so far, in 128 bits, so that no field can overflow before the final check.
 #[derive(Default)]

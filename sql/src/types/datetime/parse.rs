@@ -7,7 +7,7 @@ use super::words::{Field, Shape, fraction_micros, is_weekday, month, split};
 use super::zone::{Zone, abbreviation, parse_hms};
 use super::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEG_INFINITY, SECOND};
 use crate::error::{SqlError, SqlState};
-use crate::types::fault::{datetime_out_of_range, field_overflow, invalid_datetime};
+use crate::types::errors::{datetime_out_of_range, field_overflow, invalid_datetime};
 use crate::types::registry::EvalContext;
 
 /// Why a text was refused.

@@ -267,5 +267,5 @@ pub(super) fn fraction_micros(digits: &str) -> i64 {
 
 /// "unit "foo" not recognized for type timestamp ..."
 pub(super) fn unknown_unit(word: &str, ty: &str) -> SqlError {
-    crate::types::fault::invalid_parameter(format!("unit \"{word}\" not recognized for type {ty}"))
+    crate::types::errors::invalid_parameter(format!("unit \"{word}\" not recognized for type {ty}"))
 }

@@ -6,7 +6,7 @@ use crate::types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY, civil,
 };
 use crate::types::datum::{Datum, Interval};
-use crate::types::fault::{float_overflow, float_underflow, out_of_range, wrong_argument};
+use crate::types::errors::{float_overflow, float_underflow, out_of_range, wrong_argument};
 use crate::types::json::{Json, parse_value};
 use crate::types::numeric::Numeric;
 use crate::types::oid::{Oid, PgType};
@@ -217,7 +217,7 @@ pub(in crate::types) fn date_micros(days: i32) -> Result<i64, SqlError> {
         DATE_INFINITY => Ok(INFINITY),
         DATE_NEG_INFINITY => Ok(NEG_INFINITY),
         _ => civil::days_to_timestamp(i64::from(days), 0)
-            .map_err(|_| crate::types::fault::datetime_out_of_range("date")),
+            .map_err(|_| crate::types::errors::datetime_out_of_range("date")),
     }
 }
 fn date_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {

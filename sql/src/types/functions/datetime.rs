@@ -7,7 +7,7 @@ use crate::types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY, Zone, arith, civil, fields,
 };
 use crate::types::datum::{Datum, Interval};
-use crate::types::fault::{datetime_out_of_range, wrong_argument};
+use crate::types::errors::{datetime_out_of_range, wrong_argument};
 use crate::types::numeric::Numeric;
 use crate::types::registry::EvalContext;
 

@@ -5,7 +5,7 @@ use std::f64::consts::{LN_2, PI};
 use crate::error::{SqlError, SqlState};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::{division_by_zero, float_overflow, float_underflow};
+use crate::types::errors::{division_by_zero, float_overflow, float_underflow};
 use crate::types::registry::EvalContext;
 
 fn input_out_of_range() -> SqlError {
@@ -341,7 +341,7 @@ fn random(cx: &dyn EvalContext, _: &[Datum]) -> Value {
 fn setseed(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     let seed = a.float(0)?;
     if !(-1.0..=1.0).contains(&seed) {
-        return Err(crate::types::fault::invalid_parameter(format!(
+        return Err(crate::types::errors::invalid_parameter(format!(
             "setseed parameter {seed} is out of allowed range [-1,1]"
         )));
     }
@@ -386,7 +386,7 @@ fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
     };
     i32::try_from(bucket)
         .map(Datum::Int4)
-        .map_err(|_| crate::types::fault::out_of_range("integer"))
+        .map_err(|_| crate::types::errors::out_of_range("integer"))
 }
 
 /// Implementations by `pg_proc.prosrc`.

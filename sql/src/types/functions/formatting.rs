@@ -4,7 +4,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datetime::{self, INFINITY, NEG_INFINITY, arith, civil};
 use crate::types::datum::Datum;
-use crate::types::fault::datetime_out_of_range;
+use crate::types::errors::datetime_out_of_range;
 use crate::types::registry::EvalContext;
 
 use super::number_template::Template;

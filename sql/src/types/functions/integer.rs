@@ -4,7 +4,7 @@
 use crate::error::SqlError;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::{division_by_zero, out_of_range};
+use crate::types::errors::{division_by_zero, out_of_range};
 use crate::types::registry::EvalContext;
 
 /// Range-checks a result. Here and in `int4` and `int8`, `None` is a result that overflowed 64 bits.

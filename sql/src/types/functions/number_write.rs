@@ -5,7 +5,7 @@ use crate::interrupt::InterruptCounter;
 use crate::types::body::Args;
 use crate::types::datetime::ordinal;
 use crate::types::datum::Datum;
-use crate::types::fault::out_of_range;
+use crate::types::errors::out_of_range;
 use crate::types::io::write_float8;
 use crate::types::numeric::Numeric;
 

@@ -146,7 +146,7 @@ fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
     };
     i32::try_from(bucket)
         .map(Datum::Int4)
-        .map_err(|_| crate::types::fault::out_of_range("integer"))
+        .map_err(|_| crate::types::errors::out_of_range("integer"))
 }
 
 /// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.

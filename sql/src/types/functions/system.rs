@@ -7,7 +7,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::invalid_parameter;
+use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{Oid, PgType};
@@ -184,7 +184,7 @@ fn size_bytes(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .mul(&Numeric::from_i64(factor))?
         .to_i64()
         .map(Datum::Int8)
-        .ok_or_else(|| crate::types::fault::out_of_range("bigint"))
+        .ok_or_else(|| crate::types::errors::out_of_range("bigint"))
 }
 
 fn typeof_(cx: &dyn EvalContext, a: &[Datum]) -> Value {

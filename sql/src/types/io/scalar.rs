@@ -1,7 +1,7 @@
 //! Text forms of integers, floats, `bool`, `uuid` and `bytea`.
 
 use crate::error::{SqlError, SqlState};
-use crate::types::fault::{invalid_input, text_out_of_range};
+use crate::types::errors::{invalid_input, text_out_of_range};
 
 /// White space as PostgreSQL's input functions skip it (C's `isspace`). Unlike Rust's ASCII white space, it
 /// includes the vertical tab.

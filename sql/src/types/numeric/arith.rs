@@ -6,7 +6,7 @@ use num_traits::{One, Signed, Zero};
 use super::value::{Numeric, div_round, overflow, pow10, pow10_i128};
 use crate::error::SqlError;
 use crate::interrupt;
-use crate::types::fault::division_by_zero;
+use crate::types::errors::division_by_zero;
 
 /// Significant digits that a division yields at least.
 const MIN_SIGNIFICANT: i64 = 16;

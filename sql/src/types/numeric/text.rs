@@ -6,7 +6,7 @@ use num_bigint::BigInt;
 
 use super::value::{MAX_INTEGER_DIGITS, MAX_SCALE, Numeric, overflow, pow10};
 use crate::error::{SqlError, SqlState};
-use crate::types::fault::invalid_input;
+use crate::types::errors::invalid_input;
 use crate::types::io::is_space;
 
 /// Digits that always fit an `i128`.

@@ -254,7 +254,7 @@ impl Numeric {
         let work_scale = (i64::from(scale) + 8 + weight.abs() + self.ln_weight().abs()) as u16;
         let base = self.ln_to(work_scale)?;
         if base.is_zero() {
-            return Err(crate::types::fault::division_by_zero());
+            return Err(crate::types::errors::division_by_zero());
         }
         num.ln_to(work_scale)?.div_to(&base, scale)
     }

@@ -5,7 +5,7 @@ use crate::interrupt::InterruptCounter;
 use crate::memory_limit::{Buffer, GrowthCheck, TEXT_BYTES_MAX};
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::invalid_parameter;
+use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
@@ -128,7 +128,7 @@ pub(super) fn overlay_bounds(a: &[Datum], length: usize) -> Result<(usize, usize
         length as i64
     };
     if start + count > i64::from(i32::MAX) {
-        return Err(crate::types::fault::out_of_range("integer"));
+        return Err(crate::types::errors::out_of_range("integer"));
     }
     if start <= 0 {
         return Err(negative_length());

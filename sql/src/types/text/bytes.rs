@@ -7,7 +7,7 @@ use crate::interrupt::{InterruptCounter, catch_interrupt, push_escaped};
 use crate::types::binary::invalid_utf8;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::invalid_parameter;
+use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;

@@ -9,7 +9,7 @@ use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Value};
 use crate::types::catalog_text::parse_value;
 use crate::types::datum::Datum;
-use crate::types::fault::invalid_parameter;
+use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::registry::EvalContext;
 use crate::types::{Oid, PgType};

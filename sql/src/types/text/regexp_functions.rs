@@ -7,7 +7,7 @@ use crate::memory_limit::{self, Buffer};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, Scalar, Set, Value};
 use crate::types::datum::Datum;
-use crate::types::fault::invalid_parameter;
+use crate::types::errors::invalid_parameter;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
