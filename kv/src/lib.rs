@@ -12,7 +12,7 @@
 //! * `Watch`: records the keys written in a span, for cache invalidation.
 //! * `LeaderSpan`: the part of a span that lies in one range.
 //! * `PrivateRows`: the rows of temporary tables. `AllocatedRowIds`: row ids for tables without a primary key.
-//! * `ForeignKeyPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
+//! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock. `LongWait`: a long lock wait, reported to a `WaitObserver`.
 //! * `counter`: counters for monitoring. `DataStats`: a node's metrics. `StoredBytes`: a span's estimated size.
@@ -65,9 +65,10 @@ pub use range::{PrefetchLock, PrefetchRow, StoredBytes, Watch};
 pub use storage::DiskStats;
 pub use timestamp::Timestamp;
 pub use txn::{
-    AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID, ForeignKeyPrefixes,
-    IsolationLevel, KvBatch, LeaderSpan, LongWait, ParentLookup, PrivateRows, RequestStats,
-    Savepoint, Scan, ScanOptions, SessionLock, SpanGuard, Txn, TxnOptions, WaitObserver,
+    AllocatedRowIds, CatalogCacheEntry, CommitInfo, FIRST_PRIVATE_TABLE_ID,
+    ForeignKeyMarkerPrefixes, IsolationLevel, KvBatch, LeaderSpan, LongWait, ParentLookup,
+    PrivateRows, RequestStats, Savepoint, Scan, ScanOptions, SessionLock, SpanGuard, Txn,
+    TxnOptions, WaitObserver,
 };
 
 /// The result of an operation of this crate.

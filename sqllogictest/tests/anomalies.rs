@@ -264,7 +264,7 @@ impl Session {
 fn run_script(server: &Server, level: &str, script: &Script) -> (bool, Vec<Option<StepResult>>) {
     let mut setup = Client::connect(&server.address()).unwrap();
     setup
-        .simple(
+        .query_all(
             "DROP TABLE IF EXISTS test; CREATE TABLE test (id int PRIMARY KEY, value int); \
              INSERT INTO test VALUES (1, 10), (2, 20)",
         )

@@ -367,7 +367,7 @@ fn invalid_statements_and_values_have_the_right_sqlstates() {
         ("SET nothere = 1", "42704"),
         ("COPY t FROM '/etc/passwd'", "22P02"),
     ] {
-        let got = match client.simple(sql) {
+        let got = match client.query_all(sql) {
             Ok(_) => String::new(),
             Err(error) => error
                 .code()
@@ -437,7 +437,7 @@ fn deeply_nested_statements_succeed_or_fail_cleanly() {
             format!("SELECT {}{} 1", "/*".repeat(2000), "*/".repeat(2000)),
         ),
     ] {
-        match client.simple(&sql) {
+        match client.query_all(&sql) {
             Ok(_) => {}
             Err(WireError::Server(error)) => {
                 let codes = ["54001", "54000", "42601", "53200", "54011"];
@@ -591,15 +591,15 @@ fn a_portal_lives_as_long_as_its_transaction() {
     };
     let (bind_binary, fetch_one) = (b"p\0s\0\0\0\0\0\0\x01\0\x01", b"p\0\0\0\0\x01");
     client
-        .simple("BEGIN; PREPARE s AS SELECT generate_series(1, 6)")
+        .query_all("BEGIN; PREPARE s AS SELECT generate_series(1, 6)")
         .unwrap();
     exchange(&mut client, b'B', bind_binary).unwrap();
-    client.simple("SAVEPOINT a; SELECT 1 / 0").unwrap_err();
-    client.simple("ROLLBACK TO a").unwrap();
+    client.query_all("SAVEPOINT a; SELECT 1 / 0").unwrap_err();
+    client.query_all("ROLLBACK TO a").unwrap();
     let fetched = exchange(&mut client, b'E', fetch_one).unwrap();
     assert_eq!(fetched[0].rows, [[Some("\0\0\0\x01".to_owned())]]);
 
-    client.simple("ROLLBACK; BEGIN").unwrap();
+    client.query_all("ROLLBACK; BEGIN").unwrap();
     let error = exchange(&mut client, b'E', fetch_one).unwrap_err();
     assert_eq!(error.code(), Some("34000"));
 }

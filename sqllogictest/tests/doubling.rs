@@ -194,7 +194,7 @@ fn views_nested_up_to_the_depth_limit_can_be_queried() {
 fn many_joins_over_an_input_that_cannot_be_distributed_are_planned() {
     let (_node, mut client) = start();
     let rows = "CREATE TABLE many AS SELECT 1 AS n FROM generate_series(1, 600); TABLE one";
-    client.simple(rows).unwrap();
+    client.query_all(rows).unwrap();
     let joins = listed("LEFT JOIN one a# ON a#.n = t.n", " ", MANY);
     let sql = format!("SELECT count(*) FROM (TABLE many OFFSET 1) t {joins}");
     assert_eq!(answer(&mut client, &sql), "599");

@@ -121,7 +121,7 @@ fn extreme_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool)
         let statement = statements::draw(&mut random);
         seen.begin(seed, &statement);
         let result = match &statement.parameters {
-            None => client.simple(&statement.sql).map(drop),
+            None => client.query_all(&statement.sql).map(drop),
             Some(values) => {
                 let values: Vec<_> = values.iter().map(|value| Some(value.as_str())).collect();
                 client.extended(&statement.sql, &values).map(drop)
@@ -174,13 +174,13 @@ fn bank_client(node: &PontoonNode, seed: u64, seen: &Seen, stop: &AtomicBool) ->
 
 fn prepare(node: &PontoonNode) {
     let mut client = connect(node, WAIT_MAX);
-    client.simple(statements::TABLES).unwrap();
+    client.query_all(statements::TABLES).unwrap();
     let accounts = format!(
         "CREATE TABLE accounts (id int PRIMARY KEY, balance int); \
          INSERT INTO accounts SELECT i, {BALANCE} FROM generate_series(0, {}) i",
         ACCOUNTS - 1
     );
-    client.simple(&accounts).unwrap();
+    client.query_all(&accounts).unwrap();
 }
 
 /// Asserts that every table can be read and written.

@@ -49,22 +49,22 @@ impl Sessions {
     /// Recreates the tables with the parents 1 and 2, and begins a transaction in both sessions.
     fn begin(&mut self, schema: &str, clause: &str, level: &str) {
         for client in [&mut self.first, &mut self.second] {
-            client.simple("ROLLBACK").unwrap();
+            client.query_all("ROLLBACK").unwrap();
         }
         let tables = format!(
             "DROP TABLE IF EXISTS c, p; {schema}; INSERT INTO p VALUES (1, 0), (2, 0);
              ALTER TABLE c ADD FOREIGN KEY (p) REFERENCES p (id) {clause}"
         );
-        self.observer.simple(&tables).unwrap();
+        self.observer.query_all(&tables).unwrap();
         let begin = format!("BEGIN ISOLATION LEVEL {level}; SELECT 1; {NO_RETRY}");
         for client in [&mut self.first, &mut self.second] {
-            client.simple(&begin).unwrap();
+            client.query_all(&begin).unwrap();
         }
     }
 
     /// Asserts that `second` blocks on `first`, commits the first session, and returns the second's result.
     fn race(&mut self, first: &str, second: &str) -> String {
-        self.first.simple(first).unwrap();
+        self.first.query_all(first).unwrap();
         let blocked = format!("SELECT pg_blocking_pids({})", self.second.pid());
         thread::scope(|scope| {
             let waiting = scope.spawn(|| answer(&mut self.second, second));
@@ -72,7 +72,7 @@ impl Sessions {
                 assert!(!waiting.is_finished(), "{second} did not wait");
                 thread::sleep(Duration::from_millis(10));
             }
-            self.first.simple("COMMIT").unwrap();
+            self.first.query_all("COMMIT").unwrap();
             waiting.join().unwrap()
         })
     }
@@ -90,7 +90,7 @@ fn a_child_insert_conflicts_with_concurrent_removal_of_its_parent() {
             assert_eq!(sessions.race(removal, insert), "23503");
         }
         sessions.begin(schema, "INITIALLY DEFERRED", "READ COMMITTED");
-        sessions.second.simple(insert).unwrap();
+        sessions.second.query_all(insert).unwrap();
         assert_eq!(sessions.race(delete, "COMMIT"), "23503");
         sessions.begin(schema, "ON DELETE CASCADE", "READ COMMITTED");
         let rest = format!("{delete}; COMMIT; SELECT count(*) FROM c");
@@ -112,14 +112,17 @@ fn child_inserts_do_not_conflict_with_non_key_updates_or_other_parents() {
                 "DELETE FROM p WHERE id = 2",
             ] {
                 sessions.begin(schema, "", level);
-                sessions.first.simple("INSERT INTO c VALUES (1)").unwrap();
-                sessions.second.simple(change).unwrap();
+                sessions
+                    .first
+                    .query_all("INSERT INTO c VALUES (1)")
+                    .unwrap();
+                sessions.second.query_all(change).unwrap();
                 sessions
                     .observer
-                    .simple("INSERT INTO c VALUES (1)")
+                    .query_all("INSERT INTO c VALUES (1)")
                     .unwrap();
-                sessions.second.simple("COMMIT").unwrap();
-                sessions.first.simple("COMMIT").unwrap();
+                sessions.second.query_all("COMMIT").unwrap();
+                sessions.first.query_all("COMMIT").unwrap();
                 assert_eq!(answer(&mut sessions.first, "SELECT count(*) FROM c"), "2");
             }
         }
@@ -139,7 +142,7 @@ fn a_deferrable_key_is_unique_across_sessions() {
 fn copy_checks_foreign_keys_at_the_end_of_the_statement() {
     let client = &mut Sessions::start().first;
     client
-        .simple("CREATE TABLE t (id int PRIMARY KEY, up int REFERENCES t)")
+        .query_all("CREATE TABLE t (id int PRIMARY KEY, up int REFERENCES t)")
         .unwrap();
     let rows: String = (1..=5_000).map(|id| format!("{id}\t0\n")).collect();
     let mut copy = |rows: &str| client.simple_with_copy("COPY t FROM STDIN", Some(rows.as_bytes()));

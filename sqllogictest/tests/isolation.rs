@@ -20,7 +20,7 @@ fn start() -> Server {
 
 fn run(client: &mut Client, sql: &str) {
     client
-        .simple(sql)
+        .query_all(sql)
         .unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 

@@ -177,7 +177,7 @@ fn an_idle_node_frees_the_memory_of_a_large_transaction() {
         let row = format!("INSERT INTO large VALUES ({id}, repeat('x', 1000000))");
         client.query(&row).unwrap();
     }
-    // One batch moves all rows to the history.
+    // One batch replaces all rows, which become old MVCC versions.
     client.query("DELETE FROM large").unwrap();
     wait_for_memory(&node, before_mib + STORE_MIB);
 }
@@ -210,7 +210,7 @@ fn a_long_value_that_many_rows_share_stays_within_the_limit() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with_limit(folder.path());
     let mut client = connect(&node);
-    client.simple(SHARED_TABLES).unwrap();
+    client.query_all(SHARED_TABLES).unwrap();
     for sql in SHARED_STREAMED {
         let count = client.scalar(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         assert_eq!(count.as_deref(), Some("3000"), "{sql}");
@@ -302,7 +302,7 @@ fn a_write_to_many_indexes_builds_index_entries_in_bounded_chunks() {
     let mut client = connect(&node);
     let indexes = "CREATE INDEX ON t (n);".repeat(100);
     let table = format!("CREATE TABLE t (id int PRIMARY KEY, n int); {indexes}");
-    client.simple(&table).unwrap();
+    client.query_all(&table).unwrap();
     // The entries of all rows take about 1 GB. The first chunk fails, so none is buffered.
     let values = format!("VALUES (1, 1){}", ", (1, 1)".repeat(60_000));
     for rows in [&values, "SELECT 1, 1 FROM generate_series(1, 60000)"] {

@@ -156,7 +156,7 @@ fn idle_session_timeout_applies_only_outside_transactions() {
     let node = PontoonNode::start_fresh().unwrap();
     let mut client = Client::connect(&node.address()).unwrap();
     client
-        .simple("BEGIN; SET idle_session_timeout = '100ms'")
+        .query_all("BEGIN; SET idle_session_timeout = '100ms'")
         .unwrap();
     thread::sleep(Duration::from_millis(300));
     client.query("COMMIT").unwrap();

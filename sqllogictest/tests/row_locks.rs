@@ -90,7 +90,7 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 fn with_jobs() -> Server {
     let server = Server::start(Engine::under_test()).unwrap();
-    server.session().unwrap().simple(TABLES).unwrap();
+    server.session().unwrap().query_all(TABLES).unwrap();
     server
 }
 
@@ -108,19 +108,22 @@ fn subqueries_views_and_with_queries_lock_their_rows() {
                    WHERE id NOT IN (SELECT id FROM jobs FOR UPDATE SKIP LOCKED)";
     for (sql, locked) in LOCKS {
         holder
-            .simple(&format!("{BEGIN}; {sql}"))
+            .query_all(&format!("{BEGIN}; {sql}"))
             .unwrap_or_else(|e| panic!("{sql}: {e}"));
         assert_eq!(
             other.scalar(skipped).unwrap().unwrap_or_default(),
             *locked,
             "{sql}"
         );
-        holder.simple("ROLLBACK").unwrap();
+        holder.query_all("ROLLBACK").unwrap();
     }
     let grouped = "SELECT * FROM (SELECT count(*) FROM jobs) s FOR UPDATE";
     assert_eq!(holder.query(grouped).unwrap_err().code(), Some("0A000"));
     let read_only = "BEGIN READ ONLY; SELECT * FROM first_job";
-    assert_eq!(holder.simple(read_only).unwrap_err().code(), Some("25006"));
+    assert_eq!(
+        holder.query_all(read_only).unwrap_err().code(),
+        Some("25006")
+    );
 }
 
 #[test]
@@ -130,7 +133,7 @@ fn skip_locked_skips_jobs_locked_by_other_workers() {
     for (n, statement) in CLAIMS.iter().enumerate() {
         let mut worker = server.session().unwrap();
         worker
-            .simple(&format!("SET lock_timeout = '5s'; {BEGIN}"))
+            .query_all(&format!("SET lock_timeout = '5s'; {BEGIN}"))
             .unwrap();
         let taken = worker.scalar(&claim(statement, n)).unwrap();
         assert_eq!(taken, Some((n + 1).to_string()), "{statement}");
@@ -154,7 +157,7 @@ fn concurrent_workers_never_claim_the_same_job() {
                 let sql = claim(statement, n);
                 scope.spawn(move || {
                     worker
-                        .simple("SET default_transaction_isolation = 'read committed'")
+                        .query_all("SET default_transaction_isolation = 'read committed'")
                         .unwrap();
                     let mut job = || worker.scalar(&sql).unwrap().unwrap().parse().unwrap();
                     [(); JOBS_EACH].map(|()| job())
@@ -177,12 +180,14 @@ fn rolling_back_a_lock_upgrade_that_waited_keeps_the_share_lock() {
     let [mut holder, mut other] = [(); 2].map(|()| server.session().unwrap());
     let job = "SELECT id FROM jobs WHERE id = 1";
     for client in [&mut holder, &mut other] {
-        client.simple(&format!("{BEGIN}; {job} FOR SHARE")).unwrap();
+        client
+            .query_all(&format!("{BEGIN}; {job} FOR SHARE"))
+            .unwrap();
     }
     thread::scope(|scope| {
         let upgrade = scope.spawn(|| {
             let sql = format!("SAVEPOINT s; {job} FOR UPDATE; ROLLBACK TO s");
-            holder.simple(&sql).unwrap();
+            holder.query_all(&sql).unwrap();
         });
         let waits = "SELECT 1 FROM pg_locks WHERE NOT granted";
         while other.query(waits).unwrap().rows.is_empty() {

@@ -60,7 +60,7 @@ pub fn check_key_length(key: &[u8]) -> Result<(), TooLong> {
 
 /// Whether a key and its intent key, which is one byte longer, fit the engine's limit. That is enough to delete
 /// an overlong key of an older release.
-pub(crate) fn fits_without_history(key: &[u8]) -> bool {
+pub(crate) fn fits_with_intent_key(key: &[u8]) -> bool {
     key.len() < ENGINE_KEY_BYTES_MAX
 }
 

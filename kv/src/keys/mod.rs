@@ -38,7 +38,7 @@
 //! * A *session lock* is an advisory lock.
 //! * `next_node_key`, `next_range_key`, `next_replica_key`: the keys of the id counters.
 //! * `is_watched`: whether a key is cluster metadata to whose changes nodes can subscribe.
-//! * `fits_without_history`: whether a key and its intent key fit the storage engine's key length limit.
+//! * `fits_with_intent_key`: whether a key and its intent key fit the storage engine's key length limit.
 //!   `is_within_limit`: the stricter test for new keys, which leaves room for a version or a system prefix.
 //! * `..._fixed16`: sixteen bytes, a UUID.
 
@@ -57,7 +57,7 @@ pub use encode::{
     encode_bool, encode_bytes, encode_f32, encode_f64, encode_fixed16, encode_i16, encode_i32,
     encode_i64, encode_not_null, encode_null, encode_str,
 };
-pub(crate) use length::fits_without_history;
+pub(crate) use length::fits_with_intent_key;
 pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_key_length, is_within_limit};
 pub(crate) use space::is_watched;
 pub use space::{

@@ -70,7 +70,7 @@ pub(crate) async fn commit_reading(
             .await
             .map(OracleReading::with_unknown_catalog);
     }
-    timestamps.next().await
+    timestamps.next_reading().await
 }
 
 impl CommitRequest {

@@ -108,7 +108,7 @@ fn install_and_restart(
         let rows_epoch = state.rows_epoch.load(Ordering::SeqCst);
         assert!(
             rows_epoch == 1 || marked,
-            "rows were taken away behind readers"
+            "rows changed without a new epoch or an install marker"
         );
     }
     if !loses_power {
@@ -138,7 +138,10 @@ fn an_interrupted_snapshot_install_is_finished_on_restart() {
             finish(&*engine, &spool).unwrap();
             let found = content(&engine);
             assert!(found == whole || (found == before && !interrupted && !done));
-            assert!(spool.find(GroupId(2), 1).unwrap().is_none(), "it is kept");
+            assert!(
+                spool.find(GroupId(2), 1).unwrap().is_none(),
+                "the spooled snapshot was not deleted"
+            );
             half_done += usize::from(interrupted);
             if done {
                 break;

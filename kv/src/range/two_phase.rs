@@ -182,7 +182,7 @@ impl Replica {
         };
         let guard = self.latched(latches).await;
         let reading = match timestamps {
-            Some(timestamps) => timestamps.next().await?,
+            Some(timestamps) => timestamps.next_reading().await?,
             None => OracleReading::with_unknown_catalog(Timestamp::ZERO),
         };
         // The epoch changes when a snapshot replaces the rows or the replica is removed.

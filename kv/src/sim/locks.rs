@@ -127,7 +127,10 @@ fn a_lock_excludes_transactions_of_all_nodes() {
                     tokio::spawn(async move {
                         let before = txn.read_timestamp();
                         lock(&txn, &row, LockWait::Wait(None)).await?;
-                        assert!(txn.read_timestamp() > before, "it reads what was there");
+                        assert!(
+                            txn.read_timestamp() > before,
+                            "the read timestamp did not advance"
+                        );
                         let value = txn.get(&row).await?.unwrap_or_default();
                         txn.put(row, [&value[..], b"+"].concat().into())?;
                         txn.commit().await

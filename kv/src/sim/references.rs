@@ -20,7 +20,9 @@ use crate::keys::{Key, Span, table_prefix};
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::run::{faults, heal, simulate, start_cluster};
 use crate::sim::{THREE_BOUNCES, seeds};
-use crate::txn::{ForeignKeyPrefixes, IsolationLevel, ParentLookup, ScanOptions, Txn, TxnOptions};
+use crate::txn::{
+    ForeignKeyMarkerPrefixes, IsolationLevel, ParentLookup, ScanOptions, Txn, TxnOptions,
+};
 
 const PARENT_TABLE: u32 = 2;
 const CHILD_TABLE: u32 = 6;
@@ -66,7 +68,7 @@ struct Counts {
 /// A client of this workload.
 struct Referrer {
     cluster: Cluster,
-    relationship: ForeignKeyPrefixes,
+    relationship: ForeignKeyMarkerPrefixes,
     rng: SmallRng,
     counts: Counts,
 }
@@ -76,7 +78,7 @@ impl Referrer {
         let has_markers = SmallRng::seed_from_u64(seed).random_bool(0.5);
         Self {
             cluster: cluster.clone(),
-            relationship: ForeignKeyPrefixes {
+            relationship: ForeignKeyMarkerPrefixes {
                 row_prefix: None,
                 removals: table_prefix(PARENT_TABLE, 0).into(),
                 additions: has_markers.then(|| table_prefix(CHILD_TABLE, 0).into()),

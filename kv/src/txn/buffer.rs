@@ -148,9 +148,9 @@ impl WriteView {
         Ok(best)
     }
 
-    /// Bytes of the writes in memory, and the layers that hold them.
-    pub(crate) fn layers(&self) -> (usize, &[Arc<Writes>]) {
-        (self.bytes, &self.layers)
+    /// The layers of writes that are in memory.
+    pub(crate) fn memory_layers(&self) -> &[Arc<Writes>] {
+        &self.layers
     }
 
     /// All writes in key order. The view must be fully spilled.
@@ -295,7 +295,7 @@ mod tests {
 
     fn spill(buffer: &mut WriteBuffer) {
         let view = buffer.view();
-        let run = Run::write(&MemoryScratch, view.layers().1).unwrap();
+        let run = Run::write(&MemoryScratch, view.memory_layers()).unwrap();
         buffer.replace(&view, run);
         assert_eq!((buffer.bytes(), buffer.is_spilled()), (0, true));
     }

@@ -495,7 +495,13 @@ impl Txn {
     /// Moves the read timestamp to now. SERIALIZABLE first validates the reads of earlier statements;
     /// REPEATABLE READ and an imported snapshot always get a conflict.
     pub(super) async fn refresh(&self) -> Result<(), Error> {
-        let reading = self.inner.txn_context.router.timestamps.next().await?;
+        let reading = self
+            .inner
+            .txn_context
+            .router
+            .timestamps
+            .next_reading()
+            .await?;
         let now = reading.at;
         let options = &self.inner.options;
         if options.isolation == IsolationLevel::RepeatableRead || options.snapshot.is_some() {

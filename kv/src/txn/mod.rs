@@ -15,7 +15,7 @@
 //! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
 //! * `private`: the rows of temporary tables. `numbers`: row ids for tables without a primary key.
-//! * `ForeignKeyPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
+//! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
 //! * `LongWait`: a long lock wait, reported to a `WaitObserver`.
@@ -69,7 +69,7 @@ pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
 pub use numbers::AllocatedRowIds;
 pub use private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
-pub use references::{ForeignKeyPrefixes, ParentLookup, SpanGuard};
+pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, SpanGuard};
 pub use request_stats::RequestStats;
 pub use scan::Scan;
 pub(crate) use session_lock::HolderEntryId;

@@ -42,7 +42,7 @@ const REFERENCED_MAX: usize = 32_768;
 
 /// The key prefixes of one foreign key relationship.
 #[derive(Clone, Debug)]
-pub struct ForeignKeyPrefixes {
+pub struct ForeignKeyMarkerPrefixes {
     /// Set if the parent keys are index entries: the key of a row is this prefix and the entry's value.
     pub row_prefix: Option<Key>,
     /// Prefix of the markers of removed parents.
@@ -113,7 +113,7 @@ impl Txn {
     /// Those of [`Self::lock`], but no conflict.
     pub async fn reference_parents(
         &self,
-        relationship: &ForeignKeyPrefixes,
+        relationship: &ForeignKeyMarkerPrefixes,
         parents: &[Key],
         wait: LockWait,
     ) -> Result<ParentLookup, Error> {
@@ -166,7 +166,7 @@ impl Txn {
     /// Locks the rows of parents and has the commit validate that none was removed. False when one was.
     async fn hold_parents(
         &self,
-        relationship: &ForeignKeyPrefixes,
+        relationship: &ForeignKeyMarkerPrefixes,
         parents: &[Key],
         rows: &[Key],
         wait: LockWait,
@@ -208,7 +208,7 @@ impl Txn {
     /// Those of [`Self::guard`].
     pub async fn remove_parents(
         &self,
-        relationship: &ForeignKeyPrefixes,
+        relationship: &ForeignKeyMarkerPrefixes,
         parents: &[Key],
         children: &[Span],
     ) -> Result<SpanGuard, Error> {

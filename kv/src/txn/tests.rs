@@ -348,7 +348,7 @@ async fn rollback_to_a_savepoint_undoes_writes_and_releases_locks() {
     assert_eq!(get(&txn, "a").await.unwrap(), "1");
     assert!(
         txn.rollback_to(inner).is_err(),
-        "it went with the outer one"
+        "rolling back to the outer savepoint discards the inner one"
     );
     let other = begin(&db).await;
     assert!(

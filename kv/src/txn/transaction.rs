@@ -134,8 +134,9 @@ impl Txn {
             OracleReading::with_unknown_catalog(at),
             false,
         );
-        let notes = &txn.inner.validates_now;
-        notes.store(records_reads, Ordering::Relaxed);
+        txn.inner
+            .validates_now
+            .store(records_reads, Ordering::Relaxed);
         txn
     }
 
@@ -256,13 +257,20 @@ impl Txn {
 
     /// Begins a statement; at READ COMMITTED this advances the read timestamp. Call it before every statement
     /// but the first, at every isolation level, so that the statement's reads can be discarded when
-    /// [`Self::lock`] forces a rerun. With `beside_others`, earlier statements are still reading; the reads
+    /// [`Self::lock`] forces a rerun. With `has_earlier_readers`, earlier statements are still reading; the reads
     /// cannot be separated, so all are kept.
-    pub async fn begin_statement(&self, beside_others: bool) -> Result<(), Error> {
+    pub async fn begin_statement(&self, has_earlier_readers: bool) -> Result<(), Error> {
         let takes_new_snapshot = self.inner.options.isolation == IsolationLevel::ReadCommitted
             && self.inner.options.as_of.is_none();
         let now = if takes_new_snapshot {
-            Some(self.inner.txn_context.router.timestamps.next().await?)
+            Some(
+                self.inner
+                    .txn_context
+                    .router
+                    .timestamps
+                    .next_reading()
+                    .await?,
+            )
         } else {
             None
         };
@@ -270,7 +278,7 @@ impl Txn {
         if state.finished {
             return Err(Error::Finished);
         }
-        state.reads.begin_statement(!beside_others);
+        state.reads.begin_statement(!has_earlier_readers);
         state.numbers.begin_statement();
         if let Some(dependencies) = &mut state.dependencies {
             dependencies.begin_statement();
@@ -385,7 +393,7 @@ impl Txn {
     /// # Errors
     /// [`Error::KeyTooLong`] when there can be no such key.
     pub fn delete(&self, key: Key) -> Result<(), Error> {
-        if !keys::fits_without_history(&key) {
+        if !keys::fits_with_intent_key(&key) {
             keys::check_key_length(&key)?;
         }
         self.write(key, None)
@@ -465,7 +473,7 @@ impl Txn {
             state.absent_keys = AbsentKeys::default();
             state.writes.view()
         };
-        if view.layers().1.is_empty() {
+        if view.memory_layers().is_empty() {
             return Ok(());
         }
         let run = self.write_run(&view).await?;
@@ -476,7 +484,7 @@ impl Txn {
     /// Writes the in-memory layers of a view to a file.
     async fn write_run(&self, view: &WriteView) -> Result<Run, Error> {
         let (scratch, written) = (Arc::clone(&self.inner.txn_context.scratch), view.clone());
-        let write = move || Run::write(&*scratch, written.layers().1);
+        let write = move || Run::write(&*scratch, written.memory_layers());
         let run = self.inner.txn_context.runtime.blocking(write).await;
         run.ok_or_else(|| Error::Unavailable {
             message: "the node is shutting down".into(),

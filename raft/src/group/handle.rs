@@ -154,7 +154,7 @@ pub(crate) struct GroupInner {
     /// Set when the group must not become quiescent.
     pub(crate) stays_awake: AtomicBool,
     /// Set while the disk is full: the replica refuses entries and snapshots from its leader.
-    pub(crate) is_paused: AtomicBool,
+    pub(crate) is_paused_for_full_disk: AtomicBool,
     /// Set when the group is closed on purpose: it must not be reopened.
     pub(crate) closed: AtomicBool,
     /// Whether the previous core's state machine still exists. It may still be applying after its core has

@@ -1,5 +1,5 @@
 //! Replica lifecycle: start, restart, stop, and switching between openraft (a [`Core`]) and single-replica
-//! mode, in which the only member of a group runs without openraft.
+//! mode, in which the only member of a group runs without openraft. The *host* owns all replicas of a store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -49,7 +49,7 @@ impl GroupInner {
             snapshot_filter,
             running: RwLock::new(None),
             stays_awake: AtomicBool::new(false),
-            is_paused: AtomicBool::new(false),
+            is_paused_for_full_disk: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             machine_alive: Mutex::default(),
             starting: tokio::sync::Mutex::new(false),
@@ -180,6 +180,7 @@ impl GroupInner {
         };
         let state = core.log.state();
         let is_empty = state.vote.is_none() && state.last.is_none() && core.applier.is_empty();
+        // A replica with a snapshot filter joins an existing group, so it must not create one.
         if !is_empty || self.snapshot_filter.is_some() {
             return Err(MembershipError::already_initialized());
         }

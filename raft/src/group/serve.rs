@@ -34,8 +34,10 @@ const INSTALL_REPLY_INTERVAL: Duration = Duration::from_secs(1);
 impl Group {
     /// Makes this replica refuse entries and snapshots while the disk is full, or accept them again. It still
     /// handles heartbeats and votes; Raft treats the refused requests as lost messages.
-    pub fn pause_following(&self, is_paused: bool) {
-        self.inner.is_paused.store(is_paused, Ordering::Relaxed);
+    pub fn pause_following(&self, is_paused_for_full_disk: bool) {
+        self.inner
+            .is_paused_for_full_disk
+            .store(is_paused_for_full_disk, Ordering::Relaxed);
     }
 }
 
@@ -63,7 +65,9 @@ impl GroupInner {
                 self.wake(&core);
                 return Ok(refuse_vote(&core));
             }
-            _ if self.is_paused.load(Ordering::Relaxed) && needs_disk_space(&body) => {
+            _ if self.is_paused_for_full_disk.load(Ordering::Relaxed)
+                && needs_disk_space(&body) =>
+            {
                 return Err(Refusal::NotAccepting);
             }
             _ => {}

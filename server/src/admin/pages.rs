@@ -26,7 +26,7 @@ const OK: &str = "200 OK";
 const UNAVAILABLE: &str = "503 Service Unavailable";
 
 /// The data sources for the pages of a serving node.
-pub(crate) struct NodeFacts {
+pub(crate) struct PageSources {
     /// The SQL listen address, if the node serves SQL.
     pub(crate) sql_address: Option<SocketAddr>,
     /// The data directory.
@@ -85,7 +85,7 @@ pub(super) async fn page(target: &str, phase: &Phase) -> Page {
     }
 }
 
-fn metrics(facts: &NodeFacts) -> String {
+fn metrics(facts: &PageSources) -> String {
     let engine = facts.engine.upgrade();
     let mut text = facts.metrics.prometheus(Gauges {
         disk_space: facts.monitor.db().disk_stats(),
@@ -136,7 +136,7 @@ fn role(node: &Node) -> String {
     }
 }
 
-fn status_page(facts: &NodeFacts) -> String {
+fn status_page(facts: &PageSources) -> String {
     let (metrics, db) = (&facts.metrics, facts.monitor.db());
     let (disk_space, node) = (db.disk_stats(), db.node().id());
     let escape = |s: &str| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::admin::pages::NodeFacts;
+use crate::admin::pages::PageSources;
 use crate::health::Monitor;
 
 /// The startup phases, in order.
@@ -13,7 +13,7 @@ pub(crate) enum Phase {
     /// Waiting for a quorum to read the catalog.
     Waiting(Arc<Monitor>),
     /// Serving requests.
-    Serving(Arc<NodeFacts>),
+    Serving(Arc<PageSources>),
 }
 
 impl Phase {

@@ -23,7 +23,7 @@ use super::clients::Clients;
 use super::data_dir::DataDir;
 use super::peers::Peers;
 use super::{Failure, memory};
-use crate::admin::pages::NodeFacts;
+use crate::admin::pages::PageSources;
 use crate::admin::{Phase, http};
 use crate::allocator;
 use crate::health::{EngineSlot, Monitor};
@@ -99,7 +99,7 @@ impl Node {
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
-        phase.send_replace(Phase::Serving(Arc::new(NodeFacts {
+        phase.send_replace(Phase::Serving(Arc::new(PageSources {
             sql_address: clients.as_ref().map(Clients::address),
             data_dir: data_dir.display().to_string(),
             monitor: Arc::clone(&monitor),

@@ -85,7 +85,7 @@ impl Exchange {
         if pending.calls.len() >= UNANSWERED_MAX {
             return Err(Rejected::Full);
         }
-        // Under the lock, so that a message never reaches the stream before its call is noted.
+        // Under the lock, so that a message never reaches the stream before its call is registered.
         match self.outbox.push(id, message) {
             Ok(()) => {}
             Err(Refused::Full) => return Err(Rejected::Full),

@@ -172,7 +172,9 @@ impl Printer<'_> {
         let engine = match point {
             Some(PointPlan::Insert { .. }) => "Compiled: insert of values",
             Some(_) => "Compiled: access by key",
-            None if super::query::is_large(plan, &self.cx.node_runtime) => "Engine: vectorized",
+            None if super::query::is_worth_vectorizing(plan, &self.cx.node_runtime) => {
+                "Engine: vectorized"
+            }
             None => return,
         };
         self.lines.push(engine.to_owned());

@@ -48,7 +48,7 @@ const SMALL_TABLE_ROWS_MAX: f64 = 500.0;
 
 /// Whether DataFusion is worth its set-up: the plan reads a whole table that is not known to be small, a
 /// large key range, or the input of a plan fragment.
-pub fn is_large(plan: &Plan, node_runtime: &NodeRuntime) -> bool {
+pub fn is_worth_vectorizing(plan: &Plan, node_runtime: &NodeRuntime) -> bool {
     match &plan.op {
         Op::Scan(scan) => match &scan.access {
             Access::Full => node_runtime
@@ -75,10 +75,10 @@ pub fn is_large(plan: &Plan, node_runtime: &NodeRuntime) -> bool {
             lateral: true,
             left,
             ..
-        } => is_large(left, node_runtime),
+        } => is_worth_vectorizing(left, node_runtime),
         _ => children(plan)
             .into_iter()
-            .any(|p| is_large(p, node_runtime)),
+            .any(|p| is_worth_vectorizing(p, node_runtime)),
     }
 }
 
@@ -131,7 +131,7 @@ pub async fn run(
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
-    if is_large(&plan, &cx.node_runtime) && !query.takes_locks {
+    if is_worth_vectorizing(&plan, &cx.node_runtime) && !query.takes_locks {
         let executor = Executor::new(cx.clone());
         let source = vector::stream(&executor, &plan, &wanted).await?;
         return Ok(Outcome::Rows {
@@ -154,7 +154,7 @@ pub async fn collect(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if !is_large(&plan, &cx.node_runtime) {
+    if !is_worth_vectorizing(&plan, &cx.node_runtime) {
         return collect_by_rows(&plan, wanted, cx).await;
     }
     collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await

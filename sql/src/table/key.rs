@@ -22,7 +22,7 @@ use crate::types::{Datum, Oid, sort_key};
 /// Index id of the primary storage.
 pub const PRIMARY: u32 = 1;
 /// Index id of foreign key markers: keys without a value, written so that a transaction that adds a
-/// referencing row conflicts with one that removes the referenced row ([`pontoon_kv::ForeignKeyPrefixes`]).
+/// referencing row conflicts with one that removes the referenced row ([`pontoon_kv::ForeignKeyMarkerPrefixes`]).
 pub const MARKERS: u32 = 0;
 /// Length of a [`prefix`].
 pub const PREFIX_LEN: usize = 9;

@@ -214,16 +214,16 @@ pub fn run(
     let reached = options.addresses.iter().map(Client::connect);
     reached.reduce(Result::or).ok_or(WireError::Closed)??;
     let mut client = with_retries(options, |client| {
-        client.simple(&format!("DROP SCHEMA IF EXISTS {SCHEMA} CASCADE"))?;
-        client.simple(&format!("CREATE SCHEMA {SCHEMA}"))
+        client.query_all(&format!("DROP SCHEMA IF EXISTS {SCHEMA} CASCADE"))?;
+        client.query_all(&format!("CREATE SCHEMA {SCHEMA}"))
     })?;
     for checker in &checkers {
         for statement in checker.create_statements() {
-            client.simple(&statement)?;
+            client.query_all(&statement)?;
         }
         if let Some(split_statement) = checker.split_statement() {
             // Only Pontoon has ranges.
-            let _ = client.simple(split_statement);
+            let _ = client.query_all(split_statement);
         }
     }
     drop(client);
@@ -271,7 +271,7 @@ pub fn run(
         });
     }
     with_retries(options, |client| {
-        client.simple(&format!("DROP SCHEMA {SCHEMA} CASCADE"))
+        client.query_all(&format!("DROP SCHEMA {SCHEMA} CASCADE"))
     })?;
     Ok(verdicts)
 }
@@ -289,7 +289,7 @@ fn with_retries<T>(
             return Err(WireError::Closed);
         };
         let done = Client::connect(address).and_then(|mut client| {
-            client.simple(&format!("SET search_path = {SCHEMA}, public"))?;
+            client.query_all(&format!("SET search_path = {SCHEMA}, public"))?;
             operation(&mut client)?;
             Ok(client)
         });

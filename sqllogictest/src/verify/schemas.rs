@@ -77,7 +77,7 @@ impl Checker for Schemas {
     fn find_anomalies(&self, client: &mut Client, level: Level) -> Result<Vec<String>, WireError> {
         let mut anomalies = locked(&self.anomalies).clone();
         anomalies.retain(|_| level >= Level::RepeatableRead);
-        client.simple("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;
+        client.query_all("CREATE INDEX IF NOT EXISTS by_n ON changing (n)")?;
         let [by_index, without_index] = CHECK_QUERIES.map(|query| query_i64(client, query));
         let (by_index, without_index) = (by_index?, without_index?);
         if by_index != without_index {

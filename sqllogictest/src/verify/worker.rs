@@ -72,7 +72,7 @@ impl<'a> Worker<'a> {
         self.next_address += 1;
         let mut client = Client::connect(address.ok_or(WireError::Closed)?)?;
         let level = self.options.level.name();
-        client.simple(&format!(
+        client.query_all(&format!(
             "SET search_path = {SCHEMA}; SET default_transaction_isolation = '{level}'"
         ))?;
         Ok(client)
@@ -125,9 +125,9 @@ impl<'a> Worker<'a> {
     ) -> TimedOutcome {
         let began = self.now();
         let result = self.with_connection(|client| {
-            let result = client.simple("BEGIN").and_then(|_| body(client));
+            let result = client.query_all("BEGIN").and_then(|_| body(client));
             if result.is_err() && !client.is_dead() {
-                client.simple("ROLLBACK")?;
+                client.query_all("ROLLBACK")?;
             }
             result
         });

@@ -175,14 +175,14 @@ impl Client {
     ///
     /// # Errors
     /// The first error of the server (the session is ready again), or a dead session.
-    pub fn simple(&mut self, sql: &str) -> Result<Vec<Outcome>, WireError> {
+    pub fn query_all(&mut self, sql: &str) -> Result<Vec<Outcome>, WireError> {
         self.simple_with_copy(sql, None)
     }
 
-    /// As [`Client::simple`], with `data` as the input of COPY FROM STDIN.
+    /// As [`Client::query_all`], with `data` as the input of COPY FROM STDIN.
     ///
     /// # Errors
-    /// As [`Client::simple`].
+    /// As [`Client::query_all`].
     pub fn simple_with_copy(
         &mut self,
         sql: &str,
@@ -194,18 +194,18 @@ impl Client {
         self.collect(data)
     }
 
-    /// As [`Client::simple`], but returns only the last outcome.
+    /// As [`Client::query_all`], but returns only the last outcome.
     ///
     /// # Errors
-    /// As [`Client::simple`].
+    /// As [`Client::query_all`].
     pub fn query(&mut self, sql: &str) -> Result<Outcome, WireError> {
-        Ok(self.simple(sql)?.pop().unwrap_or_default())
+        Ok(self.query_all(sql)?.pop().unwrap_or_default())
     }
 
     /// Runs one statement and returns the first value of its first row as text.
     ///
     /// # Errors
-    /// As [`Client::simple`].
+    /// As [`Client::query_all`].
     pub fn scalar(&mut self, sql: &str) -> Result<Option<String>, WireError> {
         let outcome = self.query(sql)?;
         Ok(outcome
@@ -219,7 +219,7 @@ impl Client {
     /// Runs one statement with the extended protocol, parameters and results as text.
     ///
     /// # Errors
-    /// As [`Client::simple`].
+    /// As [`Client::query_all`].
     pub fn extended(
         &mut self,
         sql: &str,
@@ -284,7 +284,7 @@ impl Client {
     /// Collects results until ReadyForQuery; `data` is the input of COPY FROM STDIN.
     ///
     /// # Errors
-    /// As [`Client::simple`].
+    /// As [`Client::query_all`].
     pub fn collect(&mut self, data: Option<&[u8]>) -> Result<Vec<Outcome>, WireError> {
         let deadline = self.deadline();
         let mut outcomes = Vec::new();

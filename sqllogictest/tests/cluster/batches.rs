@@ -25,7 +25,7 @@ fn cluster_with_stock() -> Cluster {
     cluster.wait_for_replicas();
     let mut setup = cluster.client(0);
     setup
-        .simple(
+        .query_all(
             "CREATE TABLE stock (id bigint PRIMARY KEY, n bigint CHECK (n >= 0));
              INSERT INTO stock SELECT g, 10 FROM generate_series(1, 500) g",
         )
@@ -46,7 +46,7 @@ fn pipelined_statements_run_in_order_in_one_transaction() {
             "PREPARE remove (bigint) AS DELETE FROM stock WHERE id = $1",
             "PREPARE put (bigint) AS INSERT INTO stock VALUES ($1, 10)",
         ] {
-            client.simple(prepare).unwrap();
+            client.query_all(prepare).unwrap();
         }
         let before = sum(&mut client);
         let mut statements: Vec<(&str, &[i64])> = vec![
@@ -91,7 +91,7 @@ fn pipelined_statements_run_in_order_in_one_transaction() {
             "{failed:?}"
         );
         let mut other = cluster.client((node + 1) % 3);
-        other.simple("SET lock_timeout = '1s'").unwrap();
+        other.query_all("SET lock_timeout = '1s'").unwrap();
         let back = "UPDATE stock SET n = 10 WHERE id IN (7, 8, 9)";
         assert_eq!(other.query(back).unwrap().affected(), 3, "node {node}");
         assert_eq!(sum(&mut client), before, "node {node}");
@@ -105,7 +105,7 @@ fn pipelined_updates_are_batched_into_few_rpcs() {
     let mut rpcs = [0, 1, 2].map(|node| {
         let mut client = cluster.client(node);
         client
-            .simple("PREPARE take (bigint) AS UPDATE stock SET n = n - 1 WHERE id = $1")
+            .query_all("PREPARE take (bigint) AS UPDATE stock SET n = n - 1 WHERE id = $1")
             .unwrap();
         let ids: Vec<[i64; 1]> = (1..=100).map(|id| [id]).collect();
         let statements: Vec<(&str, &[i64])> = ids.iter().map(|id| ("take", &id[..])).collect();

@@ -26,12 +26,12 @@ fn a_database_is_used_copied_and_dropped_from_any_node() {
     let cluster = Cluster::start(3);
     cluster.wait_for_replicas();
     let mut admin = cluster.client(0);
-    admin.simple("CREATE DATABASE a").unwrap();
+    admin.query_all("CREATE DATABASE a").unwrap();
     let [mut one, mut two] = [1, 2].map(|node| connect(&cluster, node, "a").unwrap());
-    one.simple("CREATE TABLE t (id serial PRIMARY KEY)")
+    one.query_all("CREATE TABLE t (id serial PRIMARY KEY)")
         .unwrap();
     for client in [&mut one, &mut two] {
-        client.simple("INSERT INTO t DEFAULT VALUES").unwrap();
+        client.query_all("INSERT INTO t DEFAULT VALUES").unwrap();
     }
     let covers = "SELECT last_value >= (SELECT max(id) FROM t) FROM t_id_seq";
     assert_eq!(answer(&mut one, covers), "t");
@@ -43,20 +43,20 @@ fn a_database_is_used_copied_and_dropped_from_any_node() {
     );
     for (client, rows) in [(&mut one, 50_000), (&mut two, 3)] {
         let fill = format!("CREATE TEMP TABLE mine AS SELECT generate_series(1, {rows}) AS n");
-        client.simple(&fill).unwrap();
+        client.query_all(&fill).unwrap();
         let count = "SELECT count(*) FROM mine a JOIN mine b USING (n)";
         assert_eq!(answer(client, count), rows.to_string());
     }
     assert_eq!(answer(&mut admin, "DROP DATABASE a"), "55006");
     drop((one, two));
-    admin.simple("CREATE DATABASE b TEMPLATE a").unwrap();
+    admin.query_all("CREATE DATABASE b TEMPLATE a").unwrap();
     let [mut old, mut copy] = ["a", "b"].map(|name| connect(&cluster, 2, name).unwrap());
-    copy.simple("INSERT INTO t DEFAULT VALUES").unwrap();
+    copy.query_all("INSERT INTO t DEFAULT VALUES").unwrap();
     assert_eq!(answer(&mut old, "SELECT count(*) FROM t"), "2");
     assert_eq!(answer(&mut old, "SELECT * FROM mine"), "42P01");
-    old.simple("BEGIN; CREATE TABLE late ()").unwrap();
-    admin.simple("DROP DATABASE a WITH (FORCE)").unwrap();
-    assert!(old.simple("COMMIT").is_err());
+    old.query_all("BEGIN; CREATE TABLE late ()").unwrap();
+    admin.query_all("DROP DATABASE a WITH (FORCE)").unwrap();
+    assert!(old.query_all("COMMIT").is_err());
     let refused = connect(&cluster, 1, "a").err().unwrap();
     assert_eq!(refused.code(), Some("3D000"));
     assert_eq!(answer(&mut copy, "SELECT count(*) FROM t"), "3");
@@ -72,9 +72,9 @@ fn foreign_key_leaves_no_orphan_under_writes_from_all_nodes() {
         "CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (p int REFERENCES p ON DELETE CASCADE);
          INSERT INTO p SELECT generate_series(1, {PARENTS})"
     );
-    admin.simple(&tables).unwrap();
+    admin.query_all(&tables).unwrap();
     admin
-        .simple("ALTER TABLE p SPLIT AT VALUES (0), (1000)")
+        .query_all("ALTER TABLE p SPLIT AT VALUES (0), (1000)")
         .unwrap();
     let insert = "INSERT INTO c SELECT min(id) FROM p";
     let delete = "DELETE FROM p WHERE id = (SELECT min(id) FROM p)";
@@ -88,10 +88,10 @@ fn foreign_key_leaves_no_orphan_under_writes_from_all_nodes() {
             let mut client = cluster.client(node);
             scope.spawn(move || {
                 client
-                    .simple(&format!("SET default_transaction_isolation = '{level}'"))
+                    .query_all(&format!("SET default_transaction_isolation = '{level}'"))
                     .unwrap();
                 while answer(&mut client, "SELECT count(*) FROM p") != "0" {
-                    if let Err(error) = client.simple(sql) {
+                    if let Err(error) = client.query_all(sql) {
                         assert_eq!((sql, error.code()), (insert, Some("23503")));
                     }
                 }
@@ -105,35 +105,35 @@ fn foreign_key_leaves_no_orphan_under_writes_from_all_nodes() {
 fn an_enum_is_changed_on_one_node_and_used_on_the_others() {
     let cluster = Cluster::start(3);
     cluster.wait_for_replicas();
-    cluster.client(0).simple("CREATE DATABASE a").unwrap();
+    cluster.client(0).query_all("CREATE DATABASE a").unwrap();
     let mut clients = [0, 1, 2].map(|node| connect(&cluster, node, "a").unwrap());
     let [admin, reader, _] = &mut clients;
     let create = "CREATE TYPE size AS ENUM ('s', 'l'); CREATE TABLE t (id int PRIMARY KEY, v size); \
         INSERT INTO t VALUES (0, 'l') RETURNING v";
     assert_eq!(answer(admin, create), "l");
     admin
-        .simple("INSERT INTO t SELECT generate_series(1, 30000), 's'")
+        .query_all("INSERT INTO t SELECT generate_series(1, 30000), 's'")
         .unwrap();
     admin
-        .simple("ALTER TABLE t ADD later size DEFAULT 'l'")
+        .query_all("ALTER TABLE t ADD later size DEFAULT 'l'")
         .unwrap();
     reader
-        .simple("BEGIN; SELECT v FROM t WHERE id = 0")
+        .query_all("BEGIN; SELECT v FROM t WHERE id = 0")
         .unwrap();
     admin
-        .simple("ALTER TYPE size ADD VALUE 'm' BEFORE 'l'; UPDATE t SET v = 'm' WHERE id = 1")
+        .query_all("ALTER TYPE size ADD VALUE 'm' BEFORE 'l'; UPDATE t SET v = 'm' WHERE id = 1")
         .unwrap();
     assert_eq!(
         answer(reader, "SELECT v FROM t WHERE id = 1 FOR UPDATE"),
         "m"
     );
-    reader.simple("COMMIT").unwrap();
+    reader.query_all("COMMIT").unwrap();
     // After an election in range 1, commit timestamps are ahead of the clock for a few seconds.
     let present = "SELECT v FROM t AS OF SYSTEM TIME now() WHERE id = 1";
     wait_for("m", || answer(admin, present));
     let before = answer(admin, "SELECT now()");
     admin
-        .simple("SELECT pg_sleep(0.01); ALTER TYPE size RENAME VALUE 'l' TO 'xl'")
+        .query_all("SELECT pg_sleep(0.01); ALTER TYPE size RENAME VALUE 'l' TO 'xl'")
         .unwrap();
     let past = format!("SELECT v FROM t AS OF SYSTEM TIME '{before}' WHERE id = 0");
     assert_eq!(answer(reader, &past), "l");
@@ -152,12 +152,12 @@ fn an_enum_is_changed_on_one_node_and_used_on_the_others() {
         );
     }
     for sql in ["DROP TABLE t", "DROP TYPE size", "UNDROP TABLE t"] {
-        clients[1].simple(sql).unwrap();
+        clients[1].query_all(sql).unwrap();
     }
     drop(clients);
     cluster
         .client(0)
-        .simple("CREATE DATABASE b TEMPLATE a")
+        .query_all("CREATE DATABASE b TEMPLATE a")
         .unwrap();
     assert_eq!(
         answer(&mut connect(&cluster, 2, "b").unwrap(), groups),

@@ -51,7 +51,7 @@ fn leadership_transfers_fail_no_statement() {
     cluster.wait_for_replicas();
     let table = "CREATE TABLE counters (id int PRIMARY KEY, owner int, n int); \
                  INSERT INTO counters SELECT i, i, 0 FROM generate_series(0, 2000) i";
-    cluster.client(0).simple(table).unwrap();
+    cluster.client(0).query_all(table).unwrap();
     let stop = &AtomicBool::new(false);
     let (handovers, errors) = thread::scope(|scope| {
         let start = |id| {
@@ -79,10 +79,10 @@ fn commit_with_a_discarded_log_entry_is_retried_on_the_new_leader() {
     cluster.wait_for_replicas();
     let mut client = cluster.client(0);
     let table = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)";
-    client.simple(table).unwrap();
+    client.query_all(table).unwrap();
     assert!(hand_over(&cluster, "2", "n1") && hand_over(&cluster, "1", "n1"));
     client
-        .simple("BEGIN; UPDATE t SET n = n + 1 WHERE id = 1")
+        .query_all("BEGIN; UPDATE t SET n = n + 1 WHERE id = 1")
         .unwrap();
     let leader = cluster.nodes[0].pid().to_string();
     let signal = |signal: &str| {

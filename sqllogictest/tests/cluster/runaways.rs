@@ -26,7 +26,7 @@ fn data_and_query_node() -> Cluster {
     cluster.join_with_flags(2, &["--role", "query"]);
     let table = "CREATE TABLE s (id int PRIMARY KEY, v text); \
                  INSERT INTO s SELECT n, repeat('x', 1000) FROM generate_series(1, 10000) n";
-    cluster.client(0).simple(table).unwrap();
+    cluster.client(0).query_all(table).unwrap();
     retry(|| cluster.client(1).query("SELECT count(*) FROM s"));
     cluster
 }
@@ -62,7 +62,10 @@ fn fragment_stops_on_cancel_timeout_and_disconnect() {
         // The short timeouts expire while the fragment is being opened.
         for ms in (1..30).chain([500]) {
             let limited = format!("SET statement_timeout = {ms}; {sql}");
-            assert_eq!(client.simple(&limited).unwrap_err().code(), Some("57014"));
+            assert_eq!(
+                client.query_all(&limited).unwrap_err().code(),
+                Some("57014")
+            );
         }
         assert_ends(&cluster, "a timeout", sql);
 

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use pontoon_kv::{ForeignKeyPrefixes, Key, ScanOptions, Span};
+use pontoon_kv::{ForeignKeyMarkerPrefixes, Key, ScanOptions, Span};
 
 use crate::bind::Binder;
 use crate::bind::tree::Expr;
@@ -130,7 +130,7 @@ pub(super) struct Link<'a> {
     /// The key prefixes by which the KV layer detects a parent's removal concurrent with a child's insertion.
     /// A transaction writes a valueless *marker* key, which the other validates at commit: under `r` for a
     /// removed parent, and under `a` for an added child unless an index covers all referencing columns.
-    pub(super) relationship: ForeignKeyPrefixes,
+    pub(super) relationship: ForeignKeyMarkerPrefixes,
     casts: Vec<Option<Casts>>,
     parent_path: IndexPath<'a>,
     /// `None` where children are found by a scan of their table.
@@ -175,7 +175,7 @@ impl<'a> Link<'a> {
             Key::from(prefix)
         };
         Ok(Self {
-            relationship: ForeignKeyPrefixes {
+            relationship: ForeignKeyMarkerPrefixes {
                 row_prefix: (!key::is_primary(index))
                     .then(|| key::row_key_of_entry(parent.storage, &[])),
                 removals: markers(parent, b'r'),

@@ -12,7 +12,7 @@
 //! An *event* is a row change that a constraint has yet to check. `parents` checks that referenced rows
 //! exist, and `children` handles the rows that reference a removed key. Events are handled breadth first,
 //! like PostgreSQL's triggers, and batched per constraint. The KV layer handles conflicts with concurrent
-//! transactions ([`pontoon_kv::ForeignKeyPrefixes`]).
+//! transactions ([`pontoon_kv::ForeignKeyMarkerPrefixes`]).
 //!
 //! `link` is a foreign key with both of its tables; `DeferredMark` is the state of `Deferred` at a savepoint.
 //! `finish` runs the checks at the end of a statement; `validate_rows` checks a table's existing rows against a

@@ -1,4 +1,4 @@
-//! Inter-node requests for sessions and what they share: statement statistics and blocks of sequences.
+//! Inter-node requests for sessions and what they share: statement statistics and reserved sequence values.
 
 use pontoon_kv::NodeId;
 use serde::{Deserialize, Serialize};

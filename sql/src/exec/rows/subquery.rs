@@ -19,7 +19,7 @@ use crate::bind::walk;
 use crate::error::SqlError;
 use crate::eval::{Row, SubqueryRows};
 use crate::exec::context::ExecContext;
-use crate::exec::query::{collect_by_batches, is_large, is_scan};
+use crate::exec::query::{collect_by_batches, is_scan, is_worth_vectorizing};
 use crate::memory_limit;
 use crate::plan::node::Plan;
 use crate::plan::{build, free};
@@ -181,7 +181,7 @@ impl Executor {
         let is_vectorized = subplan.free.is_empty()
             && subplan.ctes.is_empty()
             && self.depth < VECTORIZED_DEPTH_MAX
-            && is_large(plan, &self.cx.node_runtime)
+            && is_worth_vectorizing(plan, &self.cx.node_runtime)
             && !(wanted.is_some() && is_scan(plan))
             && !walk::is_volatile_rel(&query.rel);
         if !is_vectorized {

@@ -5,7 +5,7 @@
 
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
-use crate::exec::query::is_large;
+use crate::exec::query::is_worth_vectorizing;
 use crate::exec::remote::{RequestedResult, Top, explain_distribution};
 use crate::exec::rows::Executor;
 use crate::plan::node::{Op, Plan};
@@ -16,7 +16,7 @@ use super::aggregate::has_two_stages;
 
 /// Assigns a plan's fragments and records them in the statistics of the executor's context.
 pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
-    if !is_large(plan, &executor.cx.node_runtime) {
+    if !is_worth_vectorizing(plan, &executor.cx.node_runtime) {
         return Ok(());
     }
     match &plan.op {

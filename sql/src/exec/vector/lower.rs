@@ -19,7 +19,7 @@ use crate::bind::tree::{Column, Expr, SortKey, Subquery};
 use crate::bind::walk::is_volatile_rel;
 use crate::error::SqlError;
 use crate::exec::error::from_datafusion;
-use crate::exec::query::{column_positions, is_large};
+use crate::exec::query::{column_positions, is_worth_vectorizing};
 use crate::exec::remote::{
     self, DistributedScan, Distribution, Placement, PreparedFragment, RemoteFragment,
     RequestedResult, Top,
@@ -84,7 +84,7 @@ fn operator<'a>(
     plan: &'a Plan,
 ) -> BoxFuture<'a, Result<Lowered, SqlError>> {
     async move {
-        if !is_large(plan, &executor.cx.node_runtime) {
+        if !is_worth_vectorizing(plan, &executor.cx.node_runtime) {
             return Ok(on_row_engine(executor, plan.clone(), Vec::new(), false));
         }
         match &plan.op {

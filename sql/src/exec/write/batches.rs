@@ -70,7 +70,7 @@ impl<'a> BatchedWrite<'a> {
             savepoint: None,
             is_stale: false,
         };
-        if in_one_batch || !query::is_large(&plan, &cx.node_runtime) {
+        if in_one_batch || !query::is_worth_vectorizing(&plan, &cx.node_runtime) {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {
