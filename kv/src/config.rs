@@ -44,7 +44,7 @@ pub struct DbConfig {
     pub disk_reserve_bytes: Option<u64>,
     /// Called before a replica allocates its Raft group. The server uses it to pause transparent huge pages,
     /// which would make the group's large, mostly untouched queues resident.
-    pub before_replica: fn(),
+    pub before_raft_group_alloc: fn(),
 }
 
 impl DbConfig {
@@ -110,7 +110,7 @@ impl Default for DbConfig {
             split_requests: 10_000,
             placement: PlacementConfig::default(),
             disk_reserve_bytes: None,
-            before_replica: || {},
+            before_raft_group_alloc: || {},
         }
     }
 }

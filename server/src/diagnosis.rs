@@ -21,7 +21,7 @@ pub(crate) struct Diagnosis {
     /// has measured it.
     pub(crate) view: View,
     /// The unresponsive nodes, each with the Unix time at which it was last seen.
-    pub(crate) silent: BTreeMap<NodeId, i64>,
+    pub(crate) silent_since: BTreeMap<NodeId, i64>,
     /// The id and span of each range without a quorum of responsive voters.
     pub(crate) unavailable: Vec<(u64, Span)>,
     /// The tables with keys in the unavailable ranges, as far as the node can name them.
@@ -40,14 +40,16 @@ impl Diagnosis {
     /// Marks the silent nodes in the view, and finds which of `ranges` are unavailable or degraded.
     pub(crate) fn derive_availability(&mut self, ranges: &[RangeVoters]) {
         for status in &mut self.view.nodes {
-            let is_silent = self.silent.contains_key(&status.row.node_store.node);
+            let is_silent = self.silent_since.contains_key(&status.row.node_store.node);
             status.alive = !is_silent && status.row.state != NodeState::Gone;
         }
         if !self.has_coordinator {
             self.view.coordinator = NodeId::default();
         }
         let missing = |voters: &Vec<NodeId>| {
-            let silent = voters.iter().filter(|node| self.silent.contains_key(node));
+            let silent = voters
+                .iter()
+                .filter(|node| self.silent_since.contains_key(node));
             silent.count()
         };
         for range in ranges {
@@ -65,7 +67,7 @@ impl Diagnosis {
 
     /// Whether there is nothing to report.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.silent.is_empty() && self.full.is_empty()
+        self.silent_since.is_empty() && self.full.is_empty()
     }
 
     /// Whether the range that issues timestamps or that of the catalog is unavailable: statements need both.
@@ -88,8 +90,8 @@ impl Diagnosis {
                 false => format!("{disks}, and writes continue on the other nodes"),
             });
         }
-        if let Some(since) = self.silent.values().max() {
-            let verb = if self.silent.len() == 1 {
+        if let Some(since) = self.silent_since.values().max() {
+            let verb = if self.silent_since.len() == 1 {
                 "has"
             } else {
                 "have"
@@ -136,13 +138,13 @@ impl Diagnosis {
 
     /// What the operator can do, in whole sentences; `None` when all is well.
     pub(crate) fn advice(&self) -> Option<String> {
-        let Some(first) = self.silent.keys().next() else {
+        let Some(first) = self.silent_since.keys().next() else {
             return self.advice_on_disks();
         };
         let nodes = self.silent_nodes();
         let mut rows = self.view.nodes.iter().map(|status| &status.row);
         let all_leave = rows.all(|row| {
-            row.state == NodeState::Leaving || !self.silent.contains_key(&row.node_store.node)
+            row.state == NodeState::Leaving || !self.silent_since.contains_key(&row.node_store.node)
         });
         Some(match (self.unavailable.len(), self.degraded) {
             (0, _) if all_leave => format!(
@@ -191,7 +193,7 @@ impl Diagnosis {
     }
 
     fn silent_nodes(&self) -> String {
-        listed(self.silent.keys().map(NodeId::to_string).collect())
+        listed(self.silent_since.keys().map(NodeId::to_string).collect())
     }
 }
 
@@ -256,7 +258,7 @@ pub(crate) mod tests {
         });
         let mut diagnosis = Diagnosis {
             view: view((1, 1), &[true; 5]),
-            silent: silent.iter().map(|node| (NodeId(*node), 61)).collect(),
+            silent_since: silent.iter().map(|node| (NodeId(*node), 61)).collect(),
             tables: vec!["orders".to_owned()],
             ..Diagnosis::default()
         };

@@ -368,7 +368,7 @@ pub enum CallAnswer {
     /// To [`Call::IntentFreeSpans`]: the spans of those ranges.
     Spans(Vec<Span>),
     /// To [`Call::Discard`]: whether it is done on the node.
-    Discarded(bool),
+    DiscardComplete(bool),
 }
 
 /// A session that waits for a row lock.

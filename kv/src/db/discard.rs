@@ -45,7 +45,7 @@ impl Db {
         let span = span.clone();
         let answers = node.router.call_all_nodes(Call::Discard { span, at }).await;
         let is_done =
-            |answer: &Option<CallAnswer>| matches!(answer, Some(CallAnswer::Discarded(true)));
+            |answer: &Option<CallAnswer>| matches!(answer, Some(CallAnswer::DiscardComplete(true)));
         Ok(answers.iter().all(is_done))
     }
 

@@ -98,10 +98,11 @@ impl Node {
                 let age = self.coordinator.time_since_heartbeat(node)?;
                 Ok(CallAnswer::HeartbeatAge(as_millis(age)))
             }
-            Call::IntentFreeSpans(at) => {
-                Ok(CallAnswer::Spans(self.store.intent_free_spans(at).await))
-            }
-            Call::Discard { span, at } => Ok(CallAnswer::Discarded(
+            Call::IntentFreeSpans(started_before) => Ok(CallAnswer::Spans(
+                self.store.intent_free_spans(started_before).await,
+            )),
+            // Erases all versions in `span`, which no transaction that starts at or after `at` uses.
+            Call::Discard { span, at } => Ok(CallAnswer::DiscardComplete(
                 self.store.discard_local(span, at).await?,
             )),
             Call::DiskFull(node) | Call::ReserveExhausted(node) => {

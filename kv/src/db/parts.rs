@@ -120,7 +120,7 @@ impl NodeParts {
             runtime: runtime.clone(),
             disk_budget,
             replica_events,
-            before_replica: self.config.before_replica,
+            before_raft_group_alloc: self.config.before_raft_group_alloc,
         })
     }
 

@@ -10,7 +10,7 @@
 //! An intent is stored beside the versions of its key and names the primary key of its transaction. The
 //! record, stored at the primary key, holds the outcome and the spans that may still contain intents. A
 //! commit record exists until all intents are resolved. A rollback record has no spans, and stays until the
-//! safe point passes the transaction: it blocks a late intent at the key where it is stored. For an async
+//! GC safe point passes the transaction: it blocks a late intent at the key where it is stored. For an async
 //! commit that may be any written key, since one blocked intent prevents the commit.
 
 use std::sync::Arc;

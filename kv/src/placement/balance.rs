@@ -4,7 +4,7 @@
 //! the other.
 
 use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
-use crate::placement::plan::{Plan, Planned, common_tiers};
+use crate::placement::plan::{Planned, PlanningState, common_tiers};
 use crate::range::SYSTEM_RANGE;
 
 /// The maximum number of rebalancing moves per round.
@@ -12,7 +12,7 @@ pub(super) const BALANCING_MAX: usize = 2;
 /// Leader counts may differ by this much if that balances load.
 pub(super) const LEADER_IMBALANCE_MAX: usize = 2;
 
-impl Plan<'_> {
+impl PlanningState<'_> {
     /// Plans the first few steps that `next` proposes for `stable`, the ranges that rebalancing may move.
     /// Each step updates the counts that the next one sees.
     pub(super) fn plan_steps<'r>(

@@ -16,7 +16,7 @@ use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::hypothetical::{member, moved, needs_no_member_repair, without};
 use crate::placement::merge::{Pair, bytes, nodes};
 use crate::placement::operator;
-use crate::placement::plan::{Plan, PlannerInput, common_tiers};
+use crate::placement::plan::{PlannerInput, PlanningState, common_tiers};
 
 const REASON: &str = "two small ranges are colocated for a merge";
 
@@ -44,7 +44,7 @@ impl Colocation {
     /// The next step for the moving range.
     pub(super) fn step(
         &self,
-        plan: &Plan<'_>,
+        plan: &PlanningState<'_>,
         range: &RangeReport,
     ) -> Option<(ChangeKind, &'static str)> {
         operator::next_step(plan, range, self.replica_move).map(|what| (what, REASON))
@@ -65,7 +65,7 @@ impl Colocation {
 /// The pair that is closest to being colocated, among those that can be. Skips ranges whose size is unknown,
 /// which is reported as 0.
 pub(super) fn next(
-    plan: &Plan<'_>,
+    plan: &PlanningState<'_>,
     planner_input: &PlannerInput,
     pairs: &[Pair<'_>],
 ) -> Option<Colocation> {
@@ -89,7 +89,7 @@ fn distance((left, right): &Pair<'_>) -> usize {
 
 /// The range of the pair that moves, and its next replica move; `None` if the pair cannot be colocated.
 fn colocation_step(
-    plan: &Plan<'_>,
+    plan: &PlanningState<'_>,
     planner_input: &PlannerInput,
     (left, right): Pair<'_>,
 ) -> Option<Colocation> {
@@ -131,7 +131,7 @@ fn voter_count(range: &RangeReport) -> usize {
 /// Orders the pair with the moving range first: the one that has started to move, else the one with
 /// less locality diversity, so that the merged range keeps the better placement, else the smaller
 /// one.
-fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
+fn direction<'r>(plan: &PlanningState<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
     let key = |range: &RangeReport| {
         let (tiers, range_id) = (shared_tiers(plan, range), range.descriptor.range);
         (usize::MAX - tiers, range.bytes, range_id)
@@ -154,7 +154,7 @@ fn direction<'r>(plan: &Plan<'_>, (left, right): Pair<'r>) -> Option<Pair<'r>> {
 }
 
 /// The shared locality tiers, summed over all pairs of voters.
-fn shared_tiers(plan: &Plan<'_>, range: &RangeReport) -> usize {
+fn shared_tiers(plan: &PlanningState<'_>, range: &RangeReport) -> usize {
     let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
     let node_states: Vec<_> = voters
         .iter()
@@ -171,7 +171,7 @@ fn shared_tiers(plan: &Plan<'_>, range: &RangeReport) -> usize {
 /// an existing learner, else one that matches the leader preference, else the one with the fewest
 /// replicas.
 fn next_move(
-    plan: &Plan<'_>,
+    plan: &PlanningState<'_>,
     moving: &RangeReport,
     other: &RangeReport,
 ) -> Option<(NodeId, NodeId)> {
@@ -204,7 +204,11 @@ fn next_move(
 }
 
 /// Whether both ranges need no repair, before and after the move.
-fn is_stable(plan: &Plan<'_>, (moving, other): Pair<'_>, (from, to): (NodeId, NodeId)) -> bool {
+fn is_stable(
+    plan: &PlanningState<'_>,
+    (moving, other): Pair<'_>,
+    (from, to): (NodeId, NodeId),
+) -> bool {
     let before = without(moving, member(moving, to));
     let Some(old) = member(&before, from) else {
         return false;

@@ -9,7 +9,7 @@
 
 use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::hypothetical::voter;
-use crate::placement::plan::Plan;
+use crate::placement::plan::PlanningState;
 use crate::range::SYSTEM_RANGE;
 
 /// The request count that a node needs to gain the leadership. Counts halve every 10 seconds, so this
@@ -29,7 +29,7 @@ pub(super) fn is_led_by_top_requester(range: &RangeReport) -> bool {
     })
 }
 
-impl Plan<'_> {
+impl PlanningState<'_> {
     /// Transfers leadership to the range's main request source, if that node has an eligible voter.
     pub(super) fn follow_workload(
         &self,

@@ -3,7 +3,7 @@
 use pontoon_raft::{NodeAndStore, NodeId, Peer, ReplicaId};
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::plan::Plan;
+use crate::placement::plan::PlanningState;
 
 /// The placeholder id of a hypothetical replica.
 const NEW: ReplicaId = ReplicaId(u64::MAX);
@@ -61,7 +61,7 @@ pub(super) fn moved(range: &RangeReport, old: ReplicaId, to: NodeId) -> RangeRep
 }
 
 /// Whether the planner would keep the range's members, ignoring leadership transfers.
-pub(super) fn needs_no_member_repair(plan: &Plan<'_>, range: RangeReport) -> bool {
+pub(super) fn needs_no_member_repair(plan: &PlanningState<'_>, range: RangeReport) -> bool {
     let mut range = range;
     // Up to two transfers: to an eligible node, then to a preferred one.
     for _ in 0..2 {

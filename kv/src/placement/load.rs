@@ -24,7 +24,7 @@ use crate::cluster::{ChangeKind, RangeReport};
 use crate::placement::balance::{BALANCING_MAX, LEADER_IMBALANCE_MAX};
 use crate::placement::follow_workload::is_led_by_top_requester;
 use crate::placement::hypothetical::{moved, needs_no_member_repair, voter, with_voter};
-use crate::placement::plan::{Plan, Planned, PlannedNode, PlannerInput};
+use crate::placement::plan::{Planned, PlannedNode, PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
 /// The minimum load difference that moves a leader, in requests per second.
@@ -87,7 +87,7 @@ impl NodeLoad {
 /// direction.
 type LoadMove<'r> = (ReplicaId, Option<(&'r RangeReport, ReplicaId)>);
 
-impl<'a> Plan<'a> {
+impl<'a> PlanningState<'a> {
     /// Plans leadership transfers to much less loaded nodes. `stable` is sorted by ascending load.
     pub(super) fn spread_leaders<'r>(&mut self, stable: &[&'r RangeReport]) -> Vec<Planned<'r>> {
         let mut remaining = stable.to_vec();

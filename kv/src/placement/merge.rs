@@ -6,7 +6,7 @@ use pontoon_raft::NodeId;
 
 use crate::cluster::RangeReport;
 use crate::keys;
-use crate::placement::plan::{Plan, PlannerInput};
+use crate::placement::plan::{PlannerInput, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
 /// Two neighbours, in the order of their keys.
@@ -14,7 +14,10 @@ pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);
 
 /// Merge candidates, wherever their replicas are: small, lightly loaded neighbours whose bounds
 /// have been stable, and whose boundary is not pinned by a split request or a rule.
-pub(super) fn pairs<'r>(plan: &Plan<'_>, planner_input: &'r PlannerInput) -> Vec<Pair<'r>> {
+pub(super) fn pairs<'r>(
+    plan: &PlanningState<'_>,
+    planner_input: &'r PlannerInput,
+) -> Vec<Pair<'r>> {
     let placement_config = plan.placement_config;
     let is_candidate = |range: &&RangeReport| {
         let range_id = &range.descriptor.range;

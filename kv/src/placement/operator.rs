@@ -11,7 +11,7 @@ use pontoon_raft::NodeId;
 use crate::cluster::{ChangeKind, NodeState, OperatorAction, RangeReport};
 use crate::placement::hypothetical::{member, moved, node_store, peer, voter, without};
 use crate::placement::merge;
-use crate::placement::plan::{PlacementConfig, Plan, PlannerInput, has_caught_up};
+use crate::placement::plan::{PlacementConfig, PlannerInput, PlanningState, has_caught_up};
 use crate::range::SYSTEM_RANGE;
 
 const REASON: &str = "an operator requested it";
@@ -23,7 +23,7 @@ pub fn objection(
     range: &RangeReport,
     what: &OperatorAction,
 ) -> Option<String> {
-    let plan = Plan::new(planner_input, placement_config);
+    let plan = PlanningState::new(planner_input, placement_config);
     match *what {
         OperatorAction::Move { from, to } => move_objection(&plan, range, from, to),
         OperatorAction::Lead(node) => lead_objection(&plan, range, node),
@@ -39,7 +39,7 @@ pub fn is_fulfilled(range: &RangeReport, (from, to): (NodeId, NodeId)) -> bool {
 /// The next step of a requested move; `None` if it is complete, the learner is catching up, or the moving
 /// leader has no successor yet.
 pub(super) fn next(
-    plan: &Plan<'_>,
+    plan: &PlanningState<'_>,
     range: &RangeReport,
     replica_move: (NodeId, NodeId),
 ) -> Option<(ChangeKind, &'static str)> {
@@ -48,7 +48,7 @@ pub(super) fn next(
 
 /// Like [`next`], for any move and without the reason.
 pub(super) fn next_step(
-    plan: &Plan<'_>,
+    plan: &PlanningState<'_>,
     range: &RangeReport,
     (from, to): (NodeId, NodeId),
 ) -> Option<ChangeKind> {
@@ -70,7 +70,7 @@ pub(super) fn next_step(
 }
 
 fn move_objection(
-    plan: &Plan<'_>,
+    plan: &PlanningState<'_>,
     range: &RangeReport,
     from: NodeId,
     to: NodeId,
@@ -95,7 +95,7 @@ fn move_objection(
     repair_objection(plan, &before, &after)
 }
 
-fn lead_objection(plan: &Plan<'_>, range: &RangeReport, node: NodeId) -> Option<String> {
+fn lead_objection(plan: &PlanningState<'_>, range: &RangeReport, node: NodeId) -> Option<String> {
     let number = range.descriptor.range;
     let Some(replica) = voter(range, node) else {
         return Some(not_a_voter(range, node));
@@ -168,7 +168,11 @@ fn merge_objection(
 }
 
 /// The objection if the planner would repair the range before or after the change.
-fn repair_objection(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) -> Option<String> {
+fn repair_objection(
+    plan: &PlanningState<'_>,
+    before: &RangeReport,
+    after: &RangeReport,
+) -> Option<String> {
     if let Some((_, why)) = plan.repair_members(before) {
         let number = before.descriptor.range;
         return Some(format!("range {number} needs another change first: {why}"));
@@ -178,7 +182,7 @@ fn repair_objection(plan: &Plan<'_>, before: &RangeReport, after: &RangeReport) 
 }
 
 /// Why a node cannot receive replicas.
-fn ineligibility(plan: &Plan<'_>, node: NodeId) -> Option<&'static str> {
+fn ineligibility(plan: &PlanningState<'_>, node: NodeId) -> Option<&'static str> {
     let Some(node_state) = plan.node_states.get(&node) else {
         return Some("there is no such node");
     };

@@ -131,7 +131,7 @@ pub(super) struct PlannedNode<'a> {
 }
 
 /// The state of planning.
-pub(super) struct Plan<'a> {
+pub(super) struct PlanningState<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
     /// [`PlannerInput::lost`].
@@ -141,7 +141,7 @@ pub(super) struct Plan<'a> {
 
 /// The next steps: repairs and requested moves in the order of the input, then merges and rebalancing.
 pub fn plan(planner_input: &PlannerInput, placement_config: &PlacementConfig) -> Vec<Step> {
-    let mut plan = Plan::new(planner_input, placement_config);
+    let mut plan = PlanningState::new(planner_input, placement_config);
     let pairs = merge::pairs(&plan, planner_input);
     let colocation = colocate::next(&plan, planner_input, &pairs);
     let mut steps = Vec::new();
@@ -187,7 +187,7 @@ pub fn stuck(
     placement_config: &PlacementConfig,
     range: &RangeReport,
 ) -> Option<String> {
-    let plan = Plan::new(planner_input, placement_config);
+    let plan = PlanningState::new(planner_input, placement_config);
     let members = Members::of(&plan, range);
     let learners = members.learners.iter();
     let incoming = learners.filter(|learner| !plan.needs_replacement(range, **learner));
@@ -234,7 +234,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    fn of(plan: &Plan<'_>, range: &RangeReport) -> Self {
+    fn of(plan: &PlanningState<'_>, range: &RangeReport) -> Self {
         let voters = range.membership.voters();
         let is_bad = |replica: &ReplicaId| plan.needs_replacement(range, *replica);
         let (to_replace, to_keep) = voters.into_iter().partition(is_bad);
@@ -246,7 +246,7 @@ impl Members {
     }
 
     /// The target number of voters.
-    fn target(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
+    fn target(&self, plan: &PlanningState<'_>, range: &RangeReport) -> usize {
         let factor = plan.replication_factor(range);
         let accepts_replicas = |node_state: &&PlannedNode<'_>| {
             node_state.accepts_replicas && plan.admits(range, node_state.status)
@@ -263,7 +263,7 @@ impl Members {
     }
 
     /// The number of missing voters.
-    fn needed(&self, plan: &Plan<'_>, range: &RangeReport) -> usize {
+    fn needed(&self, plan: &PlanningState<'_>, range: &RangeReport) -> usize {
         self.target(plan, range).saturating_sub(self.to_keep.len())
     }
 }
@@ -273,7 +273,7 @@ fn round_down_to_odd(n: usize) -> usize {
     n.saturating_sub(1 - n % 2).max(1)
 }
 
-impl<'a> Plan<'a> {
+impl<'a> PlanningState<'a> {
     pub(super) fn new(
         planner_input: &'a PlannerInput,
         placement_config: &'a PlacementConfig,

@@ -8,10 +8,10 @@ use pontoon_raft::{NodeId, ReplicaId};
 
 use crate::cluster::{NodeStatus, RangeReport, Rule};
 use crate::placement::follow_workload::is_led_by_top_requester;
-use crate::placement::plan::{Members, Plan, PlannedNode};
+use crate::placement::plan::{Members, PlannedNode, PlanningState};
 use crate::range::SYSTEM_RANGE;
 
-impl<'a> Plan<'a> {
+impl<'a> PlanningState<'a> {
     /// The rule for a range.
     pub(super) fn rule(&self, range: &RangeReport) -> Option<&'a Rule> {
         self.rules.of(&range.descriptor.span)

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use pontoon_raft::ReplicaId;
 
 use crate::cluster::{ChangeKind, RangeReport};
-use crate::placement::plan::{Members, Plan, has_caught_up};
+use crate::placement::plan::{Members, PlanningState, has_caught_up};
 
-impl Plan<'_> {
+impl PlanningState<'_> {
     /// The next step towards `target` voters, and its reason: promotes learners, and removes surplus voters
     /// and misplaced ones (their node has deleted them, or may no longer hold them). The leader is never
     /// removed: leadership is transferred first.

@@ -4,7 +4,7 @@
 //! version (1) ‖ kind (1) ‖ term (8) ‖ generation (8) ‖ latch_holder (8) ‖ body
 //! commit: count (4) ‖ { flags (1) ‖ key length (4) ‖ stored length (4) ‖ key ‖ stored
 //!         ‖ [length (4) ‖ replaced version] }
-//! window, catalog change, safe point: timestamp (8)
+//! timestamp window, catalog change, GC safe point: timestamp (8)
 //! marked prewrite: mark ‖ prewrite
 //! clear open mark: length (4) ‖ primary ‖ length (4) ‖ intent
 //! prewrite: start (8) ‖ length (4) ‖ primary ‖ count (4)

@@ -128,8 +128,8 @@ impl Replica {
 
     /// Whether this replica leads, or led when its group became quiescent. Only a hint, which does not wake
     /// the group; reads use [`Self::leadership`].
-    pub fn leads(&self) -> bool {
-        self.group.leads()
+    pub fn is_presumed_leader(&self) -> bool {
+        self.group.is_presumed_leader()
     }
 
     /// Waits up to `time_limit` for this replica to lead. Fails with [`Refusal::NotLeader`] as soon as another

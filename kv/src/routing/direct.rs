@@ -40,7 +40,7 @@ impl Router {
         let Some(replica) = route.local_replica() else {
             return;
         };
-        if self.leads(replica) || at <= replica.state().closed_timestamp() {
+        if self.is_presumed_leader(replica) || at <= replica.state().closed_timestamp() {
             return;
         }
         if let Ok((upto, entry)) = self.send(route, CloseTimestamp, deadline).await {

@@ -66,7 +66,10 @@ impl Router {
         route: &'a Route,
         deadline: &Deadline,
     ) -> Result<Option<&'a Replica>, Refusal> {
-        let Some(replica) = route.local_replica().filter(|replica| self.leads(replica)) else {
+        let Some(replica) = route
+            .local_replica()
+            .filter(|replica| self.is_presumed_leader(replica))
+        else {
             return Ok(None);
         };
         if replica.leadership().is_none() {
@@ -82,8 +85,8 @@ impl Router {
     }
 
     /// Whether the local replica is presumed to lead; always true on a standalone node.
-    pub(crate) fn leads(&self, replica: &Replica) -> bool {
-        self.peers.is_none() || replica.leads()
+    pub(crate) fn is_presumed_leader(&self, replica: &Replica) -> bool {
+        self.peers.is_none() || replica.is_presumed_leader()
     }
 
     /// Sends a request to the leader of a range, retrying until the deadline.

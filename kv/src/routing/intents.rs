@@ -410,7 +410,7 @@ impl Router {
     /// Cleans up the intents and records of transactions started before `before`, if this node
     /// leads the range.
     async fn sweep_range(&self, replica: &Replica, before: Timestamp) -> Result<(), Error> {
-        if !replica.leads() || replica.state().is_frozen() {
+        if !replica.is_presumed_leader() || replica.state().is_frozen() {
             return Ok(());
         }
         let policy = PushPolicy {

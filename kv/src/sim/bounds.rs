@@ -21,7 +21,7 @@ fn second_split_sees_the_first(seed: u64, bug: Bug) -> bool {
         let key: Key = [&keys_in_two_ranges().0[..], b"x"].concat().into();
         let leader = (0..cluster.nodes())
             .filter_map(|node| cluster.db(node)?.node().router.ranges.at(&key))
-            .find(|replica| replica.leads())
+            .find(|replica| replica.is_presumed_leader())
             .unwrap();
         let splits = futures::join!(leader.split(&key, 1_000), leader.split(&key, 1_001));
         sees.set(matches!(

@@ -445,7 +445,7 @@ impl Cluster {
         let groups: Vec<Group> = nodes
             .iter()
             .flat_map(|db| db.node().router.replicas())
-            .filter(|replica| replica.leads())
+            .filter(|replica| replica.is_presumed_leader())
             .map(|replica| replica.group().clone())
             .collect();
         if groups.is_empty() {

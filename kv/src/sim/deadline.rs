@@ -22,7 +22,7 @@ fn retries_after_a_range_move_and_a_quorum_loss_share_one_deadline() {
                 .ranges
                 .at(&key)
                 .unwrap()
-                .leads()
+                .is_presumed_leader()
         };
         let node = (0..cluster.nodes()).find(follows).unwrap();
         let db = cluster.db(node).unwrap();

@@ -72,7 +72,10 @@ fn check_replica(replica: &Replica, with_rows: bool) -> Result<(), Violation> {
 
 fn check_node(node: &Node) -> Result<(), Violation> {
     node.router.ranges.check()?;
-    let system = node.router.system_replica().filter(|system| system.leads());
+    let system = node
+        .router
+        .system_replica()
+        .filter(|system| system.is_presumed_leader());
     let replicated_bound = system.map(|system| system.state().window.load(Ordering::SeqCst));
     node.store.oracle.window().check(replicated_bound)
 }

@@ -81,7 +81,13 @@ async fn lock(txn: &Txn, key: &Key, wait: LockWait) -> Result<Vec<Key>, Error> {
 
 /// The node that leads the range of a row, and another one.
 async fn leader_and_other<'a>(dbs: &'a [Db], row: &Key) -> (&'a Db, &'a Db) {
-    let leads = |db: &&Db| db.node().router.ranges.at(row).is_some_and(|r| r.leads());
+    let leads = |db: &&Db| {
+        db.node()
+            .router
+            .ranges
+            .at(row)
+            .is_some_and(|r| r.is_presumed_leader())
+    };
     let since = Instant::now();
     loop {
         if let Some(leader) = dbs.iter().find(leads) {
@@ -373,7 +379,7 @@ async fn transfer_leadership(row: &Key, leader: &Db, next: &Db) {
         .transfer_leadership(&old_leader, new_leader.group().replica());
     transfer.await.unwrap();
     let since = Instant::now();
-    while !new_leader.leads() {
+    while !new_leader.is_presumed_leader() {
         assert!(since.elapsed() < TIMEOUT, "the range has no new leader");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -64,7 +64,7 @@ fn any_replica_serves_historical_reads_even_without_a_leader() {
             // timestamp. Read the replica directly, since a new transaction would need the oracle.
             let last = dbs.iter().position(|db| {
                 let replica = db.node().router.ranges.at(&row).unwrap();
-                !replica.leads()
+                !replica.is_presumed_leader()
             });
             let last = last.unwrap();
             let replica = dbs[last].node().router.ranges.at(&row).unwrap();
@@ -90,7 +90,9 @@ fn read_during_a_commit(fault: Option<Fault>) -> [Option<Value>; 2] {
             .iter()
             .map(|db| db.node().router.ranges.at(&row).unwrap());
         let replicas: Vec<_> = replicas.collect();
-        let leader = replicas.iter().position(|replica| replica.leads());
+        let leader = replicas
+            .iter()
+            .position(|replica| replica.is_presumed_leader());
         let leader = leader.unwrap();
         let state = replicas[leader].state();
         if let Some(fault) = fault {
@@ -169,7 +171,7 @@ fn a_leader_without_transactions_or_the_oracle_advances_its_safe_point() {
                 .router
                 .replicas()
                 .iter()
-                .filter(|replica| replica.leads())
+                .filter(|replica| replica.is_presumed_leader())
             {
                 node.store.collect(replica, Timestamp::MAX).await.unwrap();
                 tokio::time::sleep(Duration::from_millis(100)).await;

@@ -35,7 +35,7 @@ impl Store {
         let Some(replica) = self.router.ranges.of(change.range) else {
             return Err(Refusal::NotServed);
         };
-        if !replica.leads() {
+        if !replica.is_presumed_leader() {
             return Err(Refusal::NotLeader(replica.group().leader_hint()));
         }
         // The range may have been quiescent, and a proposal needs a lease.

@@ -27,7 +27,7 @@ impl Store {
     /// `at`.
     pub(crate) async fn intent_free_spans(&self, at: Timestamp) -> Vec<Span> {
         let mut replicas = self.router.replicas();
-        replicas.retain(|replica| replica.leads());
+        replicas.retain(|replica| replica.is_presumed_leader());
         let spans = replicas
             .iter()
             .map(|replica| self.span_if_intent_free(replica, at));
@@ -56,7 +56,7 @@ impl Store {
                 continue;
             }
             are_safe_points_raised = false;
-            if replica.leads() {
+            if replica.is_presumed_leader() {
                 replica
                     .propose(Body::SafePoint(at))
                     .await

@@ -79,7 +79,7 @@ impl Store {
 
     /// The best target for a leadership transfer, if this node leads the range.
     fn transfer_target(&self, replica: &Arc<Replica>) -> Option<ReplicaId> {
-        if !replica.leads() {
+        if !replica.is_presumed_leader() {
             return None;
         }
         let status = replica.group().status();

@@ -139,7 +139,7 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
             // A follower does not advance the safe point, so it need not ask other nodes.
             let oldest_remote_read = match oldest_remote_read {
                 Some(known) => known,
-                None if !replica.leads() => Timestamp::ZERO,
+                None if !replica.is_presumed_leader() => Timestamp::ZERO,
                 None => *oldest_remote_read.insert(strong.oldest_read_elsewhere().await),
             };
             let pass = async {
@@ -198,7 +198,7 @@ impl Store {
         replica: &Replica,
         oldest_remote_read: Timestamp,
     ) -> Result<(), Error> {
-        if replica.leads() && !replica.state().is_frozen() {
+        if replica.is_presumed_leader() && !replica.state().is_frozen() {
             // In this order: a transaction that begins between the two lines has a timestamp above `now`.
             let now = self.router.timestamps.now().await?;
             let oldest = self.txn_context.active.oldest();

@@ -201,7 +201,7 @@ impl Store {
         let (Some(attempt), Some(frozen)) = (attempt(descriptor), &descriptor.frozen) else {
             return Ok(());
         };
-        if !replica.leads() {
+        if !replica.is_presumed_leader() {
             if self.merge_outcome(&attempt).await? == MergeOutcome::Merged
                 && self.router.ranges.of(frozen.into).is_none()
             {
@@ -275,7 +275,7 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
             let descriptor = replica.state().descriptor();
             let mut result = Ok(());
             if descriptor.frozen.is_some() {
-                let time_limit = match replica.leads() {
+                let time_limit = match replica.is_presumed_leader() {
                     true => LEADER_QUERY_DELAY,
                     false => FOLLOWER_QUERY_DELAY,
                 };
@@ -286,7 +286,8 @@ pub(super) async fn resolve_frozen_ranges(store: Weak<Store>) {
                 frozen.forget(descriptor.range);
             }
             let group = replica.group();
-            if group.leader_hint().is_none() && !group.leads() && !group.is_quiescent() {
+            if group.leader_hint().is_none() && !group.is_presumed_leader() && !group.is_quiescent()
+            {
                 if leaderless.note(&descriptor, now) >= LEADERLESS_QUERY_DELAY {
                     result = result.and(strong.check_leaderless(&replica).await);
                 }

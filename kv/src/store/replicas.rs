@@ -47,7 +47,7 @@ pub(crate) struct ReplicaOpener {
     pub(crate) replica_events: UnboundedSender<ReplicaEvent>,
     /// Called before a replica allocates its Raft group.
     /// The server pauses transparent huge pages in it.
-    pub(crate) before_replica: fn(),
+    pub(crate) before_raft_group_alloc: fn(),
 }
 
 impl ReplicaOpener {
@@ -212,7 +212,7 @@ pub(super) async fn open(
     let machine = move || -> Result<Box<dyn StateMachine>, StorageError> {
         Ok(Box::new(RangeMachine::new(Arc::clone(&shared))?))
     };
-    (opener.before_replica)();
+    (opener.before_raft_group_alloc)();
     let group = if joined.is_some() {
         let state = Arc::clone(&state);
         let admits = move |first: &Bytes| {

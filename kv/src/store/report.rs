@@ -71,7 +71,9 @@ impl Store {
                 state.is_initialized(),
             )
         };
-        let leads = replicas.iter().filter(|replica| replica.leads());
+        let leads = replicas
+            .iter()
+            .filter(|replica| replica.is_presumed_leader());
         Report {
             row: self.router.row.lock().clone(),
             usage: Usage {

@@ -83,7 +83,7 @@ impl Store {
         let state = replica.state();
         let written = state.written.load(Ordering::Relaxed);
         let system = keys::system_span().contains(&state.descriptor().span.start);
-        let serves = replica.leads() && !state.is_frozen();
+        let serves = replica.is_presumed_leader() && !state.is_frozen();
         if system || written < limit / 4 || !serves {
             return Ok(());
         }
@@ -112,7 +112,10 @@ impl Store {
     /// Measures a range of unknown size that this node leads, stopping at the small-range threshold.
     async fn measure_size(&self, replica: &Replica, scanned_bytes: &mut u64) -> Result<(), Error> {
         let state = Arc::clone(replica.state());
-        if state.measured.load(Ordering::Relaxed) || !replica.leads() || state.is_frozen() {
+        if state.measured.load(Ordering::Relaxed)
+            || !replica.is_presumed_leader()
+            || state.is_frozen()
+        {
             return Ok(());
         }
         let scan_bytes_max = self.router.config.split_bytes / SMALL_RANGE_DIVISOR;
@@ -132,7 +135,7 @@ impl Store {
         let state = replica.state();
         let system = keys::system_span().contains(&state.descriptor().span.start);
         let limit = self.router.config.split_requests;
-        limit > 0 && requests > limit && !system && replica.leads()
+        limit > 0 && requests > limit && !system && replica.is_presumed_leader()
     }
 
     /// Splits an overloaded range at the key that divides its load, if there is one.

@@ -95,8 +95,8 @@ impl Store {
         self.runtime.spawn(async move {
             for _ in 0..CAMPAIGNS_MAX {
                 let group = replica.group();
-                let has_leader = replica.leads() || group.leader_hint().is_some();
-                if has_leader || !parent.leads() || group.campaign().await.is_err() {
+                let has_leader = replica.is_presumed_leader() || group.leader_hint().is_some();
+                if has_leader || !parent.is_presumed_leader() || group.campaign().await.is_err() {
                     return;
                 }
                 runtime.sleep(CAMPAIGN_RETRY_DELAY).await;

@@ -120,7 +120,7 @@ impl TxnContext {
         let txn = waiter.txn;
         if let Some(replica) = route
             .local_replica()
-            .filter(|replica| self.router.leads(replica))
+            .filter(|replica| self.router.is_presumed_leader(replica))
         {
             let by = replica.state().locks.blockers(txn, &key);
             return Some(Blocked { waiter, by });
@@ -140,7 +140,7 @@ impl TxnContext {
         let mut remote_holders: BTreeMap<NodeId, BTreeSet<Timestamp>> = BTreeMap::new();
         replicas.retain(|replica| {
             let locks = &replica.state().locks;
-            if !replica.leads() && !locks.is_empty() {
+            if !replica.is_presumed_leader() && !locks.is_empty() {
                 locks.clear();
             }
             let holders = locks.remote_owners();
@@ -177,7 +177,7 @@ impl TxnContext {
     /// The contended locks in the ranges that this node leads.
     pub(crate) fn local_locks(&self) -> Vec<LockInfo> {
         let mut led = self.router.replicas();
-        led.retain(|replica| self.router.leads(replica));
+        led.retain(|replica| self.router.is_presumed_leader(replica));
         let contended =
             |replica: &Arc<crate::range::Replica>| replica.state().locks.contended(SHOWN_MAX);
         led.iter().flat_map(contended).collect()

@@ -339,7 +339,7 @@ impl Txn {
                 Err(refusal) => Err(refusal),
                 Ok(route) => match route
                     .local_replica()
-                    .filter(|replica| txn_context.router.leads(replica))
+                    .filter(|replica| txn_context.router.is_presumed_leader(replica))
                 {
                     Some(replica) => {
                         self.lock_local(replica, first, policy, deadline)
@@ -409,7 +409,9 @@ impl Txn {
                 None if left.is_some_and(|left| left <= step) => {
                     return Err(Error::LockNotAvailable.into());
                 }
-                None if !txn_context.router.leads(replica) => return Err(Refusal::NotLeader(None)),
+                None if !txn_context.router.is_presumed_leader(replica) => {
+                    return Err(Refusal::NotLeader(None));
+                }
                 // The range may have been merged into another, whose leader now manages the locks.
                 None if !replica.state().contains(key) => return Err(Refusal::NotServed),
                 None => {

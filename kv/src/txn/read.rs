@@ -258,7 +258,7 @@ impl Txn {
             return None;
         }
         let replica = self.inner.txn_context.router.local_replica_of(span)?;
-        let leads = self.inner.txn_context.router.leads(&replica);
+        let leads = self.inner.txn_context.router.is_presumed_leader(&replica);
         leads.then(|| replica.watch(span.clone(), state.read))
     }
 
@@ -274,7 +274,9 @@ impl Txn {
         };
         let txn_context = &self.inner.txn_context;
         let replica = txn_context.router.local_replica_of(within);
-        let Some(replica) = replica.filter(|replica| txn_context.router.leads(replica)) else {
+        let Some(replica) =
+            replica.filter(|replica| txn_context.router.is_presumed_leader(replica))
+        else {
             return Ok(None);
         };
         let written = || async {

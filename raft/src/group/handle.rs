@@ -369,7 +369,9 @@ impl Group {
             Some(Running::SingleReplica(_)) => true,
             Some(Running::OpenRaft(core)) => {
                 let time_limit = self.inner.host_context.config.timing.vote_guard_duration();
-                core.is_quiescent() || self.leads() || core.had_contact_within(time_limit * 2)
+                core.is_quiescent()
+                    || self.is_presumed_leader()
+                    || core.had_contact_within(time_limit * 2)
             }
         }
     }

@@ -318,7 +318,7 @@ impl super::Group {
 
     /// Whether this replica leads, or led when the group quiesced. Unlike [`Self::leadership`], this does not
     /// count as a use and may be stale: it must not authorize reads.
-    pub fn leads(&self) -> bool {
+    pub fn is_presumed_leader(&self) -> bool {
         let term = match self.inner.cell.view() {
             CellView::NotServing => return false,
             CellView::Sole(_) => return true,

@@ -180,7 +180,7 @@ fn a_failed_quiescent_leader_is_eventually_replaced_without_requests() {
         cluster.power_off(leader).await;
         pause(70_000).await;
         let mut others = (1..=3).filter(|n| *n != leader);
-        assert!(others.any(|n| cluster.group(n, GROUP).leads()));
+        assert!(others.any(|n| cluster.group(n, GROUP).is_presumed_leader()));
         cluster.shutdown().await;
     });
 }

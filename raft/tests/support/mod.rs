@@ -391,7 +391,9 @@ impl Cluster {
         loop {
             for (n, node) in &self.nodes {
                 if let Some(host) = &node.host
-                    && host.group(group).is_some_and(|group| group.leads())
+                    && host
+                        .group(group)
+                        .is_some_and(|group| group.is_presumed_leader())
                 {
                     return *n;
                 }

@@ -232,7 +232,7 @@ fn health_metrics(diagnosis: &Diagnosis) -> [(&'static str, &'static str, &'stat
         (
             "nodes_silent",
             "Nodes that do not answer this one.",
-            diagnosis.silent.len(),
+            diagnosis.silent_since.len(),
         ),
         (
             "ranges_unavailable",

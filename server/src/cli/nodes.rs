@@ -75,7 +75,9 @@ impl Contact {
             print_flushed(&format!("{}\n", diagnosis.lines()));
             // A new coordinator initially assumes that all nodes are alive.
             for status in &mut view.nodes {
-                status.alive &= !diagnosis.silent.contains_key(&status.row.node_store.node);
+                status.alive &= !diagnosis
+                    .silent_since
+                    .contains_key(&status.row.node_store.node);
             }
         }
         print_flushed(&cluster::nodes(&view));

@@ -48,7 +48,7 @@ impl LogDebouncer {
     /// Takes the diagnosis of a round; true if it is to be logged.
     pub(super) fn should_log(&mut self, diagnosis: &Diagnosis) -> bool {
         let summary = HealthSummary {
-            silent: diagnosis.silent.keys().copied().collect(),
+            silent: diagnosis.silent_since.keys().copied().collect(),
             lacks_majority: !diagnosis.unavailable.is_empty(),
             is_degraded: diagnosis.degraded > 0,
             full: diagnosis.full.clone(),
@@ -98,7 +98,7 @@ mod tests {
             diagnosis.full.extend((state == 'f').then_some(NodeId(1)));
             diagnosis.full.extend((state == 'g').then_some(NodeId(3)));
             diagnosis
-                .silent
+                .silent_since
                 .extend((state == 's').then_some((NodeId(2), 0)));
             if logged.should_log(&diagnosis) {
                 '!'

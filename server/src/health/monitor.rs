@@ -174,12 +174,15 @@ impl MonitorTask {
         let node = self.monitor.db.node();
         let since = |(node, time): (&NodeId, &Duration)| {
             let computed = (OffsetDateTime::now_utc() - *time).unix_timestamp();
-            (*node, before.silent.get(node).copied().unwrap_or(computed))
+            (
+                *node,
+                before.silent_since.get(node).copied().unwrap_or(computed),
+            )
         };
         let mut diagnosis = Diagnosis {
             node: node.id(),
             view: node.router.view(),
-            silent: silent.iter().map(since).collect(),
+            silent_since: silent.iter().map(since).collect(),
             has_coordinator: self.suspect_nodes.has_coordinator(self.began.elapsed()),
             ..Diagnosis::default()
         };

@@ -250,7 +250,7 @@ async fn open_store(
             files_max: config.files.store,
             ..FjallConfig::default()
         },
-        before_replica: allocator::pause_huge_pages,
+        before_raft_group_alloc: allocator::pause_huge_pages,
         ..DbConfig::default()
     };
     let path = data_dir.join("store");

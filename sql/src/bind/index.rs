@@ -30,7 +30,8 @@ pub struct BoundIndex {
     pub predicate: Option<Expr>,
 }
 
-/// Omits the column ids, which `same` would take for those of the statement.
+/// Omits the column ids: subqueries are compared by their `Debug` output, in which the ids would pass for
+/// those of the statement.
 impl fmt::Debug for BoundIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "BoundIndex({})", self.oid.0)
@@ -154,6 +155,7 @@ fn has_fixed_text(ty: Oid) -> bool {
         Stored::Bool | Stored::Int2 | Stored::Int4 | Stored::Int8 | Stored::Numeric => true,
         Stored::Uuid | Stored::Json => true,
         Stored::Oid => ty == Oid::OID,
+        // `Other`: enums, whose labels come from the catalog, and types such as `inet`.
         Stored::Text | Stored::Other(_) => ty.underlying_user_type().is_none(),
         _ => false,
     }

@@ -27,7 +27,7 @@ impl Session {
         }
         let mut constraints = None;
         for name in names {
-            let (runner, catalog) = self.catalog_now().await?;
+            let (runner, catalog) = self.catalog_for_lookup().await?;
             let found = constraints_named(&catalog, &runner.values.search_path, name, deferred)?;
             constraints.get_or_insert_with(Vec::new).extend(found);
         }

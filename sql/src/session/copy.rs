@@ -32,7 +32,7 @@ impl Session {
                     .await
             }
             CopySubject::Table(name, columns) => {
-                let (runner, catalog) = self.catalog_now().await?;
+                let (runner, catalog) = self.catalog_for_lookup().await?;
                 let table = copied_table(&catalog, &runner, name, "from")?;
                 let positions = copy_columns(&table, columns)?;
                 let list: Vec<String> = positions

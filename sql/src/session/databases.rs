@@ -117,7 +117,7 @@ impl Session {
         if in_transaction && !matches!(command, DatabaseCommand::Rename(_)) {
             return Err(inside_block(tag));
         }
-        let (runner, catalog) = self.catalog_now().await?;
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         let Ok(database) = catalog.databases.named(subject) else {
             return Ok(());
         };

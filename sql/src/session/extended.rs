@@ -116,7 +116,7 @@ impl Session {
         parsed: Arc<Parsed>,
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
-        let (runner, catalog) = self.catalog_now().await?;
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         let types = Self::declared_param_types(types);
         let prepared = Prepared::query_or_dml(Arc::clone(&parsed), &types, &runner, &catalog)?;
         if !(prepared.is_long() && scheduling::is_on_session_thread()) {
@@ -179,7 +179,7 @@ impl Session {
             .iter()
             .any(|ty| ty.underlying_user_type().is_some())
         {
-            Box::pin(self.catalog_now()).await?;
+            Box::pin(self.catalog_for_lookup()).await?;
         }
         Ok(prepared)
     }

@@ -180,8 +180,8 @@ impl Session {
         params: &[Datum],
         types: &[Oid],
     ) -> Result<Timestamp, SqlError> {
-        // `catalog_now` does not begin the session's KV transaction, so its read timestamp can still be set.
-        let (runner, catalog) = self.catalog_now().await?;
+        // `catalog_for_lookup` does not begin the session's KV transaction, so its read timestamp can still be set.
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         let now = self.shared.engine.db.now().await?;
         let eval = runner.eval(&catalog);
         let cx = BindContext {

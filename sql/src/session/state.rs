@@ -585,7 +585,9 @@ impl Session {
 
     /// A runner and catalog for name lookups, as in Parse. Uses the session's KV transaction if that has
     /// begun, else a separate read-only one, so that the lookup does not fix the session's snapshot.
-    pub(crate) async fn catalog_now(&mut self) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
+    pub(crate) async fn catalog_for_lookup(
+        &mut self,
+    ) -> Result<(Runner, Arc<CatalogSnapshot>), SqlError> {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
             let (txn, catalog) = self.begin_kv_statement().await?;
             // This lookup adds no catalog dependencies to the transaction.

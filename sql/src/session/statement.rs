@@ -236,7 +236,7 @@ impl Session {
             ));
         }
         let mut types = Vec::with_capacity(prepare.types.len());
-        let (runner, catalog) = self.catalog_now().await?;
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         let scope = runner.eval(&catalog);
         for ty in &prepare.types {
             types.push(crate::bind::resolve_type(ty, scope.types())?.oid);
@@ -308,7 +308,7 @@ impl Session {
         if args.is_empty() {
             return Ok(Arc::from([]));
         }
-        let (runner, catalog) = self.catalog_now().await?;
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         let eval = runner.eval(&catalog);
         let cx = crate::bind::BindContext {
             catalog: &catalog,
@@ -349,7 +349,7 @@ impl Session {
 
     /// A table that a utility statement names. As in PostgreSQL, an error has no position.
     pub(super) async fn table_named(&mut self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
-        let (runner, catalog) = self.catalog_now().await?;
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         crate::catalog::names::table(&catalog, &runner.values.search_path, name).map_err(
             |mut error| {
                 error.0.position = None;

@@ -12,7 +12,7 @@ use crate::error::SqlError;
 impl Session {
     /// Applies each temporary table's ON COMMIT action.
     pub(super) async fn apply_on_commit(&mut self) -> Result<(), SqlError> {
-        let (runner, catalog) = self.catalog_now().await?;
+        let (runner, catalog) = self.catalog_for_lookup().await?;
         apply_on_commit(runner, &catalog)
     }
 

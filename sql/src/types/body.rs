@@ -16,12 +16,12 @@ use crate::error::SqlError;
 /// A scalar function's name in `pg_proc.prosrc` and its implementation (its *body*).
 pub(super) type Scalar = (&'static str, ScalarFn);
 /// A set-returning function's `prosrc`, its body, and its named result columns, if any.
-pub(super) type Set = (&'static str, SetFn, &'static [(&'static str, Oid)]);
+pub(super) type SetReturning = (&'static str, SetFn, &'static [(&'static str, Oid)]);
 /// A function's `prosrc` and its kernel: an implementation on whole Arrow columns.
 pub(super) type Vector = (&'static str, VectorFn);
 
 /// What a body returns.
-pub(super) type Value = Result<Datum, SqlError>;
+pub(super) type DatumResult = Result<Datum, SqlError>;
 
 /// Typed access to arguments.
 pub(super) trait Args {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::array::ArrayValue;
-use super::body::{Args, Scalar, Value};
+use super::body::{Args, DatumResult, Scalar};
 use super::datum::Datum;
 use super::format_type;
 use super::oid::{Oid, PgType};
@@ -128,7 +128,7 @@ fn values(ty: Oid, types: &dyn UserTypes) -> &[EnumValue] {
 }
 
 /// The value with that label. The label is both the text and the binary format.
-pub(super) fn input(label: &str, ty: Oid, types: &dyn UserTypes) -> Value {
+pub(super) fn input(label: &str, ty: Oid, types: &dyn UserTypes) -> DatumResult {
     let found = values(ty, types).iter().find(|value| value.label == label);
     found
         .map(|value| OtherValue::datum(ty, &value.key))
@@ -157,7 +157,7 @@ fn end(
     cx: &dyn EvalContext,
     args: &[Datum],
     pick: fn(&[EnumValue]) -> Option<&EnumValue>,
-) -> Value {
+) -> DatumResult {
     let ty = type_argument(args)?;
     let value = pick(values(ty, cx.types())).ok_or_else(|| {
         let name = format_type(PgType::new(ty), cx.types());
@@ -168,7 +168,7 @@ fn end(
 }
 
 /// The values between two bounds, inclusive; NULL is no bound.
-fn range(cx: &dyn EvalContext, args: &[Datum], bounds: [&Datum; 2]) -> Value {
+fn range(cx: &dyn EvalContext, args: &[Datum], bounds: [&Datum; 2]) -> DatumResult {
     let ty = type_argument(args)?;
     let [low, high] = bounds.map(|bound| match bound {
         Datum::Other(value) => Bound::Included(value.bytes()),

@@ -6,7 +6,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::body::{Args, Scalar, Value};
+use super::body::{Args, DatumResult, Scalar};
 use super::datum::Datum;
 use super::errors::{invalid_input, wrong_argument};
 use super::oid::Oid;
@@ -199,7 +199,7 @@ impl Inet {
     }
 
     /// The value as a `cidr`; fails if host bits are set, which [`Self::cidr`] would clear.
-    fn exact_cidr(self, error: impl FnOnce() -> SqlError) -> Value {
+    fn exact_cidr(self, error: impl FnOnce() -> SqlError) -> DatumResult {
         match self.address & self.host_mask() {
             0 => Ok(self.cidr()),
             _ => Err(error().with_detail("Value has bits set to right of mask.")),
@@ -262,7 +262,7 @@ impl Inet {
     }
 
     /// The network without the octets after its prefix.
-    fn abbreviated(self) -> Value {
+    fn abbreviated(self) -> DatumResult {
         if self.width == V6 {
             return Err(SqlError::unsupported("abbrev of an IPv6 cidr"));
         }
@@ -271,7 +271,7 @@ impl Inet {
         Ok(Datum::text(format!("{}/{}", octets.join("."), self.prefix)))
     }
 
-    fn plus(self, offset: i128) -> Value {
+    fn plus(self, offset: i128) -> DatumResult {
         let sum = self
             .address
             .checked_add_signed(offset)
@@ -295,11 +295,11 @@ fn argument(args: &[Datum], index: usize) -> Result<Inet, SqlError> {
     value.ok_or_else(|| wrong_argument("inet function"))
 }
 
-fn unary(args: &[Datum], function: fn(Inet) -> Datum) -> Value {
+fn unary(args: &[Datum], function: fn(Inet) -> Datum) -> DatumResult {
     argument(args, 0).map(function)
 }
 
-fn predicate(args: &[Datum], holds: fn(Inet, Inet) -> bool) -> Value {
+fn predicate(args: &[Datum], holds: fn(Inet, Inet) -> bool) -> DatumResult {
     Ok(Datum::Bool(holds(argument(args, 0)?, argument(args, 1)?)))
 }
 
@@ -315,7 +315,7 @@ fn pair(args: &[Datum], mismatch_message: &'static str) -> Result<(Inet, Inet), 
     Ok((a, b))
 }
 
-fn bitwise((a, b): (Inet, Inet), operator: fn(u128, u128) -> u128) -> Value {
+fn bitwise((a, b): (Inet, Inet), operator: fn(u128, u128) -> u128) -> DatumResult {
     Ok(a.with_address(operator(a.address, b.address))
         .with_prefix(a.prefix.max(b.prefix))
         .inet())
@@ -338,7 +338,7 @@ fn set_masklen(args: &[Datum]) -> Result<Inet, SqlError> {
         })
 }
 
-fn difference(args: &[Datum]) -> Value {
+fn difference(args: &[Datum]) -> DatumResult {
     let (a, b) = pair(args, "cannot subtract inet values of different sizes")?;
     let difference = a.address.wrapping_sub(b.address).cast_signed();
     i64::try_from(difference)
@@ -347,7 +347,7 @@ fn difference(args: &[Datum]) -> Value {
 }
 
 /// The smallest network that contains both arguments.
-fn merge(args: &[Datum]) -> Value {
+fn merge(args: &[Datum]) -> DatumResult {
     let (mut a, b) = pair(args, "cannot merge addresses from different families")?;
     while !a.contains(b) {
         a.prefix -= 1;

@@ -3,7 +3,7 @@
 //! A value is stored as its octets, which sort in PostgreSQL's order and are also its binary format.
 
 use super::binary::fixed;
-use super::body::{Args, Scalar, Value};
+use super::body::{Args, DatumResult, Scalar};
 use super::datum::Datum;
 use super::errors::{invalid_input, wrong_argument};
 use super::io::is_space;
@@ -202,7 +202,7 @@ fn bitwise<const N: usize>(
     Ok(octets)
 }
 
-fn send<const N: usize>(args: &[Datum]) -> Value {
+fn send<const N: usize>(args: &[Datum]) -> DatumResult {
     Ok(Datum::Bytea(argument::<N>(args, 0)?.to_vec().into()))
 }
 

@@ -44,7 +44,7 @@ pub fn parse_file(path: &Path, name: &str) -> Result<Vec<Record>, ParseFailure> 
         let path = folder.join(included);
         let mut records = parse_file(&path, included)?;
         for record in &mut records {
-            record.included = true;
+            record.is_from_include = true;
         }
         Ok(records)
     })
@@ -119,7 +119,7 @@ pub fn parse_text(
             kind: with_results(kind, results),
             skip_if: std::mem::take(&mut skip_if),
             only_if: std::mem::take(&mut only_if),
-            included: false,
+            is_from_include: false,
         });
     }
     Ok(records)

@@ -67,7 +67,7 @@ pub struct Record {
     /// `onlyif` labels.
     pub only_if: Vec<String>,
     /// It is from an included file: it is run, but does not count towards the pass rate.
-    pub included: bool,
+    pub is_from_include: bool,
 }
 
 impl Record {

@@ -125,7 +125,8 @@ impl Suite {
             if !is_sampled || exclusion == Some(Exclusion::Skip) {
                 continue;
             }
-            let counts = exclusion.is_none() && !record.included && !expects_database_name(record);
+            let counts =
+                exclusion.is_none() && !record.is_from_include && !expects_database_name(record);
             result.counted += usize::from(counts);
             let Some(session) = client.as_mut() else {
                 continue;

@@ -3,7 +3,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::types::array::ArrayValue;
-use crate::types::body::{Args, Scalar, Set, Value};
+use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
@@ -29,7 +29,7 @@ const PRIVILEGES: &[(char, &str)] = &[
 ];
 
 /// Calls a catalog information function by its SQL name.
-fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> Value {
+fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> DatumResult {
     cx.catalog().describe(function, &[arg])
 }
 
@@ -56,7 +56,7 @@ fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
 
 /// `acldefault(kind, owner)`: the privileges on an object without explicit grants. `kind` is PostgreSQL's
 /// letter for the object type, such as `r` for a table, `s` for a sequence, `n` for a schema.
-fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn acldefault(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let kind = a.text(0)?;
     // The privileges of PUBLIC and of the owner.
     let (public, owner_privileges) = match kind {
@@ -124,7 +124,7 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
 /// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[("acldefault_sql", acldefault)];
 
-pub(super) const SET_FUNCTIONS: &[Set] = &[(
+pub(super) const SET_FUNCTIONS: &[SetReturning] = &[(
     "aclexplode",
     aclexplode,
     &[

@@ -2,7 +2,7 @@
 
 use crate::error::SqlError;
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
@@ -32,7 +32,7 @@ fn take(
     shared: bool,
     in_transaction: bool,
     waits: bool,
-) -> Value {
+) -> DatumResult {
     let taken = cx.advisory(AdvisoryCall::Take {
         lock: lock(a)?,
         shared,
@@ -48,7 +48,7 @@ fn take(
 
 macro_rules! takes {
     ($($body:ident $shared:literal $in_transaction:literal $waits:literal;)*) => {$(
-        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             take(cx, a, $shared, $in_transaction, $waits)
         }
     )*};
@@ -66,19 +66,19 @@ takes! {
     try_take_shared_in_transaction true true false;
 }
 
-fn unlock(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unlock(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (lock, shared) = (lock(a)?, false);
     let call = AdvisoryCall::Unlock { lock, shared };
     cx.advisory(call).map(Datum::Bool)
 }
 
-fn unlock_shared(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unlock_shared(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (lock, shared) = (lock(a)?, true);
     let call = AdvisoryCall::Unlock { lock, shared };
     cx.advisory(call).map(Datum::Bool)
 }
 
-fn unlock_all(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn unlock_all(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     cx.advisory(AdvisoryCall::UnlockAll)?;
     Ok(Datum::void())
 }

@@ -8,7 +8,7 @@ use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::types::array::check_dimensions;
 use crate::types::array::{ARRAY_FILL_ITEMS_MAX, ArrayValue};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::compare::compare;
 use crate::types::datum::Datum;
 use crate::types::io;
@@ -44,7 +44,7 @@ fn single_dimension(array: &ArrayValue) -> Result<(i32, i32), SqlError> {
     }
 }
 
-fn append(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn append(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if let Datum::Null = a.datum(0) {
         let element = io::type_of(a.datum(1));
         return Ok(make(element, vec![(1, 1)], vec![a.datum(1).clone()]));
@@ -55,7 +55,7 @@ fn append(_: &dyn EvalContext, a: &[Datum]) -> Value {
     items.push(a.datum(1).clone());
     Ok(make(array.element, vec![(length + 1, lower)], items))
 }
-fn prepend(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn prepend(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if let Datum::Null = a.datum(1) {
         let element = io::type_of(a.datum(0));
         return Ok(make(element, vec![(1, 1)], vec![a.datum(0).clone()]));
@@ -68,7 +68,7 @@ fn prepend(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(make(array.element, vec![(length + 1, lower)], items))
 }
 
-fn cat(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn cat(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match (a.datum(0), a.datum(1)) {
         (Datum::Null, other) | (other, Datum::Null) => return Ok(other.clone()),
         _ => {}
@@ -115,7 +115,7 @@ fn cat(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(make(x.element, dims, items))
 }
 
-fn ndims(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn ndims(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let n = a.array(0)?.dims.len();
     Ok(if n == 0 {
         Datum::Null
@@ -123,7 +123,7 @@ fn ndims(_: &dyn EvalContext, a: &[Datum]) -> Value {
         Datum::Int4(n as i32)
     })
 }
-fn dims(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn dims(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let array = a.array(0)?;
     if array.dims.is_empty() {
         return Ok(Datum::Null);
@@ -142,16 +142,16 @@ fn dim(a: &[Datum]) -> Result<Option<(i32, i32)>, SqlError> {
         .ok()
         .and_then(|i| a.array(0).ok()?.dims.get(i).copied()))
 }
-fn lower(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn lower(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(dim(a)?.map_or(Datum::Null, |(_, l)| Datum::Int4(l)))
 }
-fn upper(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn upper(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(dim(a)?.map_or(Datum::Null, |(n, l)| Datum::Int4(l + n - 1)))
 }
-fn length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(dim(a)?.map_or(Datum::Null, |(n, _)| Datum::Int4(n)))
 }
-fn cardinality(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn cardinality(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(a.array(0)?.items.len() as i32))
 }
 
@@ -173,7 +173,7 @@ fn search_lower_bound(array: &ArrayValue) -> Result<i32, SqlError> {
     }
     Ok(array.dims.first().map_or(1, |d| d.1))
 }
-fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn position(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -197,7 +197,7 @@ fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .position(|i| same(i, a.datum(1)));
     Ok(found.map_or(Datum::Null, |i| Datum::Int4((i + start) as i32 + lower)))
 }
-fn positions(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn positions(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -212,7 +212,7 @@ fn positions(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .collect();
     Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, items))))
 }
-fn remove(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn remove(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -235,7 +235,7 @@ fn remove(_: &dyn EvalContext, a: &[Datum]) -> Value {
         items,
     ))
 }
-fn replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn replace(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -253,7 +253,7 @@ fn replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
         array.items.iter().map(swap).collect(),
     ))
 }
-fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn fill(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let null = || {
         SqlError::new(
             SqlState::NULL_VALUE_NOT_ALLOWED,
@@ -312,7 +312,7 @@ fn fill(_: &dyn EvalContext, a: &[Datum]) -> Value {
         vec![a.datum(0).clone(); count as usize],
     ))
 }
-fn trim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn trim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (array, n) = (a.array(0)?, a.int(1)?);
     let length = array.dims.first().map_or(0, |d| d.0);
     if n < 0 || n > i64::from(length) {
@@ -362,21 +362,21 @@ fn any_membership_is(
     }
     Ok(false)
 }
-fn contains(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn contains(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!any_membership_is(
         a.array(1)?,
         a.array(0)?,
         false,
     )?))
 }
-fn contained(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn contained(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!any_membership_is(
         a.array(0)?,
         a.array(1)?,
         false,
     )?))
 }
-fn overlap(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn overlap(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(any_membership_is(
         a.array(0)?,
         a.array(1)?,
@@ -384,7 +384,7 @@ fn overlap(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )?))
 }
 /// `width_bucket(anyelement, anyarray)`
-fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let array = a.array(1)?;
     if array.dims.len() > 1 {
         return Err(subscript_error("thresholds must be one-dimensional array"));

@@ -3,7 +3,7 @@
 
 use crate::error::SqlError;
 use crate::memory_limit;
-use crate::types::body::{Args, Set};
+use crate::types::body::{Args, SetReturning};
 use crate::types::datetime::Zone;
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
@@ -85,7 +85,7 @@ fn timezone_names(cx: &dyn EvalContext, _: &[Datum]) -> Rows {
     Ok(Zone::catalog_rows(cx.transaction_time()))
 }
 
-pub(super) const SET_FUNCTIONS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[SetReturning] = &[
     ("array_unnest", unnest, &[]),
     ("generate_subscripts", subscripts, &[]),
     ("generate_subscripts_nodir", subscripts, &[]),

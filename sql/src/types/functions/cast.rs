@@ -1,7 +1,7 @@
 //! The functions of pg_cast.
 
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY, civil,
 };
@@ -14,33 +14,33 @@ use crate::types::registry::EvalContext;
 use crate::types::{regclass, typmod};
 
 /// Range-checks a result. Here and in `int4` and `int8`, `None` is a value that does not even fit 64 bits.
-fn int2(v: Option<i64>) -> Value {
+fn int2(v: Option<i64>) -> DatumResult {
     v.and_then(|v| i16::try_from(v).ok())
         .map(Datum::Int2)
         .ok_or_else(|| out_of_range("smallint"))
 }
-fn int4(v: Option<i64>) -> Value {
+fn int4(v: Option<i64>) -> DatumResult {
     v.and_then(|v| i32::try_from(v).ok())
         .map(Datum::Int4)
         .ok_or_else(|| out_of_range("integer"))
 }
-fn int8(v: Option<i64>) -> Value {
+fn int8(v: Option<i64>) -> DatumResult {
     v.map(Datum::Int8).ok_or_else(|| out_of_range("bigint"))
 }
 
-fn to_int2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_int2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int2(Some(a.int(0)?))
 }
-fn to_int4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_int4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match a.datum(0) {
         Datum::Bool(v) => Ok(Datum::Int4(i32::from(*v))),
         _ => int4(Some(a.int(0)?)),
     }
 }
-fn to_int8(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_int8(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int8(Some(a.int(0)?))
 }
-fn to_oid(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_oid(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     u32::try_from(a.int(0)?)
         .map(|v| Datum::Oid(Oid(v)))
         .map_err(|_| out_of_range("OID"))
@@ -53,25 +53,25 @@ fn rounded(v: f64) -> Option<i64> {
         .contains(&v)
         .then_some(v as i64)
 }
-fn float_int2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn float_int2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int2(rounded(a.float(0)?))
 }
-fn float_int4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn float_int4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int4(rounded(a.float(0)?))
 }
-fn float_int8(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn float_int8(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int8(rounded(a.float(0)?))
 }
-fn to_float4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_float4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Float4(a.int(0)? as f32))
 }
-fn to_float8(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_float8(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(a.int(0)? as f64))
 }
-fn widen(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn widen(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(a.float(0)?))
 }
-fn narrow(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn narrow(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.float(0)?;
     let single = v as f32;
     if single.is_infinite() && !v.is_infinite() {
@@ -84,7 +84,7 @@ fn narrow(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 /// A float keeps its guaranteed significant digits: 6 for float4, 15 for float8.
-fn to_numeric(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_numeric(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Numeric(match a.datum(0) {
         Datum::Float4(v) => Numeric::from_f64(f64::from(*v), 6),
         Datum::Float8(v) => Numeric::from_f64(*v, 15),
@@ -103,16 +103,16 @@ pub(super) fn integral(v: &Numeric, ty: &'static str) -> Result<Option<i64>, Sql
         format!("cannot convert {what} to {ty}"),
     ))
 }
-fn numeric_int2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn numeric_int2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int2(integral(&a.numeric(0)?, "smallint")?)
 }
-fn numeric_int4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn numeric_int4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int4(integral(&a.numeric(0)?, "integer")?)
 }
-fn numeric_int8(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn numeric_int8(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int8(integral(&a.numeric(0)?, "bigint")?)
 }
-fn numeric_float8(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn numeric_float8(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.numeric(0)?;
     let float = v.to_f64();
     if (float.is_infinite() && v.is_finite()) || (float == 0.0 && !v.is_zero()) {
@@ -123,7 +123,7 @@ fn numeric_float8(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     Ok(Datum::Float8(float))
 }
-fn numeric_float4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn numeric_float4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.numeric(0)?;
     let float = v.to_f64() as f32;
     if (float.is_infinite() && v.is_finite()) || (float == 0.0 && !v.is_zero()) {
@@ -135,18 +135,18 @@ fn numeric_float4(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Float4(float))
 }
 
-fn int_bool(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn int_bool(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(a.int(0)? != 0))
 }
-fn bool_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn bool_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(if a.bool(0)? { "true" } else { "false" }))
 }
 
-fn same(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn same(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(a.datum(0).clone())
 }
 /// Truncates to 63 bytes, PostgreSQL's `NAMEDATALEN - 1`.
-fn to_name(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_name(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     let mut end = text.len().min(63);
     while !text.is_char_boundary(end) {
@@ -155,7 +155,7 @@ fn to_name(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(text.get(..end).unwrap_or("")))
 }
 /// The cast to the one-byte type `"char"`, not the formatting function.
-fn to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_char(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(
         a.text(0)?
             .chars()
@@ -163,11 +163,11 @@ fn to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
             .map_or_else(String::new, String::from),
     ))
 }
-fn char_int4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn char_int4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let byte = a.text(0)?.bytes().next().unwrap_or(0);
     Ok(Datum::Int4(i32::from(byte as i8)))
 }
-fn int4_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn int4_char(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match i8::try_from(a.int(0)?) {
         Ok(0) => Ok(Datum::text("")),
         Ok(v) => Ok(Datum::text(char::from(v as u8).to_string())),
@@ -175,14 +175,14 @@ fn int4_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
 }
 /// `bpchar(text, typmod, explicit)`. Like all `fit_` functions, it applies the typmod in the second argument.
-fn fit_bpchar(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn fit_bpchar(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     typmod::apply(
         a.datum(0).clone(),
         PgType::with_typmod(Oid::BPCHAR, a.int4(1)?),
         a.bool(2)?,
     )
 }
-fn fit_varchar(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn fit_varchar(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     typmod::apply(
         a.datum(0).clone(),
         PgType::with_typmod(Oid::VARCHAR, a.int4(1)?),
@@ -190,14 +190,14 @@ fn fit_varchar(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )
 }
 /// Rounds the seconds of any time or timestamp type: for these `typmod::apply` ignores the OID.
-fn fit_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn fit_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     typmod::apply(
         a.datum(0).clone(),
         PgType::with_typmod(Oid::TIME, a.int4(1)?),
         true,
     )
 }
-fn text_regclass(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn text_regclass(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     regclass::input(a.text(0)?, Oid::REGCLASS, cx)
 }
 
@@ -205,7 +205,7 @@ fn is_infinite(micros: i64) -> bool {
     micros == INFINITY || micros == NEG_INFINITY
 }
 
-fn date_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_timestamp(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(match a.datum(0) {
         Datum::Date(days) => date_micros(*days)?,
         _ => return Err(wrong_argument("timestamp")),
@@ -220,7 +220,7 @@ pub(in crate::types) fn date_micros(days: i32) -> Result<i64, SqlError> {
             .map_err(|_| crate::types::errors::datetime_out_of_range("date")),
     }
 }
-fn date_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match a.datum(0) {
         Datum::Date(days) => Ok(Datum::Timestamptz(
             cx.time_zone().to_utc(date_micros(*days)?)?,
@@ -235,13 +235,13 @@ fn days_of(micros: i64) -> Datum {
         _ => micros.div_euclid(DAY) as i32,
     })
 }
-fn timestamp_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_date(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(days_of(a.temporal(0)?))
 }
-fn timestamptz_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_date(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(days_of(cx.time_zone().to_local(a.temporal(0)?)))
 }
-fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.temporal(0)?;
     Ok(if is_infinite(v) {
         Datum::Null
@@ -249,14 +249,14 @@ fn timestamp_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
         Datum::Time(v.rem_euclid(DAY))
     })
 }
-fn timestamptz_time(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_time(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.temporal(0)?;
     if is_infinite(v) {
         return Ok(Datum::Null);
     }
     Ok(Datum::Time(cx.time_zone().to_local(v).rem_euclid(DAY)))
 }
-fn timestamptz_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_timetz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.temporal(0)?;
     if is_infinite(v) {
         return Ok(Datum::Null);
@@ -267,32 +267,32 @@ fn timestamptz_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         zone.offset_at(v),
     ))
 }
-fn timestamp_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamptz(cx.time_zone().to_utc(a.temporal(0)?)?))
 }
-fn timestamptz_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(cx.time_zone().to_local(a.temporal(0)?)))
 }
-fn time_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn time_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(Interval {
         months: 0,
         days: 0,
         micros: a.temporal(0)?,
     }))
 }
-fn interval_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Time(a.interval(0)?.micros.rem_euclid(DAY)))
 }
-fn time_timetz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn time_timetz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::TimeTz(
         a.temporal(0)?,
         cx.time_zone().offset_at(cx.transaction_time()),
     ))
 }
-fn timetz_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timetz_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Time(a.temporal(0)?))
 }
-fn fit_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn fit_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     typmod::apply(
         a.datum(0).clone(),
         PgType::with_typmod(Oid::INTERVAL, a.int4(1)?),
@@ -320,28 +320,28 @@ fn json_number(a: &[Datum], ty: &str) -> Result<Numeric, SqlError> {
         other => Err(json_error(&other, ty)),
     }
 }
-fn json_bool(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_bool(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match parse_value(a.text(0)?)? {
         Json::Bool(v) => Ok(Datum::Bool(v)),
         other => Err(json_error(&other, "boolean")),
     }
 }
-fn json_numeric(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_numeric(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Numeric(json_number(a, "numeric")?))
 }
-fn json_int2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_int2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int2(json_number(a, "smallint")?.to_i64())
 }
-fn json_int4(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_int4(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int4(json_number(a, "integer")?.to_i64())
 }
-fn json_int8(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_int8(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     int8(json_number(a, "bigint")?.to_i64())
 }
-fn json_float4(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_float4(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     numeric_float4(cx, &[Datum::Numeric(json_number(a, "real")?)])
 }
-fn json_float8(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_float8(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     numeric_float8(cx, &[Datum::Numeric(json_number(a, "double precision")?)])
 }
 

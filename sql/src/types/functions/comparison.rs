@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 
 use crate::error::SqlError;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::compare::compare;
 use crate::types::datetime::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY};
 use crate::types::datum::Datum;
@@ -58,30 +58,30 @@ fn instant(cx: &dyn EvalContext, value: &Datum, zoned: bool) -> i128 {
     }
 }
 
-fn eq(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn eq(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     if let [Datum::Text(a), Datum::Text(b)] = args {
         return Ok(Datum::Bool(a == b));
     }
     Ok(Datum::Bool(order(cx, args)?.is_eq()))
 }
-fn ne(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn ne(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(order(cx, args)?.is_ne()))
 }
-fn lt(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn lt(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(order(cx, args)?.is_lt()))
 }
-fn le(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn le(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(order(cx, args)?.is_le()))
 }
-fn gt(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn gt(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(order(cx, args)?.is_gt()))
 }
-fn ge(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn ge(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(order(cx, args)?.is_ge()))
 }
 
 /// Records are equal field by field, and a NULL field equals a NULL field.
-fn record_eq(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn record_eq(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     eq(cx, args)
 }
 
@@ -111,20 +111,20 @@ pub(in crate::types) fn comparison(meaning: Comparison, args: &[Oid]) -> Option<
     })
 }
 
-fn three_way(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn three_way(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(order(cx, args)? as i32))
 }
 
-fn larger(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn larger(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(args.datum(usize::from(order(cx, args)?.is_lt())).clone())
 }
 
-fn smaller(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn smaller(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(args.datum(usize::from(order(cx, args)?.is_gt())).clone())
 }
 
 /// Bytewise pattern operators, which equal the regular ones under the only supported collation.
-fn pattern_lt(cx: &dyn EvalContext, args: &[Datum]) -> Value {
+fn pattern_lt(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     lt(cx, args)
 }
 

@@ -2,7 +2,7 @@
 //! `mi` minus, `um` unary minus; `pli` and `mii` take an integer.
 
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY, Zone, arith, civil, fields,
 };
@@ -24,22 +24,22 @@ fn is_infinite(days: i32) -> bool {
     days == DATE_INFINITY || days == DATE_NEG_INFINITY
 }
 
-fn date_plus(days: i32, by: i64) -> Value {
+fn date_plus(days: i32, by: i64) -> DatumResult {
     if is_infinite(days) {
         return Ok(Datum::Date(days));
     }
     Ok(Datum::Date(civil::check_date(i64::from(days) + by)?))
 }
-fn date_pli(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_pli(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     date_plus(date(a, 0)?, a.int(1)?)
 }
-fn int_plus_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn int_plus_date(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     date_plus(date(a, 1)?, a.int(0)?)
 }
-fn date_mii(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_mii(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     date_plus(date(a, 0)?, -a.int(1)?)
 }
-fn date_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_mi(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (x, y) = (date(a, 0)?, date(a, 1)?);
     if is_infinite(x) || is_infinite(y) {
         return Err(SqlError::new(
@@ -49,16 +49,16 @@ fn date_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     Ok(Datum::Int4(x.wrapping_sub(y)))
 }
-fn date_pl_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_pl_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(arith::add_interval(
         date_micros(date(a, 0)?)?,
         a.interval(1)?,
     )?))
 }
-fn interval_pl_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_pl_date(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     date_pl_interval(cx, &[a.datum(1).clone(), a.datum(0).clone()])
 }
-fn date_mi_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_mi_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let span = arith::neg(a.interval(1)?)?;
     Ok(Datum::Timestamp(arith::add_interval(
         date_micros(date(a, 0)?)?,
@@ -66,7 +66,7 @@ fn date_mi_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )?))
 }
 /// `date + time`
-fn datetime_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn datetime_timestamp(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let days = date(a, 0)?;
     let start = date_micros(days)?;
     if is_infinite(days) {
@@ -76,11 +76,11 @@ fn datetime_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
         start + a.temporal(1)?,
     )?))
 }
-fn time_plus_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn time_plus_date(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     datetime_timestamp(cx, &[a.datum(1).clone(), a.datum(0).clone()])
 }
 /// `date + timetz`
-fn datetimetz_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn datetimetz_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match (a.datum(0), a.datum(1)) {
         (Datum::Date(days), Datum::TimeTz(time, zone)) => {
             let local = date_micros(*days)?;
@@ -93,34 +93,34 @@ fn datetimetz_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
         _ => Err(wrong_argument("datetimetz")),
     }
 }
-fn timetz_plus_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timetz_plus_date(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     datetimetz_timestamptz(cx, &[a.datum(1).clone(), a.datum(0).clone()])
 }
 
-fn timestamp_pl(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_pl(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(arith::add_interval(
         a.temporal(0)?,
         a.interval(1)?,
     )?))
 }
 /// `timestamp - interval`
-fn timestamp_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_mi(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(arith::add_interval(
         a.temporal(0)?,
         arith::neg(a.interval(1)?)?,
     )?))
 }
-fn interval_pl_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_pl_timestamp(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(arith::add_interval(
         a.temporal(1)?,
         a.interval(0)?,
     )?))
 }
-fn timestamptz_pl(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_pl(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let sum = arith::add_interval_tz(a.temporal(0)?, a.interval(1)?, cx.time_zone())?;
     Ok(Datum::Timestamptz(sum))
 }
-fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let span = arith::neg(a.interval(1)?)?;
     Ok(Datum::Timestamptz(arith::add_interval_tz(
         a.temporal(0)?,
@@ -128,11 +128,11 @@ fn timestamptz_mi(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         cx.time_zone(),
     )?))
 }
-fn interval_pl_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_pl_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     timestamptz_pl(cx, &[a.datum(1).clone(), a.datum(0).clone()])
 }
 /// `timestamp - timestamp`
-fn timestamps_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamps_mi(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::subtract(
         a.temporal(0)?,
         a.temporal(1)?,
@@ -140,24 +140,24 @@ fn timestamps_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 /// Adds (`sign` 1) or subtracts (-1) an interval; `time` and `span` are the positions of the operands in `a`.
-fn time_shift(a: &[Datum], time: usize, span: usize, sign: i64) -> Value {
+fn time_shift(a: &[Datum], time: usize, span: usize, sign: i64) -> DatumResult {
     let by = a.interval(span)?.micros % DAY * sign;
     Ok(match a.datum(time) {
         Datum::TimeTz(v, zone) => Datum::TimeTz(arith::add_time(*v, by), *zone),
         _ => Datum::Time(arith::add_time(a.temporal(time)?, by)),
     })
 }
-fn time_pl(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn time_pl(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     time_shift(a, 0, 1, 1)
 }
-fn interval_pl_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_pl_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     time_shift(a, 1, 0, 1)
 }
-fn time_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn time_mi(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     time_shift(a, 0, 1, -1)
 }
 /// `time - time`
-fn times_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn times_mi(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(Interval {
         months: 0,
         days: 0,
@@ -165,10 +165,10 @@ fn times_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
-fn interval_pl(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_pl(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::add(a.interval(0)?, a.interval(1)?)?))
 }
-fn interval_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_mi(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (x, y) = (a.interval(0)?, a.interval(1)?);
     let difference = || {
         Some(Interval {
@@ -181,38 +181,38 @@ fn interval_mi(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map(Datum::Interval)
         .ok_or_else(arith::interval_out_of_range)
 }
-fn interval_um(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_um(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::neg(a.interval(0)?)?))
 }
-fn interval_mul(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_mul(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::multiply(
         a.interval(0)?,
         a.float(1)?,
     )?))
 }
-fn mul_d_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn mul_d_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::multiply(
         a.interval(1)?,
         a.float(0)?,
     )?))
 }
-fn interval_div(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_div(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::divide(a.interval(0)?, a.float(1)?)?))
 }
-fn justify_hours(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn justify_hours(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::justify_hours(a.interval(0)?)?))
 }
-fn justify_days(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn justify_days(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::justify_days(a.interval(0)?)?))
 }
-fn justify_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn justify_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::justify(a.interval(0)?)?))
 }
 
-fn age(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn age(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::age(a.temporal(0)?, a.temporal(1)?)?))
 }
-fn age_tz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn age_tz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let zone = cx.time_zone();
     Ok(Datum::Interval(arith::age(
         zone.to_local(a.temporal(0)?),
@@ -226,10 +226,10 @@ fn today(cx: &dyn EvalContext) -> i64 {
         .div_euclid(DAY)
         * DAY
 }
-fn age_now(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn age_now(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::age(today(cx), a.temporal(0)?)?))
 }
-fn age_now_tz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn age_now_tz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::age(
         today(cx),
         cx.time_zone().to_local(a.temporal(0)?),
@@ -252,10 +252,10 @@ fn part(cx: &dyn EvalContext, a: &[Datum]) -> Result<Option<Numeric>, SqlError> 
         _ => Err(wrong_argument("extract")),
     }
 }
-fn extract(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn extract(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(part(cx, a)?.map_or(Datum::Null, Datum::Numeric))
 }
-fn date_part(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_part(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let value = match a.datum(1) {
         // date_part of a date goes through timestamp
         Datum::Date(v) => part(
@@ -267,11 +267,11 @@ fn date_part(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(value.map_or(Datum::Null, |v| Datum::Float8(v.to_f64())))
 }
 
-fn trunc_timestamp(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn trunc_timestamp(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let cut = fields::truncate(a.text(0)?, a.temporal(1)?, "timestamp without time zone")?;
     Ok(Datum::Timestamp(cut))
 }
-fn trunc_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn trunc_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let zone = if a.len() > 2 {
         Zone::parse(a.text(2)?)?
     } else {
@@ -283,25 +283,25 @@ fn trunc_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         zone,
     )?))
 }
-fn trunc_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn trunc_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(fields::truncate_interval(
         a.text(0)?,
         a.interval(1)?,
     )?))
 }
 
-fn now(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn now(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamptz(cx.transaction_time()))
 }
-fn statement_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn statement_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamptz(cx.statement_time()))
 }
-fn clock_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn clock_timestamp(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamptz(cx.clock_time()))
 }
 
 /// `timezone(zone, value)`: AT TIME ZONE.
-fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let zone = match a.datum(0) {
         Datum::Interval(span) => arith::interval_zone(*span)?,
         _ => Zone::parse(a.text(0)?)?,
@@ -319,7 +319,7 @@ fn at_zone(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-fn make_date(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn make_date(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (year, month, day) = (a.int(0)?, a.int(1)?, a.int(2)?);
     let astronomical_year = if year < 0 { year + 1 } else { year };
     let bad = || {
@@ -369,7 +369,7 @@ fn seconds_text(s: f64) -> String {
     }
 }
 
-fn make_time(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn make_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Time(time_micros(a.int(0)?, a.int(1)?, a.float(2)?)?))
 }
 fn make_local(cx: &dyn EvalContext, a: &[Datum]) -> Result<i64, SqlError> {
@@ -379,10 +379,10 @@ fn make_local(cx: &dyn EvalContext, a: &[Datum]) -> Result<i64, SqlError> {
     let time = time_micros(a.int(3)?, a.int(4)?, a.float(5)?)?;
     civil::days_to_timestamp(i64::from(days), time)
 }
-fn make_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn make_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Timestamp(make_local(cx, a)?))
 }
-fn make_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn make_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let zone = if a.len() > 6 {
         let name = a.text(6)?;
         match Zone::parse(name)? {
@@ -395,7 +395,7 @@ fn make_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     };
     Ok(Datum::Timestamptz(zone.to_utc(make_local(cx, a)?)?))
 }
-fn make_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn make_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let int = |i: usize| if i < a.len() { a.int(i) } else { Ok(0) };
     let seconds = if a.len() > 6 { a.float(6)? } else { 0.0 };
     let months = int(0)? * 12 + int(1)?;
@@ -418,7 +418,7 @@ fn make_interval(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 /// `to_timestamp(float8)`
-fn float_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn float_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let seconds = a.float(0)?;
     if seconds.is_nan() {
         return Err(SqlError::new(
@@ -441,7 +441,7 @@ fn float_timestamptz(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Timestamptz(civil::check_timestamp(micros as i64)?))
 }
 
-fn finite(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn finite(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(match a.datum(0) {
         Datum::Date(v) => !is_infinite(*v),
         Datum::Timestamp(v) | Datum::Timestamptz(v) => *v != INFINITY && *v != NEG_INFINITY,
@@ -528,16 +528,16 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("sql_1176", date_time_timestamptz),
 ];
 
-fn interval_pl_timetz(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_pl_timetz(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     time_shift(a, 1, 0, 1)
 }
-fn timestamp_of_date_time(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_of_date_time(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match a.datum(0) {
         Datum::Date(_) => datetime_timestamp(cx, a),
         _ => time_plus_date(cx, a),
     }
 }
-fn date_time_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_time_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match datetime_timestamp(cx, a)? {
         Datum::Timestamp(v) => Ok(Datum::Timestamptz(cx.time_zone().to_utc(v)?)),
         other => Ok(other),

@@ -3,7 +3,7 @@
 use std::f64::consts::{LN_2, PI};
 
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::errors::{division_by_zero, float_overflow, float_underflow};
 use crate::types::registry::EvalContext;
@@ -49,10 +49,10 @@ fn compute(op: Op, a: f64, b: f64, single: bool) -> Result<f64, SqlError> {
 
 macro_rules! arithmetic {
     ($($single:ident $double:ident $op:expr;)*) => {$(
-        fn $single(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $single(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             Ok(Datum::Float4(compute($op, a.float(0)?, a.float(1)?, true)? as f32))
         }
-        fn $double(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $double(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             Ok(Datum::Float8(compute($op, a.float(0)?, a.float(1)?, false)?))
         }
     )*};
@@ -65,20 +65,20 @@ arithmetic! {
     div4 div8 Op::Div;
 }
 
-fn map_keeping_width(a: &[Datum], f: impl Fn(f64) -> f64) -> Value {
+fn map_keeping_width(a: &[Datum], f: impl Fn(f64) -> f64) -> DatumResult {
     Ok(match a.datum(0) {
         Datum::Float4(v) => Datum::Float4(f(f64::from(*v)) as f32),
         _ => Datum::Float8(f(a.float(0)?)),
     })
 }
 
-fn abs(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn abs(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     map_keeping_width(a, f64::abs)
 }
-fn neg(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn neg(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     map_keeping_width(a, |v| -v)
 }
-fn plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn plus(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(a.datum(0).clone())
 }
 
@@ -128,7 +128,7 @@ fn libc_atanh(v: f64) -> f64 {
 /// Defines functions of one float8, without an implicit overflow check.
 macro_rules! plain {
     ($($name:ident |$v:ident| $body:expr;)*) => {$(
-        fn $name(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $name(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             let $v = a.float(0)?;
             Ok(Datum::Float8($body))
         }
@@ -285,16 +285,16 @@ fn acos_first(x: f64) -> f64 {
     }
 }
 
-fn atan2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn atan2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(a.float(0)?.atan2(a.float(1)?)))
 }
-fn atan2d(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn atan2d(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(
         a.float(0)?.atan2(a.float(1)?) / 1f64.atan() * 45.0,
     ))
 }
 
-fn sqrt(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn sqrt(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.float(0)?;
     if v < 0.0 {
         return Err(SqlError::new(
@@ -305,7 +305,7 @@ fn sqrt(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::Float8(v.sqrt()))
 }
 
-fn power(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn power(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (base, exponent) = (a.float(0)?, a.float(1)?);
     let error = |message: &'static str| {
         Err(SqlError::new(
@@ -328,17 +328,17 @@ fn power(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )?))
 }
 
-fn pi(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn pi(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(PI))
 }
 
-fn random(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn random(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Float8(
         (cx.random_u64() >> 11) as f64 / (1u64 << 53) as f64,
     ))
 }
 
-fn setseed(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn setseed(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let seed = a.float(0)?;
     if !(-1.0..=1.0).contains(&seed) {
         return Err(crate::types::errors::invalid_parameter(format!(
@@ -356,7 +356,7 @@ fn bucket_error(message: &'static str) -> SqlError {
     )
 }
 
-fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (v, low, high, count) = (a.float(0)?, a.float(1)?, a.float(2)?, a.int(3)?);
     if count <= 0 {
         return Err(bucket_error("count must be greater than zero"));

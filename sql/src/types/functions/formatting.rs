@@ -1,7 +1,7 @@
 //! to_char (also of numbers), to_number, to_date, to_timestamp, date_bin, OVERLAPS.
 
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datetime::{self, INFINITY, NEG_INFINITY, arith, civil};
 use crate::types::datum::Datum;
 use crate::types::errors::datetime_out_of_range;
@@ -28,30 +28,30 @@ fn number_template(cx: &dyn EvalContext, a: &[Datum]) -> Result<Template, SqlErr
     Ok(template)
 }
 
-fn timestamp_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamp_to_char(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if is_infinite(a.temporal(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
     datetime::timestamp_to_char(a.temporal(0)?, None, time_template(cx, a)?).map(Datum::text)
 }
-fn timestamptz_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn timestamptz_to_char(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if is_infinite(a.temporal(0)?) || a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
     datetime::timestamp_to_char(a.temporal(0)?, Some(cx.time_zone()), time_template(cx, a)?)
         .map(Datum::text)
 }
-fn interval_to_char(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn interval_to_char(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }
     datetime::interval_to_char(a.interval(0)?, a.text(1)?).map(Datum::text)
 }
-fn to_date(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_date(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     civil::check_date(datetime::parse_with_template(a.text(0)?, time_template(cx, a)?)?.days)
         .map(Datum::Date)
 }
-fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let read = datetime::parse_with_template(a.text(0)?, time_template(cx, a)?)?;
     let local = civil::days_to_timestamp(read.days, read.micros)?;
     let zone = read.zone.unwrap_or_else(|| cx.time_zone());
@@ -59,7 +59,7 @@ fn to_timestamp(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 /// `date_bin(stride, source, origin)`
-fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn date_bin(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (stride, source, origin) = (a.interval(0)?, a.temporal(1)?, a.temporal(2)?);
     if is_infinite(source) {
         return Ok(a.datum(1).clone());
@@ -123,7 +123,7 @@ fn period(
         (Some(a), Some(b)) => Some((a.min(b), Some(a.max(b)))),
     })
 }
-fn overlaps(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn overlaps(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (Some(x), Some(y)) = (
         period(cx, a.datum(0), a.datum(1))?,
         period(cx, a.datum(2), a.datum(3))?,
@@ -148,10 +148,10 @@ fn overlaps(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-fn number_to_char(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn number_to_char(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     number_write::write(a.datum(0), number_template(cx, a)?).map(Datum::text)
 }
-fn to_number(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_number(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.text(1)?.is_empty() {
         return Ok(Datum::Null);
     }

@@ -2,23 +2,23 @@
 //! by zero. The digit in a name such as `add4` is the result's width in bytes.
 
 use crate::error::SqlError;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::errors::{division_by_zero, out_of_range};
 use crate::types::registry::EvalContext;
 
 /// Range-checks a result. Here and in `int4` and `int8`, `None` is a result that overflowed 64 bits.
-fn int2(v: Option<i64>) -> Value {
+fn int2(v: Option<i64>) -> DatumResult {
     v.and_then(|v| i16::try_from(v).ok())
         .map(Datum::Int2)
         .ok_or_else(|| out_of_range("smallint"))
 }
-fn int4(v: Option<i64>) -> Value {
+fn int4(v: Option<i64>) -> DatumResult {
     v.and_then(|v| i32::try_from(v).ok())
         .map(Datum::Int4)
         .ok_or_else(|| out_of_range("integer"))
 }
-fn int8(v: Option<i64>) -> Value {
+fn int8(v: Option<i64>) -> DatumResult {
     v.map(Datum::Int8).ok_or_else(|| out_of_range("bigint"))
 }
 
@@ -40,19 +40,19 @@ fn modulo(a: i64, b: i64) -> Result<Option<i64>, SqlError> {
 
 macro_rules! arithmetic {
     ($add:ident $sub:ident $mul:ident $div:ident $rem:ident => $result:ident) => {
-        fn $add(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $add(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(a.int(0)?.checked_add(a.int(1)?))
         }
-        fn $sub(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $sub(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(a.int(0)?.checked_sub(a.int(1)?))
         }
-        fn $mul(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $mul(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(a.int(0)?.checked_mul(a.int(1)?))
         }
-        fn $div(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $div(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(divide(a.int(0)?, a.int(1)?)?)
         }
-        fn $rem(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $rem(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(modulo(a.int(0)?, a.int(1)?)?)
         }
     };
@@ -64,28 +64,28 @@ arithmetic!(add8 sub8 mul8 div8 rem8 => int8);
 
 macro_rules! unary_and_bits {
     ($result:ident: $abs:ident $neg:ident $not:ident $and:ident $or:ident $xor:ident $gcd:ident $lcm:ident) => {
-        fn $abs(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $abs(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(a.int(0)?.checked_abs())
         }
-        fn $neg(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $neg(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(a.int(0)?.checked_neg())
         }
-        fn $not(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $not(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(Some(!a.int(0)?))
         }
-        fn $and(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $and(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(Some(a.int(0)? & a.int(1)?))
         }
-        fn $or(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $or(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(Some(a.int(0)? | a.int(1)?))
         }
-        fn $xor(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $xor(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(Some(a.int(0)? ^ a.int(1)?))
         }
-        fn $gcd(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $gcd(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             $result(i64::try_from(gcd(a.int(0)?, a.int(1)?)).ok())
         }
-        fn $lcm(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $lcm(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             let (x, y) = (a.int(0)?, a.int(1)?);
             let divisor = gcd(x, y);
             if divisor == 0 {
@@ -109,17 +109,17 @@ fn gcd(a: i64, b: i64) -> u64 {
     a
 }
 
-fn unary_plus(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unary_plus(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(a.datum(0).clone())
 }
 
 macro_rules! shifts {
     ($left:ident $right:ident $result:ident $machine:ty) => {
-        fn $left(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $left(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             let v = a.int(0)? as $machine;
             $result(Some(i64::from(v.wrapping_shl(a.int(1)? as u32))))
         }
-        fn $right(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $right(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             let v = a.int(0)? as $machine;
             $result(Some(i64::from(v.wrapping_shr(a.int(1)? as u32))))
         }
@@ -130,21 +130,21 @@ shifts!(shl4 shr4 int4 i32);
 shifts!(shl8 shr8 int8 i64);
 
 /// PostgreSQL shifts an int2 as a C int and truncates the result.
-fn shl2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn shl2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int2(
         (a.int(0)? as i32).wrapping_shl(a.int(1)? as u32) as i16,
     ))
 }
-fn shr2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn shr2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int2(
         (a.int(0)? as i32).wrapping_shr(a.int(1)? as u32) as i16,
     ))
 }
 
-fn to_hex32(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_hex32(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(format!("{:x}", a.int4(0)?)))
 }
-fn to_hex64(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_hex64(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(format!("{:x}", a.int(0)?)))
 }
 

@@ -34,7 +34,7 @@ pub(super) use cluster::cluster;
 pub(super) use comparison::comparison;
 pub(crate) use sequence::SEQUENCE_COLUMNS;
 
-use super::body::{Scalar, Set};
+use super::body::{Scalar, SetReturning};
 
 /// All scalar bodies of this module.
 pub(super) fn scalars() -> Vec<Scalar> {
@@ -57,7 +57,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
 }
 
 /// All set-returning bodies of this module.
-pub(super) fn sets() -> Vec<Set> {
+pub(super) fn sets() -> Vec<SetReturning> {
     [
         access::SET_FUNCTIONS,
         sequence::SET_FUNCTIONS,

@@ -4,7 +4,7 @@ use num_bigint::BigInt;
 use num_traits::ToPrimitive;
 
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{Oid, PgType};
@@ -12,7 +12,7 @@ use crate::types::registry::EvalContext;
 
 macro_rules! binary {
     ($($name:ident $method:ident;)*) => {$(
-        fn $name(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $name(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             match a {
                 [Datum::Numeric(x), Datum::Numeric(y)] => Ok(Datum::Numeric(x.$method(y)?)),
                 _ => Ok(Datum::Numeric(a.numeric(0)?.$method(&a.numeric(1)?)?)),
@@ -35,7 +35,7 @@ binary! {
 
 macro_rules! unary {
     ($($name:ident |$v:ident| $body:expr;)*) => {$(
-        fn $name(_: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $name(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             let $v = a.numeric(0)?;
             Ok(Datum::Numeric($body))
         }
@@ -57,21 +57,21 @@ unary! {
     inc |v| v.add(&Numeric::new(1, 0))?;
 }
 
-fn round(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn round(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let digits = if a.len() > 1 { a.int4(1)? } else { 0 };
     Ok(Datum::Numeric(a.numeric(0)?.round(digits).within_limits()?))
 }
 
-fn trunc(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn trunc(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let digits = if a.len() > 1 { a.int4(1)? } else { 0 };
     Ok(Datum::Numeric(a.numeric(0)?.trunc(digits)))
 }
 
-fn gcd(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn gcd(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Numeric(a.numeric(0)?.gcd(&a.numeric(1)?)?))
 }
 
-fn scale(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn scale(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.numeric(0)?;
     Ok(if v.is_finite() {
         Datum::Int4(i32::from(v.scale()))
@@ -80,7 +80,7 @@ fn scale(_: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-fn min_scale(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn min_scale(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let v = a.numeric(0)?;
     Ok(if v.is_finite() {
         Datum::Int4(i32::from(v.normalized().scale()))
@@ -89,7 +89,7 @@ fn min_scale(_: &dyn EvalContext, a: &[Datum]) -> Value {
     })
 }
 
-fn factorial(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn factorial(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let n = a.int(0)?;
     if n < 0 {
         return Err(SqlError::new(
@@ -101,7 +101,7 @@ fn factorial(_: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 /// `numeric(value, typmod)`: applies a precision and scale.
-fn fit(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn fit(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     crate::types::typmod::apply(
         a.datum(0).clone(),
         PgType::with_typmod(Oid::NUMERIC, a.int4(1)?),
@@ -116,7 +116,7 @@ fn bucket_error(message: &'static str) -> SqlError {
     )
 }
 
-fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn width_bucket(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (v, low, high, count) = (a.numeric(0)?, a.numeric(1)?, a.numeric(2)?, a.int(3)?);
     if count <= 0 {
         return Err(bucket_error("count must be greater than zero"));

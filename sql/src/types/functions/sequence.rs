@@ -1,13 +1,13 @@
 //! Functions that report the state of a sequence.
 
 use crate::error::SqlError;
-use crate::types::body::{Args, Scalar, Set, Value};
+use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
 /// NULL until the sequence has returned a value.
-fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn last_value(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (last, called) = cx.sequence_position(a.oid(0)?)?;
     Ok(if called {
         Datum::Int8(last)
@@ -37,4 +37,5 @@ pub(crate) const SEQUENCE_COLUMNS: &[(&str, Oid)] = &[
 /// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[("pg_sequence_last_value", last_value)];
 
-pub(super) const SET_FUNCTIONS: &[Set] = &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];
+pub(super) const SET_FUNCTIONS: &[SetReturning] =
+    &[("pontoon_sequence_row", row, SEQUENCE_COLUMNS)];

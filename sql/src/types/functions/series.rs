@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit;
-use crate::types::body::{Args, Set};
+use crate::types::body::{Args, SetReturning};
 use crate::types::datetime::{INFINITY, NEG_INFINITY, arith};
 use crate::types::datum::{Datum, Interval};
 use crate::types::numeric::Numeric;
@@ -131,7 +131,8 @@ fn timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     })
 }
 
-pub(super) const SET_FUNCTIONS: &[Set] = &[
+/// Set-returning functions: `prosrc`, implementation, and named result columns (none here).
+pub(super) const SET_FUNCTIONS: &[SetReturning] = &[
     ("generate_series_int4", int4, &[]),
     ("generate_series_step_int4", int4, &[]),
     ("generate_series_int8", int8, &[]),

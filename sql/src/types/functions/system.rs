@@ -5,7 +5,7 @@ use num_traits::ToPrimitive;
 
 use crate::error::{SqlError, SqlState};
 use crate::types::array::ArrayValue;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
@@ -13,7 +13,7 @@ use crate::types::numeric::Numeric;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::EvalContext;
 
-fn version(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn version(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::text(concat!(
         "PostgreSQL 15.0 (Pontoon ",
         env!("CARGO_PKG_VERSION"),
@@ -21,17 +21,17 @@ fn version(_: &dyn EvalContext, _: &[Datum]) -> Value {
         "x86_64-unknown-linux-gnu, 64-bit"
     )))
 }
-fn current_user(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn current_user(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::text(cx.current_user()))
 }
-fn temporary_schema(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn temporary_schema(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let schema = cx.catalog().schema_oid("pg_temp");
     Ok(Datum::Oid(schema.unwrap_or_default()))
 }
-fn current_database(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn current_database(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::text(cx.current_database()))
 }
-fn current_schema(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn current_schema(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(cx
         .catalog()
         .search_path(false)
@@ -39,7 +39,7 @@ fn current_schema(cx: &dyn EvalContext, _: &[Datum]) -> Value {
         .next()
         .map_or(Datum::Null, Datum::text))
 }
-fn current_schemas(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn current_schemas(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let items = cx
         .catalog()
         .search_path(a.bool(0)?)
@@ -51,11 +51,11 @@ fn current_schemas(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         items,
     ))))
 }
-fn backend_pid(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn backend_pid(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(cx.backend_pid()))
 }
 
-fn current_setting(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn current_setting(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let name = a.text(0)?;
     match cx.setting(name) {
         Some(value) => Ok(Datum::text(value)),
@@ -66,7 +66,7 @@ fn current_setting(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         )),
     }
 }
-fn set_config(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn set_config(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Err(SqlError::new(
             SqlState::NULL_VALUE_NOT_ALLOWED,
@@ -78,23 +78,23 @@ fn set_config(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     cx.set_setting(a.text(0)?, value, local).map(Datum::text)
 }
 
-fn nextval(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn nextval(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     cx.sequence_next(a.oid(0)?).map(Datum::Int8)
 }
-fn currval(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn currval(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     cx.sequence_current(Some(a.oid(0)?)).map(Datum::Int8)
 }
-fn lastval(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn lastval(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     cx.sequence_current(None).map(Datum::Int8)
 }
-fn setval(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn setval(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let called = a.len() < 3 || a.bool(2)?;
     cx.sequence_set(a.oid(0)?, a.int(1)?, called)
         .map(Datum::Int8)
 }
 
 /// A version 4 UUID. It avoids the generator of `random()`, which is predictable and repeats after `setseed`.
-fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let mut bytes: [u8; 16] = rand::random();
     if let Some(version) = bytes.get_mut(6) {
         *version = (*version & 0x0F) | 0x40;
@@ -105,7 +105,7 @@ fn random_uuid(_: &dyn EvalContext, _: &[Datum]) -> Value {
     Ok(Datum::Uuid(bytes))
 }
 
-fn sleep(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn sleep(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let micros = match a.datum(0) {
         Datum::Interval(v) => v.total_micros().clamp(0, i128::from(i64::MAX)) as i64,
         Datum::Timestamptz(v) => v.saturating_sub(cx.clock_time()).max(0),
@@ -115,13 +115,13 @@ fn sleep(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::void())
 }
 
-fn export_snapshot(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn export_snapshot(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     cx.export_snapshot().map(Datum::text)
 }
 
 const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
 
-fn size_pretty(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn size_pretty(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let size = a.numeric(0)?;
     let Some(mut value) = size
         .trunc(0)
@@ -152,7 +152,7 @@ fn size_pretty(_: &dyn EvalContext, a: &[Datum]) -> Value {
         UNITS.get(unit).copied().unwrap_or("PB")
     )))
 }
-fn size_bytes(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn size_bytes(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     let bad = || invalid_parameter(format!("invalid size: \"{text}\""));
     let trimmed = text.trim();
@@ -187,11 +187,11 @@ fn size_bytes(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .ok_or_else(|| crate::types::errors::out_of_range("bigint"))
 }
 
-fn typeof_(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn typeof_(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let _ = cx;
     Ok(Datum::Oid(io::type_of(a.datum(0))))
 }
-fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -204,14 +204,14 @@ fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
-fn num_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn num_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(a.iter().filter(|v| v.is_null()).count() as i32))
 }
-fn num_nonnulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn num_nonnulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(a.iter().filter(|v| !v.is_null()).count() as i32))
 }
 
-fn encoding_name(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn encoding_name(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(match a.int(0)? {
         0 => "SQL_ASCII",
         6 => "UTF8",
@@ -219,7 +219,7 @@ fn encoding_name(_: &dyn EvalContext, a: &[Datum]) -> Value {
         _ => "",
     }))
 }
-fn encoding_number(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn encoding_number(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(
         match a
             .text(0)?
@@ -235,31 +235,31 @@ fn encoding_number(_: &dyn EvalContext, a: &[Datum]) -> Value {
     ))
 }
 /// The maximum bytes per character; encoding 6 is UTF8.
-fn encoding_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn encoding_length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(if a.int(0)? == 6 { 4 } else { 1 }))
 }
-fn utf8(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn utf8(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::text("UTF8"))
 }
-fn no(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn no(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(false))
 }
-fn yes(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(true))
 }
-fn null(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn null(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Null)
 }
-fn zero4(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn zero4(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(0))
 }
 /// The length of the binary wire format, not the stored size.
-fn column_size(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn column_size(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = Vec::new();
     io::send(a.datum(0), io::type_of(a.datum(0)), cx.types(), &mut out);
     Ok(Datum::Int4(out.len() as i32))
 }
-fn timeofday(cx: &dyn EvalContext, _: &[Datum]) -> Value {
+fn timeofday(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let pattern = "Dy Mon DD HH24:MI:SS.US YYYY TZ";
     crate::types::datetime::timestamp_to_char(cx.clock_time(), Some(cx.time_zone()), pattern)
         .map(Datum::text)

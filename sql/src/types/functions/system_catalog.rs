@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::error::{SqlError, SqlState};
 use crate::types::ArrayValue;
 use crate::types::backend::Signal;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::regclass;
@@ -16,7 +16,7 @@ use crate::types::statistics::StatementFilter;
 
 macro_rules! delegate_to_catalog {
     ($($body:ident $name:literal;)*) => {$(
-        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             cx.catalog().describe($name, a)
         }
     )*};
@@ -70,22 +70,22 @@ delegate_to_catalog! {
     partition_root "pg_partition_root";
 }
 
-fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     cx.catalog().describe("pg_get_indexdef", a)
 }
 
-fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn blocking_pids(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let pids = cx.blocking_pids(a.int4(0)?)?;
     let pids = pids.into_iter().map(Datum::Int4).collect();
     Ok(Datum::Array(Arc::new(ArrayValue::vector(Oid::INT4, pids))))
 }
 
-fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn cancel(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     cx.signal(a.int4(0)?, Signal::Cancel, Duration::ZERO)
         .map(Datum::Bool)
 }
 
-fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let timeout_ms = u64::try_from(a.datum(1).as_i64().unwrap_or(0)).map_err(|_| {
         SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
@@ -102,7 +102,7 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 
 /// The arguments are a role, a database and a query id; 0 or a missing one matches any. All statistics
 /// belong to the only role, so another role resets nothing.
-fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     const POSTGRES_ROLE: Oid = Oid(10);
     let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
     if oid(0).is_none_or(|role| role == POSTGRES_ROLE) {
@@ -112,7 +112,7 @@ fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::void())
 }
 
-fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(oid) = a.oid(0)?.underlying_user_type() else {
         return Ok(Datum::Bool(true));
     };
@@ -122,23 +122,23 @@ fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
-fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(match cx.catalog().relation_name(a.oid(0)?) {
         Some((_, _, visible)) => Datum::Bool(visible),
         None => Datum::Null,
     })
 }
-fn yes(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(true))
 }
 /// Objects other than relations and types live in pg_catalog, which is always visible.
-fn is_visible(_: &dyn EvalContext, _: &[Datum]) -> Value {
+fn is_visible(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(true))
 }
 
 macro_rules! lookup_by_name {
     ($($body:ident $ty:ident;)*) => {$(
-        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+        fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
             Ok(regclass::lookup(a.text(0)?, Oid::$ty, cx)?.map_or(Datum::Null, Datum::Oid))
         }
     )*};
@@ -156,7 +156,7 @@ lookup_by_name! {
 }
 
 /// The argument types of an oidvector, separated by commas.
-fn oidvectortypes(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn oidvectortypes(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let names: Vec<String> = a
         .array(0)?
         .items
@@ -265,6 +265,6 @@ pub(super) fn is_privilege_check(prosrc: &str) -> bool {
 }
 
 /// Body of the routines of [`is_privilege_check`].
-pub(super) fn privilege(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+pub(super) fn privilege(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     yes(cx, a)
 }

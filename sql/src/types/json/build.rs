@@ -6,7 +6,7 @@ use std::fmt::Write;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;
 use crate::memory_limit::OutputCheck;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datetime;
 use crate::types::datum::Datum;
 use crate::types::io;
@@ -174,18 +174,18 @@ pub(crate) fn datum_to_value(value: &Datum, cx: &dyn EvalContext) -> Result<Json
     })
 }
 
-fn to_json(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_json(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::new();
     append_datum(a.datum(0), cx, &mut out);
     Ok(Datum::Json(out.into()))
 }
-fn to_jsonb(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_jsonb(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let value = datum_to_value(a.datum(0), cx)?;
     Ok(Datum::Json(value.to_text().into()))
 }
 
 /// An array or a row, with line feeds between its elements if the second argument says so.
-fn to_json_pretty(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_json_pretty(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let separator = if a.len() > 1 && a.bool(1)? {
         ",\n "
     } else {
@@ -231,7 +231,7 @@ fn check_even_count(a: &[Datum]) -> Result<(), SqlError> {
     )
 }
 
-fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     check_even_count(a)?;
     let mut out = String::from("{");
     for (i, pair) in a.chunks(2).enumerate() {
@@ -245,7 +245,7 @@ fn build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     out.push('}');
     Ok(Datum::Json(out.into()))
 }
-fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     check_even_count(a)?;
     let pairs = a
         .chunks(2)
@@ -259,7 +259,7 @@ fn jsonb_build_object(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         .collect::<Result<_, SqlError>>()?;
     Ok(Datum::Json(Json::object(pairs).to_text().into()))
 }
-fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::from("[");
     for (i, value) in a.iter().enumerate() {
         if i > 0 {
@@ -270,14 +270,14 @@ fn build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     out.push(']');
     Ok(Datum::Json(out.into()))
 }
-fn jsonb_build_array(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_build_array(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let items = a.iter().map(|v| datum_to_value(v, cx));
     let items = items.collect::<Result<_, _>>()?;
     Ok(Datum::Json(Json::Array(items).to_text().into()))
 }
 
 /// Builds an object from a row. The first argument is the array of column names, the others are the values.
-fn named_row(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn named_row(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::from("{");
     for (i, (name, value)) in a.array(0)?.items.iter().zip(a.iter().skip(1)).enumerate() {
         if i > 0 {
@@ -341,7 +341,7 @@ fn pairs(a: &[Datum]) -> Result<Vec<(String, Option<String>)>, SqlError> {
         })
         .collect()
 }
-fn json_object(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_object(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::from("{");
     for (i, (key, value)) in pairs(a)?.into_iter().enumerate() {
         if i > 0 {
@@ -357,7 +357,7 @@ fn json_object(_: &dyn EvalContext, a: &[Datum]) -> Value {
     out.push('}');
     Ok(Datum::Json(out.into()))
 }
-fn jsonb_object(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_object(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let pairs = pairs(a)?
         .into_iter()
         .map(|(k, v)| (k, v.map_or(Json::Null, Json::String)))

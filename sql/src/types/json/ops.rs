@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit;
-use crate::types::body::{Args, Scalar, Set, Value};
+use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
 use crate::types::oid::Oid;
@@ -55,24 +55,24 @@ fn element<'a, 'b>(value: &'b Raw<'a>, index: i64) -> Option<&'b Raw<'a>> {
     }
 }
 
-fn json_field(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_field(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(member(&parse_raw(a.text(0)?)?, a.text(1)?).map_or(Datum::Null, raw_json))
 }
-fn json_field_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_field_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(member(&parse_raw(a.text(0)?)?, a.text(1)?).map_or(Datum::Null, raw_text))
 }
-fn json_element(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_element(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(element(&parse_raw(a.text(0)?)?, a.int(1)?).map_or(Datum::Null, raw_json))
 }
-fn json_element_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_element_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(element(&parse_raw(a.text(0)?)?, a.int(1)?).map_or(Datum::Null, raw_text))
 }
-fn jsonb_field(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_field(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(jsonb_arg(a, 0)?
         .get(a.text(1)?)
         .map_or(Datum::Null, |v| jsonb(v.clone())))
 }
-fn jsonb_field_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_field_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(jsonb_arg(a, 0)?
         .get(a.text(1)?)
         .map_or(Datum::Null, as_text))
@@ -86,10 +86,10 @@ fn find_jsonb_element(a: &[Datum]) -> Result<Option<Json>, SqlError> {
     }
     Ok(value.at(index).cloned())
 }
-fn jsonb_element(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_element(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(find_jsonb_element(a)?.map_or(Datum::Null, jsonb))
 }
-fn jsonb_element_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_element_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(find_jsonb_element(a)?.as_ref().map_or(Datum::Null, as_text))
 }
 
@@ -131,35 +131,35 @@ fn walk<'a>(mut value: &'a Json, path: &[String]) -> Option<&'a Json> {
     Some(value)
 }
 
-fn json_extract_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_extract_path(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(raw_walk(&parse_raw(a.text(0)?)?, &path).map_or(Datum::Null, raw_json))
 }
-fn json_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(raw_walk(&parse_raw(a.text(0)?)?, &path).map_or(Datum::Null, raw_text))
 }
-fn jsonb_extract_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_extract_path(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(walk(&jsonb_arg(a, 0)?, &path).map_or(Datum::Null, |v| jsonb(v.clone())))
 }
-fn jsonb_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn jsonb_extract_path_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(path) = path(a, 1)? else {
         return Ok(Datum::Null);
     };
     Ok(walk(&jsonb_arg(a, 0)?, &path).map_or(Datum::Null, as_text))
 }
 
-fn contains(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn contains(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(jsonb_arg(a, 0)?.contains(&jsonb_arg(a, 1)?)?))
 }
-fn contained(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn contained(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(jsonb_arg(a, 1)?.contains(&jsonb_arg(a, 0)?)?))
 }
 /// The keys of an object, the strings among the elements of an array, or a string.
@@ -176,26 +176,26 @@ fn string_of(value: &Json) -> Option<&str> {
         _ => None,
     }
 }
-fn exists(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn exists(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (value, key) = (jsonb_arg(a, 0)?, a.text(1)?);
     Ok(Datum::Bool(match &value {
         Json::Object(_) => value.get(key).is_some(),
         other => key_set(other).contains(key),
     }))
 }
-fn exists_any(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn exists_any(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let value = jsonb_arg(a, 0)?;
     let keys = key_set(&value);
     let mut wanted = a.array(1)?.items.iter().filter_map(Datum::as_str);
     Ok(Datum::Bool(wanted.any(|key| keys.contains(key))))
 }
-fn exists_all(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn exists_all(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let value = jsonb_arg(a, 0)?;
     let keys = key_set(&value);
     let mut wanted = a.array(1)?.items.iter().filter_map(Datum::as_str);
     Ok(Datum::Bool(wanted.all(|key| keys.contains(key))))
 }
-fn concat(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn concat(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(jsonb(jsonb_arg(a, 0)?.concat(jsonb_arg(a, 1)?)))
 }
 
@@ -219,20 +219,20 @@ fn delete_key(value: Json, keys: &HashSet<&str>) -> Result<Json, SqlError> {
         _ => Err(scalar_error("delete from")),
     }
 }
-fn delete(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn delete(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(jsonb(delete_key(
         jsonb_arg(a, 0)?,
         &HashSet::from([a.text(1)?]),
     )?))
 }
-fn delete_array(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn delete_array(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let keys: HashSet<&str> = match a.datum(1) {
         Datum::Array(array) => array.items.iter().filter_map(Datum::as_str).collect(),
         _ => a.iter().skip(1).filter_map(Datum::as_str).collect(),
     };
     Ok(jsonb(delete_key(jsonb_arg(a, 0)?, &keys)?))
 }
-fn delete_index(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn delete_index(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match jsonb_arg(a, 0)? {
         Json::Array(mut items) => {
             if let Some(i) = position(a.int(1)?, items.len()) {
@@ -368,7 +368,7 @@ fn change(
 }
 
 /// Applies `what` to the jsonb `a[0]` at the path `a[1]`. `verb` completes the error "cannot ... scalar".
-fn change_at(a: &[Datum], verb: &str, what: &Change) -> Value {
+fn change_at(a: &[Datum], verb: &str, what: &Change) -> DatumResult {
     let array = a.array(1)?;
     if array.dims.len() > 1 {
         return Err(SqlError::new(
@@ -392,10 +392,10 @@ fn change_at(a: &[Datum], verb: &str, what: &Change) -> Value {
     }
     Ok(jsonb(change(value, &path, 1, what)?))
 }
-fn delete_path(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn delete_path(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     change_at(a, "delete path in", &Change::Delete)
 }
-fn set(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn set(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let create = a.len() < 4 || a.bool(3)?;
     change_at(
         a,
@@ -412,7 +412,7 @@ fn unknown_treatment() -> SqlError {
              or \"raise_exception\"",
     )
 }
-fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() || a.datum(1).is_null() || (a.len() > 3 && a.datum(3).is_null()) {
         return Ok(Datum::Null);
     }
@@ -446,7 +446,7 @@ fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> Value {
         _ => Err(unknown_treatment()),
     }
 }
-fn insert(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn insert(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let after = a.len() > 3 && a.bool(3)?;
     change_at(
         a,
@@ -458,25 +458,25 @@ fn insert(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )
 }
 
-fn json_typeof(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_typeof(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(parse_structure(a.text(0)?)?.type_name()))
 }
-fn array_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn array_length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match parse_structure(a.text(0)?)?.kind {
         RawKind::Array(items) => Ok(Datum::Int4(items.len() as i32)),
         RawKind::Object(_) => Err(invalid_parameter("cannot get array length of a non-array")),
         _ => Err(invalid_parameter("cannot get array length of a scalar")),
     }
 }
-fn pretty(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn pretty(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::new();
     jsonb_arg(a, 0)?.write_pretty(0, &mut out);
     Ok(Datum::text(out))
 }
-fn strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(jsonb(jsonb_arg(a, 0)?.strip_nulls()))
 }
-fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn json_strip_nulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     fn write(value: &Raw<'_>, out: &mut String) {
         match &value.kind {
             RawKind::Array(items) => {
@@ -625,7 +625,7 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
 ];
 
 /// Set-returning functions: `pg_proc.prosrc`, implementation, and the named result columns, if any.
-pub(in crate::types) const SET_FUNCTIONS: &[Set] = &[
+pub(in crate::types) const SET_FUNCTIONS: &[SetReturning] = &[
     ("json_array_elements", elements, &[("value", Oid::JSON)]),
     ("jsonb_array_elements", elements, &[("value", Oid::JSONB)]),
     (

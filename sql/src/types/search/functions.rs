@@ -5,7 +5,7 @@ use super::query::{Connective, Term, TextQuery};
 use super::syntax::weight_of;
 use super::vector::Vector;
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::registry::{EvalContext, registry};
@@ -22,7 +22,10 @@ pub(crate) fn check_ordered(ty: Oid) -> Result<(), SqlError> {
 }
 
 /// The `tsquery` of a text. With a configuration, its operands are normalized.
-pub(in crate::types) fn parse_query(text: &str, configuration: Option<&Configuration>) -> Value {
+pub(in crate::types) fn parse_query(
+    text: &str,
+    configuration: Option<&Configuration>,
+) -> DatumResult {
     Ok(TextQuery::parse(text, configuration)?.value())
 }
 
@@ -54,48 +57,48 @@ fn query(a: &[Datum], i: usize) -> Result<TextQuery, SqlError> {
     TextQuery::parse(a.text(i)?, None)
 }
 
-fn to_tsvector(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_tsvector(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, configuration) = document(cx, a)?;
     Ok(Vector::of(text, configuration)?.value())
 }
 
-fn to_tsquery(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn to_tsquery(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, configuration) = document(cx, a)?;
     parse_query(text, Some(configuration))
 }
 
-fn words_to_tsquery<const IS_PHRASE: bool>(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn words_to_tsquery<const IS_PHRASE: bool>(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, configuration) = document(cx, a)?;
     Ok(TextQuery::of(text, configuration, &Term::default(), IS_PHRASE)?.value())
 }
 
-fn matches(vector: &Vector, query: TextQuery) -> Value {
+fn matches(vector: &Vector, query: TextQuery) -> DatumResult {
     query
         .tree
         .map_or(Ok(false), |tree| vector.satisfies(&tree))
         .map(Datum::Bool)
 }
 
-fn text_matches_query(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn text_matches_query(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     matches(
         &Vector::of(a.text(0)?, default_configuration(cx)?)?,
         query(a, 1)?,
     )
 }
 
-fn text_matches_text(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn text_matches_text(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let configuration = default_configuration(cx)?;
     let query = TextQuery::of(a.text(1)?, configuration, &Term::default(), false)?;
     matches(&Vector::of(a.text(0)?, configuration)?, query)
 }
 
-fn concatenate(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn concatenate(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut vector = Vector::parse(a.text(0)?)?;
     vector.append(Vector::parse(a.text(1)?)?)?;
     Ok(vector.value())
 }
 
-fn set_weight(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn set_weight(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (mut vector, letter) = (Vector::parse(a.text(0)?)?, a.text(1)?);
     let weight = letter.chars().next().and_then(weight_of).ok_or_else(|| {
         SqlError::new(
@@ -109,7 +112,7 @@ fn set_weight(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(vector.value())
 }
 
-fn joined(a: &[Datum], connective: Connective) -> Value {
+fn joined(a: &[Datum], connective: Connective) -> DatumResult {
     Ok(query(a, 0)?.join(connective, query(a, 1)?)?.value())
 }
 

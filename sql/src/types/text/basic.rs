@@ -3,7 +3,7 @@
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;
 use crate::memory_limit::{Buffer, GrowthCheck, TEXT_BYTES_MAX};
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
@@ -30,20 +30,20 @@ pub(super) fn slice(text: &str, from: usize, to: usize) -> &str {
     text.get(start..end).unwrap_or("")
 }
 
-fn length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(char_count(a.text(0)?) as i32))
 }
-fn octet_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn octet_length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(a.text(0)?.len() as i32))
 }
-fn bit_length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn bit_length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(match a.datum(0) {
         Datum::Bytea(v) => v.len() as i32 * 8,
         _ => a.text(0)?.len() as i32 * 8,
     }))
 }
 
-fn concat2(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn concat2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (x, y) = (a.text(0)?, a.text(1)?);
     let mut out = Buffer::with_capacity(x.len() + y.len())?;
     out.push(x)?;
@@ -60,7 +60,7 @@ fn shown(value: &Datum, cx: &dyn EvalContext) -> String {
 }
 /// `||` of a text and any other type, which is cast to text. A boolean casts to `true`, while its output is
 /// `t`.
-fn any_concat(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn any_concat(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let cast = |value: &Datum| match value {
         Datum::Bool(v) => v.to_string(),
         other => shown(other, cx),
@@ -68,7 +68,7 @@ fn any_concat(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     joined(&[cast(a.datum(0)), cast(a.datum(1))], "")
 }
 /// Texts with a separator between them.
-fn joined(parts: &[String], separator: &str) -> Value {
+fn joined(parts: &[String], separator: &str) -> DatumResult {
     let mut out = Buffer::default();
     for (i, part) in parts.iter().enumerate() {
         if i > 0 {
@@ -78,11 +78,11 @@ fn joined(parts: &[String], separator: &str) -> Value {
     }
     out.finish().map(Datum::Text)
 }
-fn concat(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn concat(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let parts: Vec<String> = a.iter().map(|v| shown(v, cx)).collect();
     joined(&parts, "")
 }
-fn concat_ws(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn concat_ws(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -136,12 +136,12 @@ pub(super) fn overlay_bounds(a: &[Datum], length: usize) -> Result<(usize, usize
     Ok(((start - 1) as usize, (start - 1 + count).max(0) as usize))
 }
 
-fn substr(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn substr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (from, to) = substr_bounds(a)?;
     Ok(Datum::text(slice(a.text(0)?, from, to)))
 }
 
-fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn position(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     Ok(Datum::Int4(match text.find(a.text(1)?) {
         Some(at) => char_count(text.get(..at).unwrap_or("")) as i32 + 1,
@@ -149,7 +149,7 @@ fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
-fn overlay(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn overlay(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, new) = (a.text(0)?, a.text(1)?);
     let (head, tail) = overlay_bounds(a, char_count(new))?;
     Ok(Datum::text(format!(
@@ -159,7 +159,7 @@ fn overlay(_: &dyn EvalContext, a: &[Datum]) -> Value {
     )))
 }
 
-fn left(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn left(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, n) = (a.text(0)?, a.int(1)?);
     let count = if n < 0 {
         (char_count(text) as i64 + n).max(0)
@@ -168,7 +168,7 @@ fn left(_: &dyn EvalContext, a: &[Datum]) -> Value {
     } as usize;
     Ok(Datum::text(slice(text, 0, count)))
 }
-fn right(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn right(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, n) = (a.text(0)?, a.int(1)?);
     let from = if n < 0 {
         -n
@@ -178,12 +178,12 @@ fn right(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(Datum::text(slice(text, from as usize, usize::MAX)))
 }
 
-fn reverse(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn reverse(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, mut steps) = (a.text(0)?, InterruptCounter::default());
     let letters = text.chars().rev().inspect(|_| steps.checkpoint());
     Ok(Datum::text(letters.collect::<String>()))
 }
-fn repeat(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn repeat(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, n) = (a.text(0)?, a.int(1)?.max(0) as usize);
     let length = text.len().saturating_mul(n);
     // PostgreSQL's limit includes the four-byte varlena header.
@@ -197,7 +197,7 @@ fn repeat(_: &dyn EvalContext, a: &[Datum]) -> Value {
     out.repeat(text, n)?;
     out.finish().map(Datum::Text)
 }
-fn replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn replace(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, from, to) = (a.text(0)?, a.text(1)?, a.text(2)?);
     if from.is_empty() {
         return Ok(a.datum(0).clone());
@@ -212,7 +212,7 @@ fn replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     out.finish().map(Datum::Text)
 }
-fn translate(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn translate(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let from: Vec<char> = a.text(1)?.chars().collect();
     let to: Vec<char> = a.text(2)?.chars().collect();
     let mut out = String::new();
@@ -228,15 +228,15 @@ fn translate(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     Ok(Datum::text(out))
 }
-fn starts_with(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn starts_with(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(a.text(0)?.starts_with(a.text(1)?)))
 }
-fn ascii(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn ascii(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(
         a.text(0)?.chars().next().map_or(0, |c| c as i32),
     ))
 }
-fn chr(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn chr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let error = |message: String| Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     match a.int(0)? {
         0 => error("null character not permitted".to_owned()),
@@ -247,10 +247,10 @@ fn chr(_: &dyn EvalContext, a: &[Datum]) -> Value {
         },
     }
 }
-fn name_concat_oid(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn name_concat_oid(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(format!("{}_{}", a.text(0)?, a.oid(1)?.0)))
 }
-fn normalize(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn normalize(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let form = a.text(1)?;
     if a.text(0)?.is_ascii()
         && matches!(

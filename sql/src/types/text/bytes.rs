@@ -5,7 +5,7 @@ use md5::{Digest, Md5};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::{InterruptCounter, catch_interrupt, push_escaped};
 use crate::types::binary::invalid_utf8;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
@@ -30,22 +30,22 @@ fn hex(bytes: &[u8]) -> String {
     out
 }
 
-fn md5_text(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn md5_text(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(hex(&Md5::digest(a.text(0)?.as_bytes()))))
 }
-fn md5_bytea(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn md5_bytea(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(hex(&Md5::digest(a.bytes(0)?))))
 }
-fn digest224(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn digest224(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(bytea(sha224(a.bytes(0)?)))
 }
-fn digest256(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn digest256(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(bytea(sha256(a.bytes(0)?)))
 }
-fn digest384(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn digest384(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(bytea(sha384(a.bytes(0)?)))
 }
-fn digest512(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn digest512(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(bytea(sha512(a.bytes(0)?)))
 }
 
@@ -116,7 +116,7 @@ fn base64_decode(text: &str) -> Result<Vec<u8>, SqlError> {
     Ok(out)
 }
 
-fn encode(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn encode(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let bytes = a.bytes(0)?;
     Ok(Datum::text(
         match a.text(1)?.to_ascii_lowercase().as_str() {
@@ -140,7 +140,7 @@ fn encode(_: &dyn EvalContext, a: &[Datum]) -> Value {
 fn unknown_encoding(name: &str) -> SqlError {
     invalid_parameter(format!("unrecognized encoding: \"{name}\""))
 }
-fn decode(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn decode(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     Ok(bytea(match a.text(1)?.to_ascii_lowercase().as_str() {
         "hex" => io::parse_bytea(&format!("\\x{text}"))?,
@@ -156,20 +156,20 @@ fn decode(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }))
 }
 
-fn concat(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn concat(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(bytea([a.bytes(0)?, a.bytes(1)?].concat()))
 }
-fn length(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(a.bytes(0)?.len() as i32))
 }
-fn substr(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn substr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let bytes = a.bytes(0)?;
     let (from, to) = substr_bounds(a)?;
     let from = from.min(bytes.len());
     let to = to.clamp(from, bytes.len());
     Ok(bytea(bytes.get(from..to).unwrap_or(&[]).to_vec()))
 }
-fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn position(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, part) = (a.bytes(0)?, a.bytes(1)?);
     if part.is_empty() {
         return Ok(Datum::Int4(1));
@@ -177,14 +177,14 @@ fn position(_: &dyn EvalContext, a: &[Datum]) -> Value {
     let at = text.windows(part.len()).position(|w| w == part);
     Ok(Datum::Int4(at.map_or(0, |i| i as i32 + 1)))
 }
-fn overlay(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn overlay(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (bytes, new) = (a.bytes(0)?, a.bytes(1)?);
     let (head, tail) = overlay_bounds(a, new.len())?;
     let head = bytes.get(..head).unwrap_or(bytes);
     let tail = bytes.get(tail..).unwrap_or(&[]);
     Ok(bytea([head, new, tail].concat()))
 }
-fn trimmed(a: &[Datum], left: bool, right: bool) -> Value {
+fn trimmed(a: &[Datum], left: bool, right: bool) -> DatumResult {
     let (mut text, set) = (a.bytes(0)?, a.bytes(1)?);
     while left
         && let [first, rest @ ..] = text
@@ -200,13 +200,13 @@ fn trimmed(a: &[Datum], left: bool, right: bool) -> Value {
     }
     Ok(bytea(text.to_vec()))
 }
-fn btrim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn btrim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     trimmed(a, true, true)
 }
-fn ltrim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn ltrim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     trimmed(a, true, false)
 }
-fn rtrim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn rtrim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     trimmed(a, false, true)
 }
 
@@ -216,7 +216,7 @@ fn index_error(index: i64, length: usize) -> SqlError {
         format!("index {index} out of valid range, 0..{}", length as i64 - 1),
     )
 }
-fn get_byte(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn get_byte(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (bytes, i) = (a.bytes(0)?, a.int(1)?);
     usize::try_from(i)
         .ok()
@@ -224,7 +224,7 @@ fn get_byte(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .map(|b| Datum::Int4(i32::from(*b)))
         .ok_or_else(|| index_error(i, bytes.len()))
 }
-fn set_byte(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn set_byte(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (mut bytes, i, new) = (a.bytes(0)?.to_vec(), a.int(1)?, a.int(2)?);
     let length = bytes.len();
     match usize::try_from(i).ok().and_then(|i| bytes.get_mut(i)) {
@@ -233,7 +233,7 @@ fn set_byte(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     Ok(bytea(bytes))
 }
-fn get_bit(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn get_bit(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (bytes, i) = (a.bytes(0)?, a.int(1)?);
     usize::try_from(i)
         .ok()
@@ -244,7 +244,7 @@ fn get_bit(_: &dyn EvalContext, a: &[Datum]) -> Value {
         })
         .ok_or_else(|| index_error(i, bytes.len() * 8))
 }
-fn set_bit(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn set_bit(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (mut bytes, i, new) = (a.bytes(0)?.to_vec(), a.int(1)?, a.int(2)?);
     let length = bytes.len();
     let at = usize::try_from(i).ok();
@@ -258,7 +258,7 @@ fn set_bit(_: &dyn EvalContext, a: &[Datum]) -> Value {
     }
     Ok(bytea(bytes))
 }
-fn bit_count(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn bit_count(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int8(
         a.bytes(0)?.iter().map(|b| i64::from(b.count_ones())).sum(),
     ))
@@ -270,7 +270,7 @@ fn require_utf8(name: &str) -> Result<(), SqlError> {
         _ => Err(SqlError::unsupported(format!("encoding \"{name}\""))),
     }
 }
-fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     require_utf8(a.text(1)?)?;
     let bytes = a.bytes(0)?;
     match std::str::from_utf8(bytes) {
@@ -279,12 +279,12 @@ fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> Value {
         Err(e) => Err(invalid_utf8(bytes, e.valid_up_to())),
     }
 }
-fn convert_to(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn convert_to(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     require_utf8(a.text(1)?)?;
     Ok(bytea(a.text(0)?.as_bytes().to_vec()))
 }
 
-fn quote_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn quote_ident(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let mut out = String::new();
     io::quote_identifier(a.text(0)?, cx, &mut out);
     Ok(Datum::text(out))
@@ -297,7 +297,7 @@ pub(super) fn literal(text: &str) -> String {
     out.push('\'');
     out
 }
-fn quote_literal(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn quote_literal(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = match a.datum(0) {
         // The value is cast to text: a boolean gives `true`, not its output form `t`.
         Datum::Bool(value) => value.to_string(),
@@ -305,7 +305,7 @@ fn quote_literal(cx: &dyn EvalContext, a: &[Datum]) -> Value {
     };
     Ok(Datum::text(literal(&text)))
 }
-fn quote_nullable(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn quote_nullable(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         Ok(Datum::text("NULL"))
     } else {

@@ -4,7 +4,7 @@
 //! (`ß` becomes `SS`).
 
 use crate::interrupt::interruptible_chars;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
@@ -76,13 +76,13 @@ fn initcap(text: &str) -> String {
     interruptible_chars(text).map(one).collect()
 }
 
-fn lower_of(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn lower_of(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(lower(a.text(0)?)))
 }
-fn upper_of(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn upper_of(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(upper(a.text(0)?)))
 }
-fn initcap_of(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn initcap_of(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::text(initcap(a.text(0)?)))
 }
 

@@ -6,7 +6,7 @@ use crate::error::{SqlError, SqlState};
 use crate::memory_limit::{self, Buffer};
 use crate::parse::lexer::push_code_point;
 use crate::types::array::ArrayValue;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::catalog_text::parse_value;
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
@@ -57,7 +57,7 @@ fn width_argument(value: &Datum, cx: &dyn EvalContext) -> Result<i64, SqlError> 
 }
 
 /// `format(text, ...)`: %s, %I, %L with positions, widths and the minus flag.
-fn format(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn format(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() {
         return Ok(Datum::Null);
     }
@@ -200,7 +200,7 @@ fn identifier(text: &str) -> Option<(String, &str)> {
 }
 
 /// `parse_ident(text, strict)`: only the strict form rejects trailing text.
-fn parse_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn parse_ident(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, is_strict) = (a.text(0)?, a.len() < 2 || a.bool(1)?);
     let bad = || invalid_parameter(format!("string is not a valid identifier: \"{text}\""));
     let (mut items, mut rest) = (Vec::new(), text);
@@ -218,7 +218,7 @@ fn parse_ident(cx: &dyn EvalContext, a: &[Datum]) -> Value {
 }
 
 /// `unistr`: \XXXX, \+XXXXXX, \uXXXX, \UXXXXXXXX.
-fn unistr(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn unistr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let bad = || {
         SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape")
             .with_hint("Unicode escapes must be \\XXXX, \\+XXXXXX, \\uXXXX, or \\UXXXXXXXX.")

@@ -15,7 +15,7 @@ mod regexp_functions;
 mod sha;
 mod split;
 
-use super::body::{Scalar, Set};
+use super::body::{Scalar, SetReturning};
 
 pub(super) use case::lower;
 
@@ -35,6 +35,6 @@ pub(super) fn scalars() -> Vec<Scalar> {
 }
 
 /// The implementations of this module's set-returning functions.
-pub(super) fn sets() -> Vec<Set> {
+pub(super) fn sets() -> Vec<SetReturning> {
     [regexp_functions::SET_FUNCTIONS, split::SET_FUNCTIONS].concat()
 }

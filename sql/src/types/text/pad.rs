@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit::Buffer;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
@@ -16,24 +16,24 @@ fn set(a: &[Datum]) -> Result<Vec<char>, SqlError> {
         vec![' ']
     })
 }
-fn btrim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn btrim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let set = set(a)?;
     Ok(Datum::text(a.text(0)?.trim_matches(|c| set.contains(&c))))
 }
-fn ltrim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn ltrim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let set = set(a)?;
     Ok(Datum::text(
         a.text(0)?.trim_start_matches(|c| set.contains(&c)),
     ))
 }
-fn rtrim(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn rtrim(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let set = set(a)?;
     Ok(Datum::text(
         a.text(0)?.trim_end_matches(|c| set.contains(&c)),
     ))
 }
 
-fn padded(a: &[Datum], left: bool) -> Value {
+fn padded(a: &[Datum], left: bool) -> DatumResult {
     let text = a.text(0)?;
     let width = a.int(1)?.max(0) as usize;
     let fill = if a.len() > 2 { a.text(2)? } else { " " };
@@ -61,10 +61,10 @@ fn padded(a: &[Datum], left: bool) -> Value {
     out.push(after)?;
     Ok(Datum::Text(out.finish()?))
 }
-fn lpad(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn lpad(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     padded(a, true)
 }
-fn rpad(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn rpad(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     padded(a, false)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;
-use crate::types::body::{Args, Scalar, Value};
+use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
@@ -106,10 +106,10 @@ fn text_like(a: &[Datum]) -> Result<bool, SqlError> {
         _ => like(a.text(0)?.as_bytes(), a.text(1)?.as_bytes(), next_char),
     }
 }
-fn is_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_like(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(text_like(a)?))
 }
-fn is_not_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_not_like(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!text_like(a)?))
 }
 fn text_ilike(a: &[Datum]) -> Result<bool, SqlError> {
@@ -119,15 +119,15 @@ fn text_ilike(a: &[Datum]) -> Result<bool, SqlError> {
         next_char,
     )
 }
-fn is_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_ilike(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(text_ilike(a)?))
 }
-fn is_not_ilike(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn is_not_ilike(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!text_ilike(a)?))
 }
 
 /// `like_escape(pattern, escape)`: the pattern with backslash as its escape.
-fn like_escape(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn like_escape(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (pattern, escape) = (a.text(0)?, a.text(1)?);
     let mut escapes = escape.chars();
     let escape = escapes.next();
@@ -219,7 +219,7 @@ fn similar_to_regex(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
     Ok(out)
 }
 
-pub(super) fn similar_to_escape(_: &dyn EvalContext, a: &[Datum]) -> Value {
+pub(super) fn similar_to_escape(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let escape = if a.len() > 1 {
         if a.datum(1).is_null() {
             return Ok(Datum::Null);
@@ -239,7 +239,7 @@ pub(super) fn similar_to_escape(_: &dyn EvalContext, a: &[Datum]) -> Value {
     similar_to_regex(a.text(0)?, escape).map(Datum::text)
 }
 /// `similar_to_escape` as it is called before PostgreSQL 13: a NULL escape means the default, a backslash.
-fn similar_escape(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn similar_escape(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(1).is_null() {
         similar_to_escape(cx, a.get(..1).unwrap_or(a))
     } else {
@@ -252,16 +252,16 @@ fn matches(a: &[Datum], insensitive: bool) -> Result<bool, SqlError> {
     let options = Options::default().with_insensitive(insensitive);
     compile(a.text(1)?, options)?.is_match(a.text(0)?)
 }
-fn regex_eq(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regex_eq(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(matches(a, false)?))
 }
-fn regex_ne(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regex_ne(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!matches(a, false)?))
 }
-fn iregex_eq(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn iregex_eq(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(matches(a, true)?))
 }
-fn iregex_ne(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn iregex_ne(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!matches(a, true)?))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::SqlError;
 use crate::memory_limit::{self, Buffer};
 use crate::types::array::ArrayValue;
-use crate::types::body::{Args, Scalar, Set, Value};
+use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
 use crate::types::oid::Oid;
@@ -87,7 +87,7 @@ fn invalid_value(name: &str, value: i64) -> SqlError {
     invalid_parameter(format!("invalid value for parameter \"{name}\": {value}"))
 }
 
-fn regexp_match(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_match(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (options, global) = options(a, 2)?;
     if global {
         return Err(
@@ -142,7 +142,7 @@ fn expand(template: &str, text: &str, groups: &Groups, out: &mut Buffer) -> Resu
 }
 
 /// Replaces the `nth` match (0: all) from a byte offset on.
-fn replace(regex: &Regex, text: &str, template: &str, from: usize, nth: i64) -> Value {
+fn replace(regex: &Regex, text: &str, template: &str, from: usize, nth: i64) -> DatumResult {
     let mut out = Buffer::default();
     let mut copied = 0;
     let mut count = 0;
@@ -162,7 +162,7 @@ fn replace(regex: &Regex, text: &str, template: &str, from: usize, nth: i64) -> 
     out.push(text.get(copied..).unwrap_or(""))?;
     out.finish().map(Datum::Text)
 }
-fn regexp_replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_replace(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if let Some(flag) = a.datum(3).as_str()
         && flag.bytes().next().is_some_and(|b| b.is_ascii_digit())
     {
@@ -181,7 +181,7 @@ fn regexp_replace(_: &dyn EvalContext, a: &[Datum]) -> Value {
     replace(&regex, a.text(0)?, a.text(2)?, 0, nth)
 }
 /// `regexp_replace(text, pattern, replacement, start, n, flags)`
-fn regexp_replace_at(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_replace_at(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     let start = int_arg_at_least(a, 3, "start", 1, 1)?;
     let nth = int_arg_at_least(a, 4, "n", 0, 1)?;
@@ -212,7 +212,7 @@ fn pieces(a: &[Datum], function: &str) -> Result<Vec<Datum>, SqlError> {
     pieces.push(Datum::text(text.get(last..).unwrap_or("")));
     Ok(pieces)
 }
-fn split_to_array(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn split_to_array(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(texts(pieces(a, "regexp_split_to_array")?))
 }
 fn split_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
@@ -224,7 +224,7 @@ fn split_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, S
 }
 
 /// `substring(text from pattern)`: what the first group captures, or the whole match.
-fn substring(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn substring(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     let regex = compile(a.text(1)?, Options::default())?;
     let group = usize::from(regex.groups() > 0);
@@ -232,17 +232,17 @@ fn substring(_: &dyn EvalContext, a: &[Datum]) -> Value {
     Ok(found.map_or(Datum::Null, |groups| captured(text, &groups, group)))
 }
 /// `substring(text similar pattern escape e)`
-fn substring_similar(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn substring_similar(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let escaped = super::pattern::similar_to_escape(cx, a.get(1..).unwrap_or(&[]))?;
     substring(cx, &[a.datum(0).clone(), escaped])
 }
 
-fn regexp_like(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_like(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let options = options_without_global(a, 2, "regexp_like")?;
     let regex = compile(a.text(1)?, options)?;
     regex.is_match(a.text(0)?).map(Datum::Bool)
 }
-fn regexp_count(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_count(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let text = a.text(0)?;
     let start = int_arg_at_least(a, 2, "start", 1, 1)?;
     let options = options_without_global(a, 3, "regexp_count")?;
@@ -279,7 +279,7 @@ fn nth_match(
     })?;
     Ok(found)
 }
-fn regexp_substr(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_substr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let start = int_arg_at_least(a, 2, "start", 1, 1)?;
     let nth = int_arg_at_least(a, 3, "n", 1, 1)?;
     let group = int_arg_at_least(a, 5, "subexpr", 0, 0)?;
@@ -290,7 +290,7 @@ fn regexp_substr(_: &dyn EvalContext, a: &[Datum]) -> Value {
         .and_then(|(from, to)| text.get(from..to))
         .map_or(Datum::Null, Datum::text))
 }
-fn regexp_instr(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn regexp_instr(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let start = int_arg_at_least(a, 2, "start", 1, 1)?;
     let nth = int_arg_at_least(a, 3, "n", 1, 1)?;
     let end = int_arg_at_least(a, 4, "endoption", 0, 0)?;
@@ -339,7 +339,7 @@ pub(super) const SCALARS: &[Scalar] = &[
 ];
 
 /// Set-returning functions: `prosrc`, implementation, and named result columns (none here).
-pub(super) const SET_FUNCTIONS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[SetReturning] = &[
     ("regexp_matches", regexp_matches, &[]),
     ("regexp_matches_no_flags", regexp_matches, &[]),
     ("regexp_split_to_table", split_to_table, &[]),

@@ -6,14 +6,14 @@ use crate::error::SqlError;
 use crate::interrupt::InterruptCounter;
 use crate::memory_limit::{self, Buffer, GrowthCheck};
 use crate::types::array::ArrayValue;
-use crate::types::body::{Args, Scalar, Set, Value};
+use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::EvalContext;
 
-fn split_part(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn split_part(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (text, sep, n) = (a.text(0)?, a.text(1)?, a.int(2)?);
     if n == 0 {
         return Err(invalid_parameter("field position must not be zero"));
@@ -74,7 +74,7 @@ fn parts(a: &[Datum]) -> Result<Option<Vec<Datum>>, SqlError> {
     }
     .map(Some)
 }
-fn string_to_array(_: &dyn EvalContext, a: &[Datum]) -> Value {
+fn string_to_array(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(parts(a)?.map_or(Datum::Null, |items| {
         Datum::Array(Arc::new(ArrayValue::vector(Oid::TEXT, items)))
     }))
@@ -83,7 +83,7 @@ fn string_to_table(_: &dyn EvalContext, a: &[Datum]) -> Result<Vec<Vec<Datum>>, 
     memory_limit::collect_rows(parts(a)?.unwrap_or_default().into_iter().map(|v| vec![v]))
 }
 
-fn array_to_string(cx: &dyn EvalContext, a: &[Datum]) -> Value {
+fn array_to_string(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     if a.datum(0).is_null() || a.datum(1).is_null() {
         return Ok(Datum::Null);
     }
@@ -119,7 +119,7 @@ pub(super) const SCALARS: &[Scalar] = &[
 ];
 
 /// Set-returning functions: `prosrc`, implementation, and named result columns (none here).
-pub(super) const SET_FUNCTIONS: &[Set] = &[
+pub(super) const SET_FUNCTIONS: &[SetReturning] = &[
     ("text_to_table", string_to_table, &[]),
     ("text_to_table_null", string_to_table, &[]),
 ];
