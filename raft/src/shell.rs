@@ -4,7 +4,7 @@
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "this is the place where the system is reached"
+    reason = "this module makes the system calls"
 )]
 
 use std::io;

@@ -1,5 +1,5 @@
-//! Derives range availability from the unresponsive ("silent") nodes, and describes it and full disks for
-//! operators.
+//! Derives range availability from the unresponsive ("silent") nodes, and reports unavailable ranges and
+//! full disks to operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -178,11 +178,14 @@ impl Cluster {
 fn wait_for(what: &str, mut read: impl FnMut() -> String) -> String {
     let since = Instant::now();
     loop {
-        let said = read();
-        if said.contains(what) {
-            return said;
+        let output_text = read();
+        if output_text.contains(what) {
+            return output_text;
         }
-        assert!(since.elapsed() < WAIT_MAX, "{what:?} is not in: {said}");
+        assert!(
+            since.elapsed() < WAIT_MAX,
+            "{what:?} is not in: {output_text}"
+        );
         thread::sleep(Duration::from_millis(100));
     }
 }
@@ -216,12 +219,12 @@ fn run_within(wait_max: Duration, args: &[&str]) -> String {
     // Kills the process if it is still running.
     let _ = child.kill();
     let done = child.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&done.stdout).into_owned();
+    let output_text = String::from_utf8_lossy(&done.stdout).into_owned();
     assert!(
         in_time && done.status.success(),
-        "{args:?}: {said} {done:?}"
+        "{args:?}: {output_text} {done:?}"
     );
-    said
+    output_text
 }
 
 #[test]
@@ -342,8 +345,11 @@ fn every_node_serves_queries_across_join_decommission_and_restart() {
     assert_eq!(left.as_deref(), Some("100"));
     // One of the first three is decommissioned; its replicas move to the fourth.
     let host = cluster.nodes[0].rpc_address();
-    let said = run(&["node", "decommission", "n2", "--insecure", "--host", &host]);
-    assert!(said.contains("n2 was removed from the cluster"), "{said}");
+    let output_text = run(&["node", "decommission", "n2", "--insecure", "--host", &host]);
+    assert!(
+        output_text.contains("n2 was removed from the cluster"),
+        "{output_text}"
+    );
     assert_eq!(cluster.nodes[1].wait_for_exit().unwrap(), Some(0));
     assert!(cluster.ranges().iter().all(|range| !range.contains("n2")));
     let mut four = cluster.client(3);

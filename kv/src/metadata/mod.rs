@@ -1,7 +1,7 @@
 //! Watches of the cluster metadata: node rows, range addresses, settings, pinned splits and placement rules.
 //!
-//! The leader of range 1 serves watches (`serve`). Every node keeps a copy of all but the settings, which a
-//! watch updates (`cache`).
+//! The leader of range 1 serves watches (`serve`). Every node keeps a copy, updated by a watch, of
+//! everything except the settings (`cache`).
 //!
 //! * A *watch* delivers the changes since a timestamp; each request waits up to `WAIT_MAX` for one.
 //! * [`MetadataService`]: the per-node component that serves watches and holds the copy.

@@ -10,7 +10,7 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "this is the place where the system is reached"
+    reason = "this module makes the system calls"
 )]
 
 mod completion;

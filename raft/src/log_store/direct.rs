@@ -52,7 +52,7 @@ fn is_eligible(offset: u64, bytes: &[u8]) -> bool {
 mod linux {
     #![expect(
         clippy::disallowed_types,
-        reason = "this is a part of the place where the file system is reached"
+        reason = "this module performs the file I/O of the log"
     )]
 
     use std::fs::{File, OpenOptions};
@@ -150,7 +150,7 @@ mod linux {
 mod other {
     #![expect(
         clippy::disallowed_types,
-        reason = "this is a part of the place where the file system is reached"
+        reason = "this module performs the file I/O of the log"
     )]
 
     use std::fs::File;

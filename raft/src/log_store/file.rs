@@ -7,7 +7,7 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "this is the place where the file system is reached"
+    reason = "this module performs the file I/O of the log"
 )]
 
 use std::fs::{self, File, OpenOptions};

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::pages::{self, Page};
-use crate::admin::Phase;
+use crate::admin::StartupPhase;
 
 /// Longest request head.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
@@ -19,7 +19,7 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// Serves from the start of the node until shutdown.
 pub(crate) async fn serve(
     listener: TcpListener,
-    phase: watch::Receiver<Phase>,
+    phase: watch::Receiver<StartupPhase>,
     mut shutdown: watch::Receiver<bool>,
 ) {
     loop {
@@ -41,7 +41,10 @@ pub(crate) async fn serve(
     }
 }
 
-async fn answer(mut socket: TcpStream, phase: watch::Receiver<Phase>) -> std::io::Result<()> {
+async fn answer(
+    mut socket: TcpStream,
+    phase: watch::Receiver<StartupPhase>,
+) -> std::io::Result<()> {
     let mut request = Vec::with_capacity(512);
     while !request.windows(4).any(|w| w == b"\r\n\r\n") {
         if request.len() > REQUEST_BYTES_MAX {

@@ -1,6 +1,6 @@
 //! The admin HTTP endpoint: health checks, metrics and status pages.
 //!
-//! `Phase` is the node's startup phase.
+//! `StartupPhase` is the node's startup phase.
 //! `cluster` and `ranges` render the state of the cluster and its ranges as text, which the CLI prints too.
 
 pub(crate) mod cluster;
@@ -9,4 +9,4 @@ pub(crate) mod pages;
 mod phase;
 pub(crate) mod ranges;
 
-pub(crate) use phase::Phase;
+pub(crate) use phase::StartupPhase;

@@ -14,7 +14,7 @@ use pontoon_sql::engine::Engine;
 use pontoon_sql::memory_limit::used_bytes;
 
 use super::cluster;
-use crate::admin::Phase;
+use crate::admin::StartupPhase;
 use crate::health::Monitor;
 use crate::metrics::{Gauges, Metrics};
 use crate::rpc::Network;
@@ -60,20 +60,20 @@ impl Page {
 }
 
 /// The page at `target`, a path with its query.
-pub(super) async fn page(target: &str, phase: &Phase) -> Page {
+pub(super) async fn page(target: &str, phase: &StartupPhase) -> Page {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     match (path, phase) {
-        ("/health", Phase::Serving(facts)) => health(query, &facts.monitor).await,
-        ("/metrics", Phase::Serving(facts)) => Page {
+        ("/health", StartupPhase::Serving(facts)) => health(query, &facts.monitor).await,
+        ("/metrics", StartupPhase::Serving(facts)) => Page {
             content_type: "text/plain; version=0.0.4",
             ..Page::text(OK, metrics(facts))
         },
-        ("/", Phase::Serving(facts)) => Page {
+        ("/", StartupPhase::Serving(facts)) => Page {
             content_type: "text/html; charset=utf-8",
             ..Page::text(OK, status_page(facts))
         },
-        ("/cluster", Phase::Serving(facts)) => Page::text(OK, cluster::page(&facts.monitor)),
-        ("/cluster", Phase::Waiting(monitor)) => Page::text(OK, cluster::page(monitor)),
+        ("/cluster", StartupPhase::Serving(facts)) => Page::text(OK, cluster::page(&facts.monitor)),
+        ("/cluster", StartupPhase::Waiting(monitor)) => Page::text(OK, cluster::page(monitor)),
         ("/" | "/health" | "/metrics" | "/cluster", _) => {
             let detail = phase.detail();
             Page::text(

@@ -7,7 +7,7 @@ use crate::health::Monitor;
 
 /// The startup phases, in order.
 #[derive(Clone)]
-pub(crate) enum Phase {
+pub(crate) enum StartupPhase {
     /// Opening the store and, for a new node, joining through these addresses.
     Opening(Vec<String>),
     /// Waiting for a quorum to read the catalog.
@@ -16,7 +16,7 @@ pub(crate) enum Phase {
     Serving(Arc<PageSources>),
 }
 
-impl Phase {
+impl StartupPhase {
     /// What the node waits for, in whole sentences.
     pub(crate) fn detail(&self) -> String {
         match self {

@@ -24,7 +24,7 @@ use super::data_dir::DataDir;
 use super::peers::Peers;
 use super::{Failure, memory};
 use crate::admin::pages::PageSources;
-use crate::admin::{Phase, http};
+use crate::admin::{StartupPhase, http};
 use crate::allocator;
 use crate::health::{EngineSlot, Monitor};
 use crate::metrics::Metrics;
@@ -76,7 +76,7 @@ impl Node {
 
         let (shutdown, shutdown_rx) = watch::channel(false);
         let (shutdown_peers, shutdown_peers_rx) = watch::channel(false);
-        let (phase, phases) = watch::channel(Phase::Opening(config.join.clone()));
+        let (phase, phases) = watch::channel(StartupPhase::Opening(config.join.clone()));
         tokio::spawn(http::serve(admin, phases.clone(), shutdown_rx.clone()));
         let network = peers.as_ref().map(Peers::network);
         let opening = open(
@@ -99,7 +99,7 @@ impl Node {
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
-        phase.send_replace(Phase::Serving(Arc::new(PageSources {
+        phase.send_replace(StartupPhase::Serving(Arc::new(PageSources {
             sql_address: clients.as_ref().map(Clients::address),
             data_dir: data_dir.display().to_string(),
             monitor: Arc::clone(&monitor),
@@ -204,7 +204,7 @@ async fn open(
     config: &NodeConfig,
     data_dir: &Path,
     peers: Option<Peers>,
-    phase: &watch::Sender<Phase>,
+    phase: &watch::Sender<StartupPhase>,
     [shutdown, shutdown_peers]: [&watch::Receiver<bool>; 2],
 ) -> Result<(Arc<Monitor>, Arc<Engine>), Failure> {
     let path = data_dir.to_path_buf();
@@ -221,7 +221,7 @@ async fn open(
     let (network, slot) = (peers.as_ref().map(Peers::network), EngineSlot::default());
     let forget_after = config.forget_dead_after;
     let monitor = Monitor::start(&db, network.clone(), &slot, forget_after, shutdown.clone());
-    phase.send_replace(Phase::Waiting(Arc::clone(&monitor)));
+    phase.send_replace(StartupPhase::Waiting(Arc::clone(&monitor)));
     if let Some(peers) = peers {
         peers.serve(&monitor, &slot, shutdown_peers.clone());
     }

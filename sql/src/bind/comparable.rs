@@ -23,14 +23,14 @@ fn share_keys(a: Oid, b: Oid) -> bool {
 }
 
 /// Strips casts that do not change the sort key.
-pub(crate) fn strip_casts(expr: &Expr) -> &Expr {
+pub(crate) fn strip_binary_casts(expr: &Expr) -> &Expr {
     match expr {
         Expr::Cast {
             arg,
             kind: CastKind::Binary,
             ty,
             ..
-        } if share_keys(ty.oid, arg.ty().oid) => strip_casts(arg),
+        } if share_keys(ty.oid, arg.ty().oid) => strip_binary_casts(arg),
         other => other,
     }
 }

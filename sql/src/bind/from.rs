@@ -152,7 +152,7 @@ impl Binder<'_> {
             lateral.clause.set(Clause::Plain("functions in FROM"));
             let (mut right, mut right_ns) = self.factor(&join.relation, &lateral)?;
             let used = lateral.used.get();
-            self.reserve_presence(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
+            self.reserve_match_markers(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
             if let (JoinConstraint::Natural, Some(edits)) = (constraint, &mut self.view_edits) {
                 edits.expand_natural(&join.relation, &common_names(&ns, &right_ns));
             }

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use super::comparable::{is_int, share_sort_keys, strip_casts};
+use super::comparable::{is_int, share_sort_keys, strip_binary_casts};
 use super::same::same;
 use super::tree::{CastKind, Expr};
 use crate::parse::depth::with_stack;
@@ -44,7 +44,7 @@ fn test_implies(condition: &Expr, predicate: &Expr) -> bool {
         return true;
     }
     if let Expr::IsNull { arg, negated: true } = predicate {
-        return rejects_null(tested, strip_casts(arg));
+        return rejects_null(tested, strip_binary_casts(arg));
     }
     match (ConstantTest::of(condition), ConstantTest::of(predicate)) {
         (Some(known), Some(wanted)) => known.implies(&wanted),
@@ -111,7 +111,10 @@ impl<'a> ConstantTest<'a> {
                 args,
                 comparison: Some(comparison),
                 ..
-            } => match (strip_casts(args.first()?), strip_casts(args.get(1)?)) {
+            } => match (
+                strip_binary_casts(args.first()?),
+                strip_binary_casts(args.get(1)?),
+            ) {
                 (operand, Expr::Const(value, ty)) => (operand, *comparison, vec![value], ty.oid),
                 (Expr::Const(value, ty), operand) => {
                     (operand, comparison.flipped(), vec![value], ty.oid)
@@ -126,7 +129,12 @@ impl<'a> ConstantTest<'a> {
                 ..
             } => {
                 let element = registry().type_info(array.ty().oid)?.element;
-                (strip_casts(left), Comparison::Eq, items(array)?, element)
+                (
+                    strip_binary_casts(left),
+                    Comparison::Eq,
+                    items(array)?,
+                    element,
+                )
             }
             _ => return None,
         };
@@ -158,7 +166,7 @@ fn items(array: &Expr) -> Option<Vec<&Datum>> {
         Expr::Const(Datum::Array(array), _) => Some(array.items.iter().collect()),
         Expr::Array { items, ty } => items
             .iter()
-            .map(|item| match strip_casts(item) {
+            .map(|item| match strip_binary_casts(item) {
                 Expr::Const(value, of) if of.oid != ty.oid => Some(value),
                 _ => None,
             })

@@ -129,7 +129,7 @@ fn with_constant(input: Rel, column: Column) -> Rel {
 
 impl super::context::Binder<'_> {
     /// Reserves a marker column on each nullable side of a join.
-    pub(crate) fn reserve_presence(
+    pub(crate) fn reserve_match_markers(
         &mut self,
         kind: JoinKind,
         left: (&mut Rel, &mut Namespace),

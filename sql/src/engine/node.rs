@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use super::registry::OpenSessions;
 use super::sequences::Sequences;
-use super::statistics::Statistics;
+use super::statistics::StatementStatsTable;
 use crate::catalog::Catalogs;
 use crate::catalog::cache::bootstrap;
 use crate::catalog::database::POSTGRES_DATABASE;
@@ -60,7 +60,7 @@ pub struct Engine {
     pub(crate) db: Db,
     pub(crate) catalogs: Catalogs,
     pub(crate) sessions: OpenSessions,
-    pub(crate) statistics: Statistics,
+    pub(crate) statement_stats: StatementStatsTable,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
     pub(crate) node_runtime: Arc<exec::NodeRuntime>,
@@ -85,7 +85,7 @@ impl Engine {
             db,
             catalogs: Catalogs::default(),
             sessions: OpenSessions::default(),
-            statistics: Statistics::default(),
+            statement_stats: StatementStatsTable::default(),
             oids: OidAllocator::default(),
             sequences: Sequences::default(),
             node_runtime: Arc::new(node_runtime),

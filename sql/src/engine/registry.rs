@@ -101,8 +101,8 @@ impl LocalSessions for Engine {
 
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics> {
         match request.reset {
-            Some(filter) => self.statistics.reset(filter),
-            None => return self.statistics.all(),
+            Some(filter) => self.statement_stats.reset(filter),
+            None => return self.statement_stats.all(),
         }
         Vec::new()
     }

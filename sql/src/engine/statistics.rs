@@ -1,4 +1,4 @@
-//! [`Statistics`]: the statements that a node has run, for `pg_stat_statements`. They are in memory only.
+//! [`StatementStatsTable`]: the statements that a node has run, for `pg_stat_statements`. They are in memory only.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,11 +28,11 @@ type Key = (Oid, i64);
 
 /// The statements of a node.
 #[derive(Default)]
-pub(crate) struct Statistics {
+pub(crate) struct StatementStatsTable {
     shards: [Mutex<HashMap<Key, Entry>>; SHARDS],
 }
 
-impl Statistics {
+impl StatementStatsTable {
     fn shard(&self, (_, id): Key) -> Option<&Mutex<HashMap<Key, Entry>>> {
         // The fingerprint is an FNV hash, whose low bits are poorly distributed, so a middle byte is used.
         self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_statements_is_bounded_and_keeps_a_frequent_one() {
-        let statistics = Statistics::default();
+        let statistics = StatementStatsTable::default();
         let count = |id| statistics.record_call((Oid(5), id), "SELECT 1", Duration::ZERO, 1);
         for id in 1..50_000_i64 {
             count(id << 32);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pontoon_kv::{Key, Span};
 
-use crate::bind::comparable::{is_int, share_sort_keys, strip_casts};
+use crate::bind::comparable::{is_int, share_sort_keys, strip_binary_casts};
 use crate::bind::implication::implies;
 use crate::bind::index::{BoundIndex, normalized};
 use crate::bind::same::same;
@@ -49,7 +49,7 @@ fn recognise(
     key_of: &dyn Fn(&Expr) -> Option<usize>,
 ) -> Option<(usize, ColumnConstraint)> {
     let column = |e: &Expr| {
-        let e = strip_casts(e);
+        let e = strip_binary_casts(e);
         key_of(e).map(|key| (key, e.ty().oid))
     };
     let constant = |e: &Expr| {
@@ -72,7 +72,7 @@ fn recognise(
                 let (p, oid) = column(right)?;
                 (p, oid, left, comparison.flipped())
             };
-            let value = strip_casts(value);
+            let value = strip_binary_casts(value);
             if !constant(value) || !share_sort_keys(oid, value.ty().oid) {
                 return None;
             }
@@ -215,7 +215,7 @@ fn computed_candidates(
             Some(_) => (table_rows * PARTIAL_INDEX_SHARE).max(1.0),
             None => table_rows,
         };
-        let key_of = |e: &Expr| keys.iter().position(|key| same(strip_casts(key), e));
+        let key_of = |e: &Expr| keys.iter().position(|key| same(strip_binary_casts(key), e));
         let bounds = conditions
             .iter()
             .map(|c| recognise(c, scan_columns, &key_of));

@@ -8,7 +8,7 @@ use super::build::{RowEstimates, build, empty_if_false, extract, filter, ids};
 use super::disjunction;
 use super::free;
 use super::node::{Access, JoinKey, JoinType, Op, Plan};
-use crate::bind::comparable::{share_sort_keys, strip_casts};
+use crate::bind::comparable::{share_sort_keys, strip_binary_casts};
 use crate::bind::tree::{ColId, Expr, JoinKind, Rel};
 use crate::interrupt;
 use crate::types::registry::Comparison;
@@ -248,7 +248,7 @@ pub(super) fn equality(
         return None;
     };
     let [a, b] = args.as_slice() else { return None };
-    let (a, b) = (strip_casts(a), strip_casts(b));
+    let (a, b) = (strip_binary_casts(a), strip_binary_casts(b));
     if a.has_subquery() || b.has_subquery() || !share_sort_keys(a.ty().oid, b.ty().oid) {
         return None;
     }

@@ -150,7 +150,7 @@ impl Session {
             let key = (self.shared.catalog.database, id);
             self.shared
                 .engine
-                .statistics
+                .statement_stats
                 .record_call(key, &text, duration, rows);
         }
     }
@@ -165,7 +165,7 @@ impl Session {
         let key = (self.shared.catalog.database, fingerprint);
         self.shared
             .engine
-            .statistics
+            .statement_stats
             .add_to_call(key, duration, rows);
     }
 

@@ -1,6 +1,7 @@
 //! Configuration variables: their table, the validation of values, and the values of a session.
 //!
 //! `table` lists the known variables with their units and limits; `zone` handles the values of `TimeZone`.
+//! `variables` validates and displays a value; `values` holds the values of a session.
 
 pub mod table;
 pub(crate) mod values;

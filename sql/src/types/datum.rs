@@ -149,7 +149,7 @@ impl Datum {
         Self::Record(Arc::new(fields.into()))
     }
 
-    /// Approximate memory usage in bytes.
+    /// Approximate memory usage in bytes, including the `Datum` itself.
     pub fn memory(&self) -> usize {
         size_of::<Self>()
             + match self {

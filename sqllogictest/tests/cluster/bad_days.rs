@@ -29,19 +29,19 @@ fn cli(node: &PontoonNode, words: &[&str]) -> String {
 /// Waits until `node status` prints a text.
 fn wait_for_status(node: &PontoonNode, what: &str) -> String {
     let since = Instant::now();
-    let said = wait_for(what, || cli(node, &["node", "status"]));
-    println!("after {:.1?}:\n{said}", since.elapsed());
-    said
+    let output_text = wait_for(what, || cli(node, &["node", "status"]));
+    println!("after {:.1?}:\n{output_text}", since.elapsed());
+    output_text
 }
 
 /// The output of a start that fails.
 fn failed_start(data_dir: &Path, flags: &[&str]) -> String {
     // The log of an earlier refusal would be read too.
     let _ = std::fs::remove_file(data_dir.with_extension("refusal.log"));
-    let (code, said) = PontoonNode::expect_refusal_with(data_dir, flags).unwrap();
-    println!("{said}");
-    assert_eq!(code, Some(1), "{said}");
-    said
+    let (code, output_text) = PontoonNode::expect_refusal_with(data_dir, flags).unwrap();
+    println!("{output_text}");
+    assert_eq!(code, Some(1), "{output_text}");
+    output_text
 }
 
 /// Asserts that no log line is an error or contains internals such as Rust debug output.
@@ -75,8 +75,11 @@ fn surviving_nodes_report_dead_nodes_and_quorum_loss() {
     // The first node is the coordinator.
     cluster.nodes[0].kill9().unwrap();
     for node in &cluster.nodes[1..] {
-        let said = wait_for_status(node, "have a majority but too few replicas");
-        assert!(said.starts_with("n1 has not answered since 20"), "{said}");
+        let output_text = wait_for_status(node, "have a majority but too few replicas");
+        assert!(
+            output_text.starts_with("n1 has not answered since 20"),
+            "{output_text}"
+        );
         assert!(
             node.admin_page("/health")
                 .unwrap()
@@ -88,13 +91,13 @@ fn surviving_nodes_report_dead_nodes_and_quorum_loss() {
 
     cluster.nodes[1].kill9().unwrap();
     let last = &cluster.nodes[2];
-    let said = wait_for_status(last, "no majority, so no table can be read or written");
-    let sentence = said.lines().next().unwrap();
+    let output_text = wait_for_status(last, "no majority, so no table can be read or written");
+    let sentence = output_text.lines().next().unwrap();
     assert!(
         sentence.starts_with("n1 and n2 have not answered"),
-        "{said}"
+        "{output_text}"
     );
-    assert_eq!(said.matches(" silent ").count(), 2, "{said}");
+    assert_eq!(output_text.matches(" silent ").count(), 2, "{output_text}");
     for page in ["/health", "/cluster"] {
         assert_eq!(
             last.admin_page(page).unwrap().lines().next(),
@@ -118,10 +121,10 @@ fn surviving_nodes_report_dead_nodes_and_quorum_loss() {
         &["range", "status", "1"],
         &["range", "split", "--table", "t", "--at", "1"],
     ] {
-        let said = cli(last, words);
+        let output_text = cli(last, words);
         assert!(
-            said.contains(sentence) && !said.contains("--host"),
-            "{said}"
+            output_text.contains(sentence) && !output_text.contains("--host"),
+            "{output_text}"
         );
     }
 
@@ -185,11 +188,11 @@ fn status_reports_a_table_whose_only_replica_is_down() {
     let mut watch = watch.spawn().unwrap();
     cluster.nodes[2].kill9().unwrap();
     let sentence = "so rows of audit are unavailable";
-    let said = wait_for_status(&cluster.nodes[0], sentence);
+    let output_text = wait_for_status(&cluster.nodes[0], sentence);
     // The range before it ends at the table's name.
     assert!(
-        said.contains(" audit ") && said.matches("audit").count() > 1,
-        "{said}"
+        output_text.contains(" audit ") && output_text.matches("audit").count() > 1,
+        "{output_text}"
     );
     wait_for(sentence, || std::fs::read_to_string(&watched).unwrap());
     watch.kill().unwrap();
@@ -202,12 +205,15 @@ fn decommissioned_dead_node_cannot_rejoin() {
     cluster.wait_for_replicas();
     cluster.nodes[1].kill9().unwrap();
     let since = Instant::now();
-    let said = cli(&cluster.nodes[0], &["node", "decommission", "n2"]);
-    println!("after {:.1?}:\n{said}", since.elapsed());
-    assert!(said.contains("n2 was removed from the cluster"), "{said}");
+    let output_text = cli(&cluster.nodes[0], &["node", "decommission", "n2"]);
+    println!("after {:.1?}:\n{output_text}", since.elapsed());
+    assert!(
+        output_text.contains("n2 was removed from the cluster"),
+        "{output_text}"
+    );
     wait_for_status(&cluster.nodes[2], "all 3 nodes answer\n");
-    let said = cli(&cluster.nodes[0], &["node", "decommission", "n9"]);
-    assert_eq!(said, "pontoon: there is no n9 in the cluster\n");
+    let output_text = cli(&cluster.nodes[0], &["node", "decommission", "n9"]);
+    assert_eq!(output_text, "pontoon: there is no n9 in the cluster\n");
 
     cluster.nodes[1].spawn_again().unwrap();
     cluster.nodes[1].wait_for_exit().unwrap();
@@ -246,29 +252,38 @@ fn a_directory_of_another_cluster_is_refused() {
     let unjoined = PontoonNode::start_in(&path("n2")).unwrap();
     assert!(unjoined.whole_log().contains("creating a new cluster"));
     drop(unjoined);
-    let said = failed_start(&path("n2"), &["--insecure", "--join", &first.rpc_address()]);
-    assert!(said.contains("different cluster than the node"), "{said}");
+    let output_text = failed_start(&path("n2"), &["--insecure", "--join", &first.rpc_address()]);
+    assert!(
+        output_text.contains("different cluster than the node"),
+        "{output_text}"
+    );
 
     let first = PontoonNode::start_secure(&path("s1"), &[]).unwrap();
     drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
     let access = ["--data-dir", first.data_dir().to_str().unwrap()];
     let token = command(&first, &["node", "token"], &access);
     let flags = ["--join", &first.rpc_address(), "--join-token", token.trim()];
-    let said = failed_start(&path("s2"), &flags);
+    let output_text = failed_start(&path("s2"), &flags);
     assert!(
-        said.contains("a different cluster than the join token"),
-        "{said}"
+        output_text.contains("a different cluster than the join token"),
+        "{output_text}"
     );
-    let said = failed_start(&path("s2"), &flags[..2]);
-    assert!(said.contains("different cluster than the node"), "{said}");
+    let output_text = failed_start(&path("s2"), &flags[..2]);
+    assert!(
+        output_text.contains("different cluster than the node"),
+        "{output_text}"
+    );
     // The directory is as it was, and the token is unused.
     drop(PontoonNode::start_secure(&path("s2"), &[]).unwrap());
     let mut joined = PontoonNode::start_secure(&path("s3"), &flags).unwrap();
 
     // With certificates, too, a node learns that it was decommissioned.
     joined.kill9().unwrap();
-    let said = command(&first, &["node", "decommission", "n2"], &access);
-    assert!(said.contains("n2 was removed from the cluster"), "{said}");
+    let output_text = command(&first, &["node", "decommission", "n2"], &access);
+    assert!(
+        output_text.contains("n2 was removed from the cluster"),
+        "{output_text}"
+    );
     joined.spawn_again().unwrap();
     joined.wait_for_exit().unwrap();
     let log = joined.whole_log();
@@ -288,8 +303,8 @@ fn invalid_join_address_fails_startup() {
         (&first.admin_address(), "the port of the status pages"),
         (&secure.rpc_address(), "requires TLS"),
     ] {
-        let said = failed_start(&path, &["--insecure", "--join", address]);
-        assert!(said.contains(named), "{said}");
+        let output_text = failed_start(&path, &["--insecure", "--join", address]);
+        assert!(output_text.contains(named), "{output_text}");
     }
     let both = format!("{sql},{}", first.rpc_address());
     drop(PontoonNode::start_with(&path, &["--join", &both]).unwrap());

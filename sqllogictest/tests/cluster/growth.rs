@@ -103,15 +103,16 @@ impl Bench {
     /// Stops pgbench, and asserts that it was still running and logged no error.
     fn end(mut self, what: &str) {
         let ended = self.process.try_wait().unwrap();
-        let said = std::fs::read_to_string(&self.log).unwrap();
-        assert!(ended.is_none(), "{what}: pgbench has ended: {said}");
+        let output_text = std::fs::read_to_string(&self.log).unwrap();
+        assert!(ended.is_none(), "{what}: pgbench has ended: {output_text}");
         self.process.kill().unwrap();
         self.process.wait().unwrap();
         for word in ["ERROR", "aborted", "FATAL", "failed to"] {
-            assert!(!said.contains(word), "{what}: {said}");
+            assert!(!output_text.contains(word), "{what}: {output_text}");
         }
         println!("  pgbench meanwhile:");
-        said.lines()
+        output_text
+            .lines()
             .filter(|line| line.starts_with("progress"))
             .for_each(|line| println!("    {line}"));
     }
@@ -214,9 +215,12 @@ fn cluster_rebalances_when_nodes_are_added_removed_and_replaced() {
     let host = cluster.nodes[1].rpc_address();
     let began = Instant::now();
     let leave = ["node", "decommission", "n1", "--insecure", "--host", &host];
-    let said = run_within(MOVE_WAIT_MAX, &leave);
+    let output_text = run_within(MOVE_WAIT_MAX, &leave);
     println!("  n1 has left after {:.1} s", began.elapsed().as_secs_f64());
-    assert!(said.contains("n1 was removed from the cluster"), "{said}");
+    assert!(
+        output_text.contains("n1 was removed from the cluster"),
+        "{output_text}"
+    );
     bench.end("while n1 left");
     cluster.nodes[0].kill9().unwrap();
 

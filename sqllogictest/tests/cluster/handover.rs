@@ -36,8 +36,8 @@ fn hand_over(cluster: &Cluster, number: &str, node: &str) -> bool {
     let since = Instant::now();
     // The coordinator refuses until the previous leader has reported to it.
     while since.elapsed() < WAIT_MAX {
-        let (done, said) = range(cluster, &["lead", number, "--node", node]);
-        if done || said.contains(&format!("{node} leads range {number} already")) {
+        let (done, output_text) = range(cluster, &["lead", number, "--node", node]);
+        if done || output_text.contains(&format!("{node} leads range {number} already")) {
             return true;
         }
         thread::sleep(Duration::from_millis(50));

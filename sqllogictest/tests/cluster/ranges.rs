@@ -56,14 +56,18 @@ pub(super) fn range(cluster: &Cluster, args: &[&str]) -> (bool, String) {
     let host = cluster.nodes[1].rpc_address();
     command.args(["--insecure", "--host", &host]);
     let done = command.output().unwrap();
-    let [said, errors] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
-    (done.status.success(), format!("{said}{errors}"))
+    let [output_text, errors] =
+        [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
+    (done.status.success(), format!("{output_text}{errors}"))
 }
 
 fn list(cluster: &Cluster) -> Vec<RangeRow> {
-    let (done, said) = range(cluster, &["ls", "--table", "inventory"]);
-    assert!(done, "{said}");
-    let lines = said.lines().skip(1).take_while(|line| !line.is_empty());
+    let (done, output_text) = range(cluster, &["ls", "--table", "inventory"]);
+    assert!(done, "{output_text}");
+    let lines = output_text
+        .lines()
+        .skip(1)
+        .take_while(|line| !line.is_empty());
     lines.map(RangeRow::read).collect()
 }
 
@@ -80,13 +84,16 @@ fn change(cluster: &Cluster, row: &str, args: impl Fn(&RangeRow) -> Vec<String>)
     loop {
         let args = args(&range_at(cluster, row));
         let args: Vec<_> = args.iter().map(String::as_str).collect();
-        let (done, said) = range(cluster, &args);
+        let (done, output_text) = range(cluster, &args);
         if done {
-            return said;
+            return output_text;
         }
         let retry = ["; try again", "check it again", "another change first"];
-        let retry = retry.iter().any(|reason| said.contains(reason));
-        assert!(retry && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
+        let retry = retry.iter().any(|reason| output_text.contains(reason));
+        assert!(
+            retry && since.elapsed() < WAIT_MAX,
+            "{args:?}: {output_text}"
+        );
         thread::sleep(Duration::from_millis(200));
     }
 }
@@ -115,27 +122,30 @@ fn range_commands_list_split_move_and_merge_ranges() {
         "--at",
         "2000",
     ];
-    let (done, said) = range(&cluster, &split);
-    assert!(done && said.contains("1000; 2000"), "{said}");
+    let (done, output_text) = range(&cluster, &split);
+    assert!(done && output_text.contains("1000; 2000"), "{output_text}");
     cluster.wait_for_replicas();
     check_invalid_input_is_refused(&cluster);
 
     let shown = range_at(&cluster, "inventory (1000)");
     assert_eq!(shown.tables, "inventory");
-    let said = change(&cluster, "inventory (1000)", |range| {
+    let output_text = change(&cluster, "inventory (1000)", |range| {
         words(&["lead", &range.range, "--node", range.follower()])
     });
-    assert!(said.contains(" leads range "), "{said}");
-    let (done, said) = range(&cluster, &["status", &shown.range]);
-    assert!(done && said.contains("inventory (2000)"), "{said}");
-    assert_eq!(said.matches(" leads\n").count(), 1, "{said}");
+    assert!(output_text.contains(" leads range "), "{output_text}");
+    let (done, output_text) = range(&cluster, &["status", &shown.range]);
+    assert!(
+        done && output_text.contains("inventory (2000)"),
+        "{output_text}"
+    );
+    assert_eq!(output_text.matches(" leads\n").count(), 1, "{output_text}");
     // The requested leader and placement stay for a while.
     let led = range_at(&cluster, "inventory (1000)").leader;
-    let said = change(&cluster, "inventory (1000)", |range| {
+    let output_text = change(&cluster, "inventory (1000)", |range| {
         let (from, to) = (range.follower(), range.absent());
         words(&["move", &range.range, "--from", from, "--to", to])
     });
-    let place = said.split(" on ").nth(1).unwrap();
+    let place = output_text.split(" on ").nth(1).unwrap();
     let place = place.split(',').next().unwrap().to_owned();
     for _ in 0..20 {
         let range = range_at(&cluster, "inventory (1000)");
@@ -155,12 +165,15 @@ fn check_invalid_input_is_refused(cluster: &Cluster) {
     let refused = |args: &[&str], why: &str| {
         let since = Instant::now();
         loop {
-            let (done, said) = range(cluster, args);
-            if !done && said.contains(why) {
+            let (done, output_text) = range(cluster, args);
+            if !done && output_text.contains(why) {
                 return;
             }
             // A range may briefly have no leader, or another change in progress.
-            assert!(!done && since.elapsed() < WAIT_MAX, "{args:?}: {said}");
+            assert!(
+                !done && since.elapsed() < WAIT_MAX,
+                "{args:?}: {output_text}"
+            );
             thread::sleep(Duration::from_millis(100));
         }
     };
@@ -214,11 +227,11 @@ fn check_range_metrics(cluster: &Cluster) {
 fn check_merge(cluster: &Cluster) {
     let row = "inventory (2000)";
     let right = range_at(cluster, row);
-    let (done, said) = range(cluster, &["merge", &right.range]);
-    assert!(!done && said.contains("UNSPLIT"), "{said}");
+    let (done, output_text) = range(cluster, &["merge", &right.range]);
+    assert!(!done && output_text.contains("UNSPLIT"), "{output_text}");
     let unsplit = ["unsplit", "--table", "inventory", "--at", "2000"];
-    let (done, said) = range(cluster, &unsplit);
-    assert!(done, "{said}");
+    let (done, output_text) = range(cluster, &unsplit);
+    assert!(done, "{output_text}");
     let since = Instant::now();
     // Moves one replica at a time until both ranges are on the same nodes, then merges them.
     loop {

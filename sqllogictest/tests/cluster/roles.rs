@@ -89,16 +89,22 @@ fn invalid_role_flags_are_refused() {
     let refused = |flags: &[&str]| {
         let flags = [&["--insecure"], flags].concat();
         let path = folder.path().join("n1");
-        let (code, said) = PontoonNode::expect_refusal_with(&path, &flags).unwrap();
-        assert_ne!(code, Some(0), "{said}");
-        said
+        let (code, output_text) = PontoonNode::expect_refusal_with(&path, &flags).unwrap();
+        assert_ne!(code, Some(0), "{output_text}");
+        output_text
     };
-    let said = refused(&["--role", "query"]);
-    assert!(said.contains("cannot create a new cluster"), "{said}");
-    let said = refused(&["--role", "data", "--listen-sql", "127.0.0.1:0"]);
-    assert!(said.contains("leave out --listen-sql"), "{said}");
-    let said = refused(&["--role", "everything"]);
-    assert!(said.contains("data, query"), "{said}");
+    let output_text = refused(&["--role", "query"]);
+    assert!(
+        output_text.contains("cannot create a new cluster"),
+        "{output_text}"
+    );
+    let output_text = refused(&["--role", "data", "--listen-sql", "127.0.0.1:0"]);
+    assert!(
+        output_text.contains("leave out --listen-sql"),
+        "{output_text}"
+    );
+    let output_text = refused(&["--role", "everything"]);
+    assert!(output_text.contains("data, query"), "{output_text}");
     // The refused starts leave the data directory usable.
     let flags = ["--role", "query,data"];
     drop(PontoonNode::start_with(&folder.path().join("n1"), &flags).unwrap());

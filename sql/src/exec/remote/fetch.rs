@@ -331,13 +331,13 @@ impl Pages {
         let batches = decode_batches(&page.batches, &self.read_state.schema)?;
         if let Some(fragment_stats) = &self.cursor.fragment_stats {
             let rows = batches.iter().map(|batch| batch.num_rows() as u64);
-            fragment_stats.page(rows.sum(), bytes as u64, page.read);
+            fragment_stats.page(rows.sum(), bytes as u64, page.rows_read);
         }
         if let Some(txn) = &self.read_state.txn {
             txn.note_reads(page.reads)?;
         }
         self.ready.extend(batches);
-        if let Some(read) = page.read {
+        if let Some(read) = page.rows_read {
             self.cursor.open = false;
             let read = usize::try_from(read).unwrap_or(usize::MAX);
             self.read_state.rows_read.fetch_add(read, Ordering::Relaxed);

@@ -161,9 +161,13 @@ impl<'a> Partitioner<'a> {
 }
 
 impl Partition {
-    /// Sends the buffered batches as one page. `read` is `Some(0)` to mark the last page; the real number of
+    /// Sends the buffered batches as one page. `rows_read` is `Some(0)` to mark the last page; the real number of
     /// table rows read reaches the gateway in `totals`.
-    async fn send(&mut self, read: Option<u64>, totals: &Mutex<Finished>) -> Result<(), SqlError> {
+    async fn send(
+        &mut self,
+        rows_read: Option<u64>,
+        totals: &Mutex<Finished>,
+    ) -> Result<(), SqlError> {
         let batches = std::mem::take(&mut self.batches);
         self.bytes = 0;
         let Some(to) = &self.to else {
@@ -172,7 +176,7 @@ impl Partition {
         let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
         let page = Page {
             batches: encode_batches(&batches)?,
-            read,
+            rows_read,
             reads: Vec::new(),
         };
         let bytes = page.batches.len();

@@ -55,9 +55,9 @@ pub(super) async fn produce(
 async fn batches_of(
     fragment: &PlanFragment,
     cx: &ExecContext,
-    read: &Arc<AtomicUsize>,
+    rows_read: &Arc<AtomicUsize>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
-    let exec = fragment.lowered(cx, read).await?;
+    let exec = fragment.lowered(cx, rows_read).await?;
     let stream = exec.execute(0, cx.node_runtime.task_context());
     stream.map_err(from_datafusion)
 }
@@ -75,8 +75,8 @@ async fn pages(
     cx: ExecContext,
     to: &mpsc::Sender<PageResult>,
 ) -> Result<(), SqlError> {
-    let read = Arc::new(AtomicUsize::new(0));
-    let mut stream = batches_of(fragment, &cx, &read).await?;
+    let rows_read = Arc::new(AtomicUsize::new(0));
+    let mut stream = batches_of(fragment, &cx, &rows_read).await?;
     let (mut batches, mut bytes) = (Vec::new(), 0);
     while let Some(batch) = stream.next().await {
         for batch in pieces(batch.map_err(from_datafusion)?) {
@@ -85,7 +85,7 @@ async fn pages(
             if bytes >= PAGE_BYTES {
                 let page = Page {
                     batches: encode_batches(&std::mem::take(&mut batches))?,
-                    read: None,
+                    rows_read: None,
                     reads: cx.txn.take_reads(),
                 };
                 bytes = 0;
@@ -97,7 +97,7 @@ async fn pages(
     }
     let page = Page {
         batches: encode_batches(&batches)?,
-        read: Some(read.load(Ordering::Relaxed) as u64),
+        rows_read: Some(rows_read.load(Ordering::Relaxed) as u64),
         reads: cx.txn.take_reads(),
     };
     // The receiver may be gone.
@@ -116,8 +116,8 @@ async fn to_partitions(
     let finished = &progress.finished;
     let mut partitioner = Partitioner::new(to, finished);
     let shuffle_rows = async {
-        let read = Arc::new(AtomicUsize::new(0));
-        let mut stream = batches_of(fragment, &cx, &read).await?;
+        let rows_read = Arc::new(AtomicUsize::new(0));
+        let mut stream = batches_of(fragment, &cx, &rows_read).await?;
         partitioner.shuffle_by(&cx, shuffle, &fragment.columns());
         // Buffer a partial aggregate until it ends, and so is small, or exceeds the limit.
         let (mut first, mut bytes, mut is_small) = (Vec::new(), 0, false);
@@ -145,7 +145,7 @@ async fn to_partitions(
         }
         {
             let mut finished = finished.lock();
-            finished.read = read.load(Ordering::Relaxed) as u64;
+            finished.rows_read = rows_read.load(Ordering::Relaxed) as u64;
             finished.all = is_complete;
         }
         partitioner.end().await

@@ -265,8 +265,8 @@ impl Cursors {
         };
         match cursor.next(partition).await {
             Some(Ok(page)) => {
-                // Keep the fragment if more pages follow: only the last one has `read`.
-                removal.id.take_if(|_| page.read.is_none());
+                // Keep the fragment if more pages follow: only the last one has `rows_read`.
+                removal.id.take_if(|_| page.rows_read.is_none());
                 Reply::Page(page)
             }
             Some(Err(failure)) => Reply::Failed(failure),

@@ -156,7 +156,7 @@ async fn open(
     let rows = stream::select_all(fragments.collect::<Vec<_>>());
     let tables = shuffled.sides.iter().map(|side| SideScanStats {
         storage: side.operators.whole_table(),
-        read: Arc::clone(&side.rows_read),
+        rows_read: Arc::clone(&side.rows_read),
         all: true,
     });
     let tables = tables.collect();
@@ -164,7 +164,7 @@ async fn open(
     let end = stream::once(async move {
         for table in finish(&mut producers, tables).await {
             if let Some(storage) = table.storage.filter(|_| table.all) {
-                node_runtime.set_row_estimate(storage, table.read.load(Ordering::Relaxed));
+                node_runtime.set_row_estimate(storage, table.rows_read.load(Ordering::Relaxed));
             }
         }
         None
@@ -289,10 +289,10 @@ async fn open_producer(
 
 /// Scan statistics for one side's table.
 struct SideScanStats {
-    /// For a full scan, the table's id in keys: `read` becomes that table's row count estimate.
+    /// For a full scan, the table's id in keys: `rows_read` becomes that table's row count estimate.
     storage: Option<u32>,
     /// Table rows read by all producers.
-    read: Arc<AtomicUsize>,
+    rows_read: Arc<AtomicUsize>,
     /// Every producer read its spans to the end.
     all: bool,
 }
@@ -306,11 +306,11 @@ async fn finish(producers: &mut Producers, mut tables: Vec<SideScanStats>) -> Ve
         };
         match ask(&sql_peers, opened.node, &PeerRequest::Finish(opened.id)).await {
             Ok(Ok((Reply::Finished(finished), _))) => {
-                let read = usize::try_from(finished.read).unwrap_or(usize::MAX);
-                table.read.fetch_add(read, Ordering::Relaxed);
+                let rows_read = usize::try_from(finished.rows_read).unwrap_or(usize::MAX);
+                table.rows_read.fetch_add(rows_read, Ordering::Relaxed);
                 table.all &= finished.all;
                 if let Some(fragment_stats) = &opened.fragment_stats {
-                    fragment_stats.shuffled(finished.rows, finished.bytes, finished.read);
+                    fragment_stats.shuffled(finished.rows, finished.bytes, finished.rows_read);
                 }
             }
             _ => table.all = false,

@@ -43,7 +43,7 @@ pub(super) enum Reply {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Finished {
     /// Rows of the table that were read.
-    pub(super) read: u64,
+    pub(super) rows_read: u64,
     /// Rows sent.
     pub(super) rows: u64,
     /// Bytes sent.
@@ -58,7 +58,7 @@ pub(super) struct Page {
     /// Batches as an Arrow IPC stream; empty if there are none.
     pub(super) batches: Bytes,
     /// On the last page, the number of table rows read; 0 for a partition of a shuffle.
-    pub(super) read: Option<u64>,
+    pub(super) rows_read: Option<u64>,
     /// The page's read set, if the gateway validates reads and the fragment reads through an index.
     pub(super) reads: Vec<ReadEntry>,
 }

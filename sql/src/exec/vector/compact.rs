@@ -24,7 +24,7 @@ const SLACK_MAX: usize = 2;
 const SMALL_BYTES: usize = 16 << 10;
 
 /// An operator that compacts each batch of `input`.
-pub(super) fn compacted(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+pub(super) fn with_slices_copied(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let schema = input.schema();
     let output_schema = Arc::clone(&schema);
     let start = move |streams: Vec<SendableRecordBatchStream>| {

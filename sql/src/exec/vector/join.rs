@@ -20,7 +20,7 @@ use crate::types::Oid;
 
 use super::batch_size::with_batch_limit;
 use super::bridge::{Input, detach};
-use super::compact::compacted;
+use super::compact::with_slices_copied;
 use super::custom::schema_of;
 use super::evaluate::Evaluator;
 use super::expr::{Form, VectorExpr};
@@ -109,7 +109,8 @@ fn exec(
     kind: DfJoin,
 ) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
     if on.is_empty() {
-        let exec = NestedLoopJoinExec::try_new(compacted(build), probe, filter, &kind, None);
+        let exec =
+            NestedLoopJoinExec::try_new(with_slices_copied(build), probe, filter, &kind, None);
         return Ok(Arc::new(exec.map_err(from_datafusion)?));
     }
     let exec = HashJoinExec::try_new(

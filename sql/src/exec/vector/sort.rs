@@ -15,7 +15,7 @@ use crate::exec::rows::Executor;
 use crate::plan::node::Plan;
 
 use super::batch_size::with_batch_limit;
-use super::compact::compacted;
+use super::compact::with_slices_copied;
 use super::expr::{Form, VectorExpr};
 use super::lower::{Lowered, bridge_unary, compares_natively, lower, physical, prepare_exprs};
 
@@ -69,7 +69,7 @@ pub(super) async fn sort_lowered(
     let fetch = fetch.and_then(|rows| usize::try_from(rows).ok());
     let fetch = fetch.filter(|rows| *rows <= TOP_N_ROWS_MAX);
     let make = move |[input]: [_; 1]| {
-        let sort = SortExec::new(ordering.clone(), compacted(input));
+        let sort = SortExec::new(ordering.clone(), with_slices_copied(input));
         Ok(Arc::new(sort.with_fetch(fetch)) as _)
     };
     Ok(Lowered {

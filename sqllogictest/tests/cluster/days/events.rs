@@ -101,8 +101,11 @@ fn freeze(ctx: &mut Scenario<'_>) {
 }
 
 fn decommission(site: &Site, name: &str) {
-    let said = site.machines[0].cli(&["node", "decommission", name]);
-    assert!(said.contains("was removed from the cluster"), "{said}");
+    let output_text = site.machines[0].cli(&["node", "decommission", name]);
+    assert!(
+        output_text.contains("was removed from the cluster"),
+        "{output_text}"
+    );
 }
 
 fn replace(ctx: &mut Scenario<'_>) {
@@ -125,8 +128,11 @@ fn resize(ctx: &mut Scenario<'_>) {
 
 fn drain(ctx: &mut Scenario<'_>) {
     let chosen = ctx.choose();
-    let said = ctx.site.machines[chosen].cli(&["node", "drain"]);
-    assert!(said.contains("no longer leads any range"), "{said}");
+    let output_text = ctx.site.machines[chosen].cli(&["node", "drain"]);
+    assert!(
+        output_text.contains("no longer leads any range"),
+        "{output_text}"
+    );
     ctx.site.machines[chosen].restart();
 }
 
