@@ -85,7 +85,7 @@ pub(crate) struct Planted {
     pub(crate) decides_late_ms: AtomicU64,
     /// Not a bug: a delay before the replica of a merged range is shut down.
     #[cfg(test)]
-    pub(crate) closes_late_ms: AtomicU64,
+    pub(crate) shutdown_delay_ms: AtomicU64,
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ struct ReportState {
     rows: BTreeMap<NodeId, NodeRow>,
     /// Each node's last heartbeat, and when it arrived.
     reports: BTreeMap<NodeId, (Report, Duration)>,
-    /// Range changes in progress, with their start times.
+    /// Changes of a range's membership, leader or bounds in progress, with their start times.
     changing: BTreeMap<u64, (RunningChange, Duration)>,
     /// Leadership transfers, by range.
     transfers: BTreeMap<u64, Transfer>,
@@ -249,7 +249,7 @@ impl TermState {
     }
 
     /// The changes in progress, and the moves that operators have requested.
-    pub(super) fn moves(&self) -> Vec<RunningChange> {
+    pub(super) fn changes_and_requested_moves(&self) -> Vec<RunningChange> {
         let inner = self.inner.lock();
         let begun = inner.changing.values().map(|(change, _)| change.clone());
         let wanted = inner.operator_requests.moves();

@@ -233,7 +233,7 @@ impl Coordinator {
             view: self.view_of(&system),
             stuck: planner_input.ranges.iter().filter_map(stuck).collect(),
             ranges: planner_input.ranges,
-            moves: self.term_state.moves(),
+            moves: self.term_state.changes_and_requested_moves(),
         })
     }
 

@@ -413,7 +413,7 @@ async fn garbage_collection_keeps_the_versions_of_open_readers() {
     assert_eq!(
         node.store.collect(user, Timestamp::MAX).await.unwrap(),
         4,
-        "two versions, the tombstone and its mark"
+        "two versions, the tombstone, and the entry by which GC finds it"
     );
     let entries = Space::History;
     let left = user

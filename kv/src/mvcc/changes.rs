@@ -61,7 +61,7 @@ impl Changes {
         snapshot: &dyn EngineSnapshot,
         (start, end): (&[u8], &[u8]),
     ) -> Result<(), Error> {
-        let mut rows = snapshot.scan(Space::Kv, start, end, false);
+        let mut rows = snapshot.scan(Space::Newest, start, end, false);
         let mut failed = None;
         rows.for_each(&mut |key, stored| {
             let gathered = match Header::decode(stored) {
@@ -158,7 +158,7 @@ pub fn rows_at(
     (start, end): (&[u8], &[u8]),
     at: Timestamp,
 ) -> Result<Vec<KeyChange>, Error> {
-    let mut rows = snapshot.scan(Space::Kv, start, end, false);
+    let mut rows = snapshot.scan(Space::Newest, start, end, false);
     let mut found = Vec::new();
     while let Some((key, stored)) = rows.next()? {
         let newest = Version::decode(stored)?;

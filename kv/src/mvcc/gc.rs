@@ -70,7 +70,7 @@ pub fn collect(
             && newest(engine, &key)?.is_some_and(|newest| newest.commit == commit)
         {
             if commit <= safe_point {
-                progress.batch.remove(Space::Kv, key.clone());
+                progress.batch.remove(Space::Newest, key.clone());
                 progress.batch.remove(Space::History, history);
             }
             continue;

@@ -18,7 +18,7 @@ use crate::timestamp::Timestamp;
 /// first lookup may see a batch that snapshots do not see yet; the snapshot then still has the replaced
 /// version in `kv`, not in `history`.
 pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Error> {
-    let Some(stored) = engine.get(Space::Kv, key)? else {
+    let Some(stored) = engine.get(Space::Newest, key)? else {
         return Ok(None);
     };
     let version = Version::decode(stored)?;
@@ -26,7 +26,7 @@ pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Byte
         return Ok(version.into_value());
     }
     let snapshot = engine.snapshot();
-    let Some(stored) = snapshot.get(Space::Kv, key)? else {
+    let Some(stored) = snapshot.get(Space::Newest, key)? else {
         return Ok(None);
     };
     let version = Version::decode(stored)?;
@@ -60,10 +60,10 @@ pub(super) fn older(
 
 /// The header of the newest version of `key`.
 pub fn newest(engine: &dyn Engine, key: &[u8]) -> Result<Option<Header>, Error> {
-    newest_of(&mut Lookup::single(engine, Space::Kv), key)
+    newest_of(&mut Lookup::single(engine, Space::Newest), key)
 }
 
-/// The same for one of many keys; `versions` looks them up in [`Space::Kv`].
+/// The same for one of many keys; `versions` looks them up in [`Space::Newest`].
 pub fn newest_of(versions: &mut Lookup<'_>, key: &[u8]) -> Result<Option<Header>, Error> {
     Ok(newest_stored(versions, key)?.map(|(header, _)| header))
 }
@@ -87,7 +87,7 @@ pub fn newest_in_span(
     mut visit: impl FnMut(&[u8], Header) -> ControlFlow<()>,
 ) -> Result<(), Error> {
     let mut damage = None;
-    let mut rows = engine.snapshot().scan(Space::Kv, start, end, false);
+    let mut rows = engine.snapshot().scan(Space::Newest, start, end, false);
     rows.for_each(&mut |key, stored| match Header::decode(stored) {
         Ok(header) => visit(key, header).is_continue(),
         Err(error) => {
@@ -105,7 +105,7 @@ pub fn committed_by(
     start: Timestamp,
 ) -> Result<Option<Timestamp>, Error> {
     let snapshot = engine.snapshot();
-    let Some(stored) = snapshot.get(Space::Kv, key)? else {
+    let Some(stored) = snapshot.get(Space::Newest, key)? else {
         return Ok(None);
     };
     let header = Header::decode(&stored)?;

@@ -25,7 +25,7 @@ impl VersionScan {
         reverse: bool,
         at: Timestamp,
     ) -> Self {
-        let cursor = snapshot.scan(Space::Kv, start, end, reverse);
+        let cursor = snapshot.scan(Space::Newest, start, end, reverse);
         Self {
             snapshot,
             cursor,

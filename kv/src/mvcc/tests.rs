@@ -47,7 +47,12 @@ fn commit_as(
 ) {
     let (mut batch, mut staged) = (WriteBatch::default(), BTreeMap::new());
     let last = writes.iter().map(|(key, _)| &key[..]).max();
-    let mut versions = Lookup::new(engine, Space::Kv, writes.len(), last.unwrap_or_default());
+    let mut versions = Lookup::new(
+        engine,
+        Space::Newest,
+        writes.len(),
+        last.unwrap_or_default(),
+    );
     for (key, value) in writes {
         let mut stored = Vec::new();
         let value = value.map(|v| [v]);
@@ -56,7 +61,7 @@ fn commit_as(
         let replaces = match staged.get(&key[..]) {
             Some(_) => Replaced::Unknown,
             None => {
-                let newest = newest_stored(&mut Lookup::single(leader, Space::Kv), key);
+                let newest = newest_stored(&mut Lookup::single(leader, Space::Newest), key);
                 Replaced::new(newest.unwrap(), writes.len())
             }
         };
@@ -159,7 +164,7 @@ proptest! {
         engine.write(done.batch).unwrap();
         let left = rows(&engine, Space::History);
         prop_assert!(left.is_empty(), "{:?}", left);
-        prop_assert_eq!(rows(&engine, Space::Kv).len(), model.scan(all.0, all.1, u64::MAX).len());
+        prop_assert_eq!(rows(&engine, Space::Newest).len(), model.scan(all.0, all.1, u64::MAX).len());
     }
 
     /// Replicas return the same reads even if followers keep versions that the leader has collected.
@@ -215,7 +220,7 @@ proptest! {
             collect_at(engine, u64::MAX);
             prop_assert!(rows(engine, Space::History).is_empty());
             let live = model.scan(all.0, all.1, u64::MAX).len();
-            prop_assert_eq!(rows(engine, Space::Kv).len(), live);
+            prop_assert_eq!(rows(engine, Space::Newest).len(), live);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Staging of new versions: what applying a commit writes to the engine.
 //!
-//! [`Space::Kv`] holds the newest version of each key, and [`Space::History`] the older ones. A tombstone
+//! [`Space::Newest`] holds the newest version of each key, and [`Space::History`] the older ones. A tombstone
 //! also gets a GC marker in the history, by which garbage collection finds it.
 
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ impl Replaced {
 }
 
 /// Adds a new version to `batch`, moving the one it replaces to the history. `versions` looks up what is in
-/// [`Space::Kv`].
+/// [`Space::Newest`].
 ///
 /// `staged` holds the keys written by `batch` before, whose newest version is not in the engine
 /// yet; `None` when no key is written twice.
@@ -122,7 +122,7 @@ pub fn stage(
             gc_marker,
         );
     }
-    batch.put(Space::Kv, write.key.clone(), write.stored.clone());
+    batch.put(Space::Newest, write.key.clone(), write.stored.clone());
     if let Some(staged) = staged {
         staged.insert(write.key.clone(), write.stored.clone());
     }

@@ -167,7 +167,7 @@ mod tests {
     fn pausing_full_voters_never_loses_the_quorum() {
         let letters: Vec<char> = ".,lfxd".chars().collect();
         for case in 0..6_usize.pow(4) {
-            let letter = |node_store| letters[case / 6_usize.pow(node_store) % 6];
+            let letter = |position| letters[case / 6_usize.pow(position) % 6];
             let nodes: String = (0..4).map(letter).collect();
             let (dead, paused) = (nodes[..3].matches('d').count(), decide(&nodes).1.len());
             assert!(paused == 0 || dead + paused < 2, "{nodes}");

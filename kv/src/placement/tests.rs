@@ -1,4 +1,4 @@
-//! Tests of the planner against a cluster model that executes its steps.
+//! Tests of the replica placement planner against a cluster model that executes its steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -50,7 +50,7 @@ impl Replica {
         let Some(last) = writes.keys().next_back().filter(|key| is_row(key)) else {
             return Ok(Some(ReserveUse::Metadata));
         };
-        let mut rows = Lookup::new(&*self.state().engine, Space::Kv, writes.len(), last);
+        let mut rows = Lookup::new(&*self.state().engine, Space::Newest, writes.len(), last);
         let mut bytes = 0;
         for key in writes.keys() {
             bytes += key.len() + rows.get(key)?.map_or(0, |row| row.len());

@@ -90,7 +90,7 @@ mod tests {
             let mut batch = WriteBatch::default();
             for row in 0..1_000_u32 {
                 let key = [keys::table_prefix(table, 1), row.to_be_bytes().to_vec()].concat();
-                batch.put(Space::Kv, key, vec![1; 1_000]);
+                batch.put(Space::Newest, key, vec![1; 1_000]);
             }
             engine.write(batch).unwrap();
         };
@@ -98,7 +98,7 @@ mod tests {
         engine.flush().unwrap();
         write(8);
         remove_with_files(&engine, &span).unwrap();
-        assert_eq!(engine.file_bytes(Space::Kv), 0);
+        assert_eq!(engine.file_bytes(Space::Newest), 0);
         engine.persist().unwrap();
         drop(engine);
         let engine = open();

@@ -107,7 +107,7 @@ pub(super) fn check_writes(
     let skips_check = state.planted.has(Fault::SkipsInsertCheck);
     let last = request.writes.last_key_value();
     let last = last.map_or(&[][..], |(key, _)| key);
-    let mut versions = Lookup::new(&*state.engine, Space::Kv, request.writes.len(), last);
+    let mut versions = Lookup::new(&*state.engine, Space::Newest, request.writes.len(), last);
     for (key, write) in request.writes.iter() {
         let quiet = skips_check || commit_ceiling.is_some_and(|from| write.base >= from);
         if write.is_new_key && quiet {

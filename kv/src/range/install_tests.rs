@@ -60,7 +60,7 @@ fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
         let rows = std::iter::from_fn(move || rows.next().unwrap());
         rows.map(move |(key, value)| (space, key, value))
     };
-    let spaces = [Space::Kv, Space::History, Space::Meta];
+    let spaces = [Space::Newest, Space::History, Space::Meta];
     spaces.into_iter().flat_map(rows).collect()
 }
 

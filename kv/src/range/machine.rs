@@ -217,7 +217,7 @@ impl RangeMachine {
             .iter()
             .filter(|write| write.replaces == Replaced::Unknown)
             .count();
-        let mut versions = Lookup::new(engine, Space::Kv, looked_up, last);
+        let mut versions = Lookup::new(engine, Space::Newest, looked_up, last);
         for write in writes {
             let (staged, batch) = (effects.staged.as_mut(), &mut effects.batch);
             mvcc::stage(&mut versions, write, staged, batch).map_err(storage_error)?;

@@ -259,7 +259,7 @@ fn a_snapshot_from_after_a_merge_removes_the_right_replica() {
     left.apply(vec![(1, merge_right(&right, MEMBERS_AT))]);
     // Simulates a row that was deleted and garbage collected.
     let mut batch = WriteBatch::default();
-    batch.remove(Space::Kv, b"n".to_vec());
+    batch.remove(Space::Newest, b"n".to_vec());
     ahead.write(batch).unwrap();
     send(&left, &mut left_behind).unwrap();
     assert_eq!(

@@ -467,7 +467,7 @@ impl Replica {
             }
         }
         let engine = &*self.state.engine;
-        let mut versions = Lookup::new(engine, Space::Kv, keys.len(), last);
+        let mut versions = Lookup::new(engine, Space::Newest, keys.len(), last);
         let written = keys.iter().map(|key| {
             let newest = mvcc::newest_of(&mut versions, key)?;
             Ok(newest.map(|newest| newest.commit))

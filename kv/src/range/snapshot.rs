@@ -73,7 +73,7 @@ pub(super) fn open(state: &RangeState) -> Result<ReplicaView, Error> {
 /// The engine spans that hold a range's data: keyspace, tag in a chunk, start and end.
 pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 5] {
     [
-        (Space::Kv, KV, span.start.to_vec(), span.end.to_vec()),
+        (Space::Newest, KV, span.start.to_vec(), span.end.to_vec()),
         (
             Space::History,
             HISTORY,
@@ -160,7 +160,7 @@ pub(super) fn read_rows(mut chunk: Bytes, batch: &mut WriteBatch) -> Result<(), 
             return Err(malformed());
         }
         let space = match chunk.get_u8() {
-            KV => Space::Kv,
+            KV => Space::Newest,
             HISTORY => Space::History,
             INTENT | RECORD | MERGE_OUTCOME => Space::Meta,
             _ => return Err(malformed()),

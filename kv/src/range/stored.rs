@@ -48,7 +48,7 @@ impl Replica {
                 let bytes = engine.span_bytes(space, &from, &to)?;
                 match space {
                     Space::History => stored.history += bytes,
-                    Space::Kv | Space::Meta => stored.rows += bytes,
+                    Space::Newest | Space::Meta => stored.rows += bytes,
                 }
             }
             Ok(stored)

@@ -296,7 +296,7 @@ fn installing_a_snapshot_reproduces_the_source_replica() {
         .install_snapshot(state.clone(), &mut *pieces(chunks))
         .unwrap();
     other.crash();
-    for space in [Space::Kv, Space::History] {
+    for space in [Space::Newest, Space::History] {
         let rows = |engine: &MemoryEngine| {
             let mut cursor = engine.snapshot().scan(space, b"", b"\xff", false);
             std::iter::from_fn(move || cursor.next().unwrap()).collect::<Vec<_>>()

@@ -239,7 +239,7 @@ impl Replica {
         let mut min_commit = Timestamp::ZERO;
         let mut intents = Vec::with_capacity(request.writes.len());
         let last = writes.last_key_value().map_or(&[][..], |(key, _)| key);
-        let mut versions = Lookup::new(&*state.engine, Space::Kv, writes.len(), last);
+        let mut versions = Lookup::new(&*state.engine, Space::Newest, writes.len(), last);
         for (key, write) in request.writes.iter() {
             if let Some(intent) = state.intents.get(key, start)? {
                 if let CommitProtocolMark::Async { from, .. } = intent.mark {
@@ -367,7 +367,7 @@ impl Replica {
         let (engine, last) = (&*state.engine, keys.last().map_or(&[][..], |last| last));
         let last_intent = meta::intent(last);
         let mut stored = Lookup::new(engine, Space::Meta, keys.len(), &last_intent);
-        let mut versions = Lookup::new(engine, Space::Kv, keys.len(), last);
+        let mut versions = Lookup::new(engine, Space::Newest, keys.len(), last);
         for key in keys {
             let Some(intent) = state.intents.get_of(&mut stored, key, start)? else {
                 continue;

@@ -609,7 +609,7 @@ impl Cluster {
         started
             .router
             .planted
-            .closes_late_ms
+            .shutdown_delay_ms
             .store(late, Ordering::Relaxed);
         if self.stress() == Stress::Large {
             let late = &started.router.planted.decides_late_ms;

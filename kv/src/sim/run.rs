@@ -433,7 +433,7 @@ fn compare(ranges: &[Members]) -> Result<(), String> {
 /// below the safe point.
 fn live_rows(db: &Db, span: &Span) -> Vec<(Bytes, Bytes)> {
     let snapshot = db.node().engine.snapshot();
-    let mut rows = snapshot.scan(Space::Kv, &span.start, &span.end, false);
+    let mut rows = snapshot.scan(Space::Newest, &span.start, &span.end, false);
     let rows = std::iter::from_fn(move || rows.next().ok().flatten());
     let live = |(_, stored): &(Bytes, Bytes)| {
         crate::mvcc::Header::decode(stored).is_ok_and(|header| !header.tombstone)

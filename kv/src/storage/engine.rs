@@ -11,7 +11,7 @@ use crate::keys::ENGINE_KEY_BYTES_MAX;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Space {
     /// Newest versions of user keys.
-    Kv,
+    Newest,
     /// Older versions.
     History,
     /// The store's own metadata.

@@ -65,13 +65,13 @@ mod tests {
             let mut batch = WriteBatch::default();
             for row in rows {
                 let key = [&[table][..], &row.to_be_bytes()].concat();
-                batch.put(Space::Kv, key, vec![table; 995]);
+                batch.put(Space::Newest, key, vec![table; 995]);
             }
             engine.write(batch).unwrap();
         };
         let bytes = |table: u8| {
             engine
-                .span_bytes(Space::Kv, &[table], &[table + 1])
+                .span_bytes(Space::Newest, &[table], &[table + 1])
                 .unwrap()
         };
         write(1, 0..100);

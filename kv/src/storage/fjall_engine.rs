@@ -74,7 +74,7 @@ impl Default for FjallConfig {
 pub struct FjallEngine {
     database: Database,
     spaces: Spaces,
-    /// Counts the overwritten memtable entries that scans of [`Space::Kv`] skip.
+    /// Counts the overwritten memtable entries that scans of [`Space::Newest`] skip.
     shadowed: Arc<ShadowedVersions>,
     /// Records how far the journal is synced.
     synced: SyncedMark,
@@ -152,7 +152,7 @@ struct Spaces {
 impl Spaces {
     fn of(&self, space: Space) -> &Keyspace {
         match space {
-            Space::Kv => &self.kv,
+            Space::Newest => &self.kv,
             Space::History => &self.history,
             Space::Meta => &self.meta,
         }
@@ -170,7 +170,7 @@ fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
 }
 
-/// The options of the keyspaces of row versions, [`Space::Kv`] and [`Space::History`].
+/// The options of the keyspaces of row versions, [`Space::Newest`] and [`Space::History`].
 fn rows_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     keyspace_options(memtable_bytes)
         .data_block_size_policy(BlockSizePolicy::all(8 << 10))
@@ -321,7 +321,7 @@ impl FjallEngine {
         // A change takes less than twice as much in a memtable as in the journal.
         let growth = bytes.saturating_mul(2);
         let limits = [
-            (Space::Kv, self.memtable_bytes),
+            (Space::Newest, self.memtable_bytes),
             (Space::History, self.memtable_bytes / 2),
             (Space::Meta, META_MEMTABLE_BYTES),
         ];
@@ -377,7 +377,7 @@ impl FjallEngine {
     /// the newest table may have been removed.
     fn delete_unused_files(&self) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
-        for space in [Space::Kv, Space::History, Space::Meta] {
+        for space in [Space::Newest, Space::History, Space::Meta] {
             batch.remove(space, keys::meta::UNUSED);
         }
         self.write(batch)?;
@@ -619,7 +619,7 @@ impl EngineSnapshot for Snapshot {
             reverse,
         });
         match space {
-            Space::Kv => self
+            Space::Newest => self
                 .shadowed
                 .sample(rows, &self.spaces.kv, (start, end), reverse),
             Space::History | Space::Meta => rows,
@@ -673,7 +673,7 @@ mod tests {
         const KEYS: u32 = 40_000;
         let directory = tempfile::tempdir().unwrap();
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
-        let spaces = [Space::Kv, Space::History, Space::Meta];
+        let spaces = [Space::Newest, Space::History, Space::Meta];
         // The tables of all rounds overlap. The first moves down; the next four are compacted with it.
         for round in 0..=ROUNDS {
             let mut batch = WriteBatch::default();
@@ -712,7 +712,7 @@ mod tests {
         let files = || rows.path().join("tables").read_dir().unwrap().count();
         for value in [1, 2] {
             let mut batch = WriteBatch::default();
-            batch.put(Space::Kv, vec![7], vec![value]);
+            batch.put(Space::Newest, vec![7], vec![value]);
             engine.write(batch).unwrap();
             engine.flush().unwrap();
         }
@@ -721,11 +721,11 @@ mod tests {
         let (after, next_write) = (engine.snapshot(), engine.database.seqno());
         engine.release_stale().unwrap();
         assert_eq!(files(), 3);
-        assert_eq!(before.get(Space::Kv, &[7]).unwrap().unwrap(), vec![2]);
+        assert_eq!(before.get(Space::Newest, &[7]).unwrap().unwrap(), vec![2]);
         drop(before);
         engine.release_stale().unwrap();
         assert!(wait_for(Duration::from_secs(30), || files() == 1));
-        assert_eq!(after.get(Space::Kv, &[7]).unwrap().unwrap(), vec![2]);
+        assert_eq!(after.get(Space::Newest, &[7]).unwrap().unwrap(), vec![2]);
         assert_eq!(engine.database.seqno(), next_write);
     }
 
@@ -734,12 +734,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
         let mut batch = WriteBatch::default();
-        batch.put(Space::Kv, vec![1], vec![1; 5 << 20]);
+        batch.put(Space::Newest, vec![1], vec![1; 5 << 20]);
         engine.write(batch).unwrap();
         for free in [0, u64::MAX] {
             engine.flushes = FlushSpace::new(move || Some(free));
             engine.release_memtables().unwrap();
-            assert_eq!(engine.file_bytes(Space::Kv) > 0, free > 0);
+            assert_eq!(engine.file_bytes(Space::Newest) > 0, free > 0);
         }
     }
 
@@ -758,7 +758,7 @@ mod tests {
         let write = |rows: std::ops::Range<u32>| {
             for row in rows {
                 let mut batch = WriteBatch::default();
-                batch.put(Space::Kv, row.to_be_bytes().to_vec(), vec![1; 1_000]);
+                batch.put(Space::Newest, row.to_be_bytes().to_vec(), vec![1; 1_000]);
                 engine.write(batch).unwrap();
             }
         };
@@ -768,12 +768,12 @@ mod tests {
             scope.spawn(|| write(500..2_000));
             let is_starved = wait_for(time_limit, || engine.prepare_disk().starved);
             let sealed = engine.spaces.kv.sealed_memtable_count();
-            let seen = (is_starved, sealed, engine.file_bytes(Space::Kv));
+            let seen = (is_starved, sealed, engine.file_bytes(Space::Newest));
             free.store(u64::MAX, Ordering::Release);
             seen
         });
         assert_eq!(seen, (true, 0, 0));
-        assert!(wait_for(time_limit, || engine.file_bytes(Space::Kv) > 0));
+        assert!(wait_for(time_limit, || engine.file_bytes(Space::Newest) > 0));
         assert!(!engine.prepare_disk().starved);
     }
 }

@@ -26,7 +26,7 @@ struct Maps {
 impl Maps {
     fn of(&self, space: Space) -> &Arc<Map> {
         match space {
-            Space::Kv => &self.kv,
+            Space::Newest => &self.kv,
             Space::History => &self.history,
             Space::Meta => &self.meta,
         }
@@ -34,7 +34,7 @@ impl Maps {
 
     fn of_mut(&mut self, space: Space) -> &mut Map {
         Arc::make_mut(match space {
-            Space::Kv => &mut self.kv,
+            Space::Newest => &mut self.kv,
             Space::History => &mut self.history,
             Space::Meta => &mut self.meta,
         })

@@ -140,7 +140,7 @@ impl RowCache {
     fn begin<'a>(&'a self, batch: &WriteBatch) -> Vec<PendingWrite<'a>> {
         let epoch = self.large.epoch();
         let rows = batch.changes.iter();
-        let rows = rows.filter(|(space, ..)| *space == Space::Kv);
+        let rows = rows.filter(|(space, ..)| *space == Space::Newest);
         let touch = |(_, key, value): &(Space, Bytes, Option<Bytes>)| {
             let slot = self.slot(key)?;
             let (was_read, stamp) = {
@@ -171,7 +171,7 @@ impl Drop for PendingWrite<'_> {
 impl Engine for RowCache {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let epoch = self.large.epoch();
-        let is_cacheable = space == Space::Kv && LargeBatches::is_idle(epoch);
+        let is_cacheable = space == Space::Newest && LargeBatches::is_idle(epoch);
         let slot = self.slot(key).filter(|_| is_cacheable);
         let Some(slot) = slot else {
             return self.engine.get(space, key);
@@ -333,9 +333,9 @@ mod tests {
     /// Writes the key in a batch with `others` more changes.
     fn put_with(engine: &dyn Engine, value: &str, others: usize) {
         let mut batch = WriteBatch::default();
-        batch.put(Space::Kv, "key", value.to_owned());
+        batch.put(Space::Newest, "key", value.to_owned());
         for _ in 0..others {
-            batch.put(Space::Kv, "other", value.to_owned());
+            batch.put(Space::Newest, "other", value.to_owned());
         }
         engine.write(batch).unwrap();
     }
@@ -345,7 +345,7 @@ mod tests {
     }
 
     fn get(engine: &dyn Engine) -> Bytes {
-        engine.get(Space::Kv, b"key").unwrap().unwrap()
+        engine.get(Space::Newest, b"key").unwrap().unwrap()
     }
 
     #[test]

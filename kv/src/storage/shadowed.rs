@@ -161,7 +161,7 @@ mod tests {
     /// Reads the first `rows` of keys 1 to 3, often enough for a flush if the updates of key 2 are skipped.
     fn scan_often(engine: &FjallEngine, rows: usize, reverse: bool) {
         for _ in 0..2 * SKIPPED_PER_FLUSH / UPDATES {
-            let mut cursor = engine.snapshot().scan(Space::Kv, &[1], &[4], reverse);
+            let mut cursor = engine.snapshot().scan(Space::Newest, &[1], &[4], reverse);
             let mut left = rows;
             let mut visit = |_: &[u8], _: &[u8]| {
                 left -= 1;
@@ -179,7 +179,7 @@ mod tests {
             let updates = (1..=UPDATES).map(|value| (2, value));
             for (key, value) in updates.chain([(1, 0), (3, 0)]) {
                 let mut batch = WriteBatch::default();
-                batch.put(Space::Kv, vec![key], value.to_be_bytes().to_vec());
+                batch.put(Space::Newest, vec![key], value.to_be_bytes().to_vec());
                 engine.write(batch).unwrap();
             }
             scan_often(&engine, 1, reverse);
@@ -187,10 +187,10 @@ mod tests {
             scan_often(&engine, rows, reverse);
             assert!(engine.flush_shadowed().unwrap());
             assert!(!engine.flush_shadowed().unwrap(), "a new memtable");
-            let bytes = || engine.file_bytes(Space::Kv);
+            let bytes = || engine.file_bytes(Space::Newest);
             assert!(wait_for(Duration::from_secs(60), || bytes() > 0));
             assert!(bytes() < UPDATES, "the file has old values: {}", bytes());
-            let newest = engine.get(Space::Kv, &[2]).unwrap().unwrap();
+            let newest = engine.get(Space::Newest, &[2]).unwrap().unwrap();
             assert_eq!(newest, UPDATES.to_be_bytes().to_vec());
         }
     }

@@ -28,7 +28,7 @@ fn rows(cursor: &mut dyn Cursor) -> Vec<(Bytes, Bytes)> {
 
 fn put(engine: &dyn Engine, key: &[u8], value: &[u8]) {
     let mut batch = WriteBatch::default();
-    batch.put(Space::Kv, key.to_vec(), value.to_vec());
+    batch.put(Space::Newest, key.to_vec(), value.to_vec());
     engine.write(batch).unwrap();
 }
 
@@ -41,13 +41,13 @@ fn a_snapshot_does_not_see_later_batches() {
         let snapshot = engine.snapshot();
         put(engine, b"a", b"2");
         put(engine, b"b", b"3");
-        assert_eq!(snapshot.get(Space::Kv, b"a").unwrap().unwrap(), "1");
+        assert_eq!(snapshot.get(Space::Newest, b"a").unwrap().unwrap(), "1");
         assert_eq!(
-            rows(&mut *snapshot.scan(Space::Kv, b"", b"z", false)).len(),
+            rows(&mut *snapshot.scan(Space::Newest, b"", b"z", false)).len(),
             1
         );
-        assert_eq!(engine.get(Space::Kv, b"a").unwrap().unwrap(), "2");
-        assert!(rows(&mut *snapshot.scan(Space::Kv, b"z", b"a", true)).is_empty());
+        assert_eq!(engine.get(Space::Newest, b"a").unwrap().unwrap(), "2");
+        assert!(rows(&mut *snapshot.scan(Space::Newest, b"z", b"a", true)).is_empty());
     }
 }
 
@@ -57,17 +57,17 @@ fn flushed_writes_are_freed_unless_a_snapshot_reads_them() {
     let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
     let value = Bytes::from(vec![7; 1 << 20]);
     let mut batch = WriteBatch::default();
-    batch.put(Space::Kv, &b"a"[..], value.clone());
+    batch.put(Space::Newest, &b"a"[..], value.clone());
     engine.write(batch).unwrap();
     let snapshot = engine.snapshot();
     engine.flush().unwrap();
     engine.release_stale().unwrap();
-    assert!(snapshot.get(Space::Kv, b"a").unwrap().unwrap() == value);
+    assert!(snapshot.get(Space::Newest, b"a").unwrap().unwrap() == value);
     drop(snapshot);
     assert!(engine.flushed_memtable_bytes() >= 1 << 20);
     engine.release_stale().unwrap();
     assert!(engine.flushed_memtable_bytes() < 1 << 20);
-    assert!(engine.get(Space::Kv, b"a").unwrap().unwrap() == value);
+    assert!(engine.get(Space::Newest, b"a").unwrap().unwrap() == value);
 }
 
 #[test]
@@ -82,19 +82,19 @@ fn overlong_keys_are_refused_in_writes_and_valid_as_scan_bounds() {
             put(engine, key, value);
         }
         let mut batch = WriteBatch::default();
-        batch.put(Space::Kv, b"b".to_vec(), b"4".to_vec());
-        batch.put(Space::Kv, longer.clone(), b"5".to_vec());
+        batch.put(Space::Newest, b"b".to_vec(), b"4".to_vec());
+        batch.put(Space::Newest, longer.clone(), b"5".to_vec());
         let refused = engine.write(batch);
         assert!(matches!(refused, Err(Error::KeyTooLong { .. })));
         // In memory, then in tables.
         for _ in 0..2 {
             let snapshot = engine.snapshot();
             for missing in [&b"b"[..], &longer[..]] {
-                assert_eq!(engine.get(Space::Kv, missing).unwrap(), None);
-                assert_eq!(snapshot.get(Space::Kv, missing).unwrap(), None);
+                assert_eq!(engine.get(Space::Newest, missing).unwrap(), None);
+                assert_eq!(snapshot.get(Space::Newest, missing).unwrap(), None);
             }
             let found = |start: &[u8], end: &[u8], reverse| {
-                let mut rows = rows(&mut *snapshot.scan(Space::Kv, start, end, reverse));
+                let mut rows = rows(&mut *snapshot.scan(Space::Newest, start, end, reverse));
                 if reverse {
                     rows.reverse();
                 }
@@ -121,8 +121,8 @@ fn a_crash_loses_only_unpersisted_writes() {
     engine.persist().unwrap();
     put(&engine, b"b", b"2");
     engine.crash();
-    assert!(engine.get(Space::Kv, b"a").unwrap().is_some());
-    assert!(engine.get(Space::Kv, b"b").unwrap().is_none());
+    assert!(engine.get(Space::Newest, b"a").unwrap().is_some());
+    assert!(engine.get(Space::Newest, b"b").unwrap().is_none());
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn fjall_keeps_what_was_persisted() {
         engine.persist().unwrap();
     }
     let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
-    assert_eq!(engine.get(Space::Kv, b"a").unwrap().unwrap(), "1");
+    assert_eq!(engine.get(Space::Newest, b"a").unwrap().unwrap(), "1");
 }
 
 /// Writes a large row between two small ones, zeroes 4 KiB of it in the journal to simulate a lost
@@ -176,9 +176,9 @@ fn the_journal_is_truncated_at_a_hole_in_its_unsynced_tail() {
     let directory = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let engine = open_with_a_hole(directory.path(), false).unwrap();
-        assert_eq!(engine.get(Space::Kv, b"before").unwrap().unwrap(), "1");
-        assert_eq!(engine.get(Space::Kv, b"a").unwrap(), None);
-        assert_eq!(engine.get(Space::Kv, b"after").unwrap(), None);
+        assert_eq!(engine.get(Space::Newest, b"before").unwrap().unwrap(), "1");
+        assert_eq!(engine.get(Space::Newest, b"a").unwrap(), None);
+        assert_eq!(engine.get(Space::Newest, b"after").unwrap(), None);
     }
 }
 
@@ -207,7 +207,7 @@ fn a_flushed_engine_leaves_no_journal_to_read() {
     };
     let holds = |engine: &FjallEngine, value: &[u8]| {
         let snapshot = engine.snapshot();
-        let all = rows(&mut *snapshot.scan(Space::Kv, b"", b"\xff", false));
+        let all = rows(&mut *snapshot.scan(Space::Newest, b"", b"\xff", false));
         all.len() == 2_000 && all.iter().all(|(_, held)| *held == *value)
     };
     // Writes after a journal reset must be newer than the data in tables.
@@ -230,7 +230,7 @@ fn a_flushed_engine_leaves_no_journal_to_read() {
     drop(engine);
     assert!(journals().iter().sum::<u64>() > 0);
     let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
-    assert_eq!(engine.get(Space::Kv, b"a").unwrap().unwrap(), "5");
+    assert_eq!(engine.get(Space::Newest, b"a").unwrap().unwrap(), "5");
 }
 
 fn copy_directory(from: &Path, to: &Path) {
@@ -271,7 +271,7 @@ fn memtables_from_before_a_kill_are_flushed() {
         let engine = open(&path);
         put(&engine, &[JOURNALS], b"1");
         let snapshot = engine.snapshot();
-        sender.send(rows(&mut *snapshot.scan(Space::Kv, b"", b"\xff", false)).len())
+        sender.send(rows(&mut *snapshot.scan(Space::Newest, b"", b"\xff", false)).len())
     });
     let written = written.recv_timeout(Duration::from_secs(60));
     assert_eq!(
@@ -321,7 +321,7 @@ proptest! {
             keys.sort_unstable();
         }
         let last = keys.last().map(|last| vec![*last]).unwrap();
-        let mut lookup = Lookup::new(&engine, Space::Kv, keys.len() + more, &last);
+        let mut lookup = Lookup::new(&engine, Space::Newest, keys.len() + more, &last);
         for key in keys {
             let found = lookup.get(&[key]).unwrap().map(|value| value[0]);
             prop_assert_eq!(found, rows.get(&key).copied());
@@ -347,21 +347,21 @@ proptest! {
             let mut batch = WriteBatch::default();
             for (key, value) in chunk {
                 match value {
-                    Some(value) => batch.put(Space::Kv, vec![*key], vec![*value]),
-                    None => batch.remove(Space::Kv, vec![*key]),
+                    Some(value) => batch.put(Space::Newest, vec![*key], vec![*value]),
+                    None => batch.remove(Space::Newest, vec![*key]),
                 }
             }
             fjall.write(batch.clone()).unwrap();
             cached.write(batch.clone()).unwrap();
             memory.write(batch).unwrap();
             for key in 0..12 {
-                let found = memory.get(Space::Kv, &[key]).unwrap();
-                prop_assert_eq!(&cached.get(Space::Kv, &[key]).unwrap(), &found);
-                prop_assert_eq!(&fjall.get(Space::Kv, &[key]).unwrap(), &found);
+                let found = memory.get(Space::Newest, &[key]).unwrap();
+                prop_assert_eq!(&cached.get(Space::Newest, &[key]).unwrap(), &found);
+                prop_assert_eq!(&fjall.get(Space::Newest, &[key]).unwrap(), &found);
             }
         }
-        let mut in_memory = memory.snapshot().scan(Space::Kv, &[from], &[to], reverse);
-        let mut on_disk = fjall.snapshot().scan(Space::Kv, &[from], &[to], reverse);
+        let mut in_memory = memory.snapshot().scan(Space::Newest, &[from], &[to], reverse);
+        let mut on_disk = fjall.snapshot().scan(Space::Newest, &[from], &[to], reverse);
         loop {
             let (mut a, mut b) = (Vec::new(), Vec::new());
             let more = in_memory.for_each(&mut |k, v| { a.push((k.to_vec(), v.to_vec())); a.len() < stop });

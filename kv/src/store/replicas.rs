@@ -387,7 +387,11 @@ impl Store {
     pub(super) async fn close_merged(&self, range: u64) -> Result<(), Error> {
         #[cfg(test)]
         {
-            let late = self.router.planted.closes_late_ms.load(Ordering::Relaxed);
+            let late = self
+                .router
+                .planted
+                .shutdown_delay_ms
+                .load(Ordering::Relaxed);
             self.runtime.sleep(Duration::from_millis(late)).await;
         }
         let _guard = self.replica_mutex.lock().await;

@@ -33,7 +33,7 @@ impl Store {
     /// The size of the data files of all replicas on this node.
     pub fn file_bytes(&self) -> StoredBytes {
         StoredBytes {
-            rows: self.engine.file_bytes(Space::Kv),
+            rows: self.engine.file_bytes(Space::Newest),
             history: self.engine.file_bytes(Space::History),
         }
     }

@@ -176,7 +176,7 @@ impl Store {
 fn measure(state: &RangeState, limit: u64, scan_bytes_max: u64) -> Result<Option<Bytes>, Error> {
     let span = state.descriptor().span;
     let snapshot = state.engine.snapshot();
-    let mut rows = snapshot.scan(Space::Kv, &span.start, &span.end, false);
+    let mut rows = snapshot.scan(Space::Newest, &span.start, &span.end, false);
     let (mut bytes, mut next) = (0_u64, 0_u64);
     let step = (limit / SPLIT_CANDIDATES).max(1);
     let mut candidates: Vec<(u64, Bytes)> = Vec::new();
@@ -225,7 +225,7 @@ mod tests {
         let start = keys::user_span().start;
         for n in 0..100_u8 {
             let key = [start.as_ref(), &[n]].concat();
-            batch.put(Space::Kv, key, vec![0; 100]);
+            batch.put(Space::Newest, key, vec![0; 100]);
         }
         engine.write(batch).unwrap();
         let state = open();

@@ -200,7 +200,7 @@ async fn catalog_dependencies_are_validated_at_every_level() {
         for (row, conflicts) in [("mine", true), ("other", false)] {
             let writer = begin_at(&db, level).await;
             writer.require_unchanged_catalog();
-            writer.depend_on(&[key("mine")]);
+            writer.narrow_catalog_dependencies(&[key("mine")]);
             writer.put(key("row"), row.into()).unwrap();
             let change = begin(&db).await;
             change

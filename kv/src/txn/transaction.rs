@@ -333,7 +333,7 @@ impl Txn {
     /// conflict.
     ///
     /// Invariant: these rows describe everything that the statement reads or writes.
-    pub fn depend_on(&self, rows: &[Key]) {
+    pub fn narrow_catalog_dependencies(&self, rows: &[Key]) {
         if let Some(dependencies) = &mut self.inner.state.lock().dependencies {
             dependencies.declare(rows);
         }

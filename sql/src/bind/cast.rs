@@ -94,7 +94,8 @@ impl Binder<'_> {
             && let Some(last) = name.0.last().and_then(|part| part.as_ident())
         {
             let stored = catalog_text::type_name(PgType::new(type_named(name, self)?));
-            let text = writes_reference.then(|| format!("{stored}.{}", names::quote(&last.value)));
+            let text =
+                writes_reference.then(|| format!("{stored}.{}", names::always_quoted(&last.value)));
             self.note_edit(
                 names::position(name),
                 char_position(last.span.end),
@@ -126,7 +127,7 @@ impl Binder<'_> {
                 .rfind(|(known, _)| Arc::ptr_eq(known, text))
         {
             let constant = catalog_text::constant(value, ty, self.cx.eval);
-            let edit = format!("{constant}.{}", names::quote(&desc.name));
+            let edit = format!("{constant}.{}", names::always_quoted(&desc.name));
             self.note_edit(char_position(span.start), char_position(span.end), edit);
         }
     }

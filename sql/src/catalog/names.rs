@@ -201,11 +201,11 @@ pub(crate) fn constraint_names(table: &TableDesc) -> Vec<&str> {
 
 /// A schema-qualified name, always quoted, for internal statements.
 pub(crate) fn quote_qualified(schema: &str, name: &str) -> String {
-    format!("{}.{}", quote(schema), quote(name))
+    format!("{}.{}", always_quoted(schema), always_quoted(name))
 }
 
 /// An identifier, always quoted, for internal statements.
-pub(crate) fn quote(name: &str) -> String {
+pub(crate) fn always_quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

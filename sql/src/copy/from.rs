@@ -494,7 +494,7 @@ pub(crate) fn copy_in(
     let descriptor_keys: Vec<_> = related
         .map(|oid| RowKind::Table.key(catalog.database, oid))
         .collect();
-    context.txn.depend_on(&descriptor_keys);
+    context.txn.narrow_catalog_dependencies(&descriptor_keys);
     Ok(Outcome::CopyIn(Box::new(CopyIn {
         columns: positions,
         defaults,

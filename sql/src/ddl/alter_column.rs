@@ -224,7 +224,7 @@ impl Ddl {
                 let (bound, text) = self.bind_transform(expr, &name.value, ty, table)?;
                 (bound.ty().oid, text)
             }
-            None => (old.ty.oid, names::quote(&name.value)),
+            None => (old.ty.oid, names::always_quoted(&name.value)),
         };
         if !is_assignable(from, ty.oid) {
             return Err(no_assignment_cast(ty, &name.value, using.is_some(), self));

@@ -59,7 +59,7 @@ impl CatalogChange {
         }
         let before = txn.read_timestamp();
         // This statement has not used the catalog yet.
-        txn.depend_on(&[]);
+        txn.narrow_catalog_dependencies(&[]);
         txn.lock(&[rows::version_key()], LockStrength::Update, wait)
             .await?;
         Ok(txn.read_timestamp() != before)

@@ -476,7 +476,7 @@ impl Ddl {
         let sql = format!(
             "SELECT 1 FROM {} WHERE {} IS NULL LIMIT 1",
             names::quote_qualified(&table.schema_name, &table.name),
-            names::quote(&column.name)
+            names::always_quoted(&column.name)
         );
         if self.any_row(&sql).await? {
             let mut error = SqlError::new(

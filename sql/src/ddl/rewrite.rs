@@ -26,7 +26,7 @@ impl Ddl {
             .map(
                 |(position, column)| match changed.iter().find(|(p, _)| *p == position) {
                     Some((_, expr)) => format!("({expr})"),
-                    None => names::quote(&column.name),
+                    None => names::always_quoted(&column.name),
                 },
             )
             .collect();

@@ -8,7 +8,7 @@ use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins,
 use super::user_type::AlterType;
 use crate::error::SqlError;
 
-pub use super::schema_change::*;
+pub use super::ddl_ast::*;
 pub use sqlparser::ast::DataType;
 
 /// One statement of a query string.

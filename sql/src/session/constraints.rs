@@ -49,7 +49,7 @@ impl Session {
             let (txn, catalog) = self.begin_kv_statement().await?;
             // A statement that declares no dependencies conflicts with every schema change. The list is
             // empty because the writes that queued the checks declared the tables involved.
-            txn.depend_on(&[]);
+            txn.narrow_catalog_dependencies(&[]);
             let runner = self.runner(txn);
             let cx = runner.context(&catalog, Arc::from([]));
             runner

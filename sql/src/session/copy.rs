@@ -38,7 +38,7 @@ impl Session {
                 let list: Vec<String> = positions
                     .iter()
                     .filter_map(|p| table.columns.get(*p))
-                    .map(|c| names::quote(&c.name))
+                    .map(|c| names::always_quoted(&c.name))
                     .collect();
                 let sql = format!(
                     "SELECT {} FROM {}",

@@ -499,7 +499,7 @@ impl Session {
             self.shared.catalog.require_unchanged(&runner.txn);
         }
         if let Some(rows) = &dependencies {
-            runner.txn.depend_on(rows);
+            runner.txn.narrow_catalog_dependencies(rows);
         }
         let context = runner.context(&catalog, Arc::clone(&params));
         if self.shared.engine.db.has_peers()
@@ -591,7 +591,7 @@ impl Session {
         if self.transaction.as_ref().is_some_and(|t| t.txn.is_some()) {
             let (txn, catalog) = self.begin_kv_statement().await?;
             // This lookup adds no catalog dependencies to the transaction.
-            txn.depend_on(&[]);
+            txn.narrow_catalog_dependencies(&[]);
             return Ok((self.runner(txn), catalog));
         }
         let shared = Arc::clone(&self.shared);

@@ -521,7 +521,7 @@ impl Session {
         }
         let (txn, _) = self.begin_kv_statement().await?;
         // Declares that no catalog change conflicts with this statement.
-        txn.depend_on(&[]);
+        txn.narrow_catalog_dependencies(&[]);
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.transaction_hold_count();
         let deferred = self.shared.deferred.mark();

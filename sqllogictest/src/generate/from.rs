@@ -192,13 +192,13 @@ impl Generator<'_> {
             let mut sides = whole
                 .fields
                 .iter_mut()
-                .filter(|field| field.name == name && !field.is_hidden);
+                .filter(|field| field.name == name && !field.is_hidden_from_using);
             let first = sides.next().map(|field| {
-                field.is_hidden = true;
+                field.is_hidden_from_using = true;
                 field.expression.clone()
             });
             for other in sides {
-                other.is_hidden = true;
+                other.is_hidden_from_using = true;
             }
             merged.extend(first.map(|expression| merged_field(name, expression)));
         }
@@ -236,7 +236,7 @@ impl Generator<'_> {
                 let fields = table.columns.iter().map(|column| Field {
                     name: column.name.to_owned(),
                     expression: column.expression(column.name.to_owned()),
-                    is_hidden: false,
+                    is_hidden_from_using: false,
                     is_nameable: true,
                 });
                 let relation = Relation {
@@ -323,7 +323,7 @@ impl Generator<'_> {
             fields: vec![Field {
                 name: name.to_owned(),
                 expression,
-                is_hidden: false,
+                is_hidden_from_using: false,
                 is_nameable: true,
             }],
             rows: 4,
@@ -340,7 +340,7 @@ fn whole_row(alias: &str) -> Field {
             is_column: true,
             ..Expression::form(Type::Json, "{}", vec![text])
         },
-        is_hidden: true,
+        is_hidden_from_using: true,
         is_nameable: true,
     }
 }
@@ -371,7 +371,10 @@ fn qualified(fields: &[Field]) -> Vec<Expression> {
 /// Joins two relations by the SQL template `form`, with a `{}` for each of them and for each of `rest`.
 fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -> Relation {
     let names = |relation: &Relation| -> Vec<String> {
-        let shown = relation.fields.iter().filter(|field| !field.is_hidden);
+        let shown = relation
+            .fields
+            .iter()
+            .filter(|field| !field.is_hidden_from_using);
         shown.map(|field| field.name.clone()).collect()
     };
     let (left_names, right_names) = (names(&left), names(&right));
@@ -408,7 +411,7 @@ fn merged_field(name: String, source: Expression) -> Field {
             is_canonical: !source.ty.has_multiple_forms(),
             ..source
         },
-        is_hidden: false,
+        is_hidden_from_using: false,
         is_nameable: true,
     }
 }
@@ -417,13 +420,13 @@ fn shared_names(left: &Relation, right: &Relation) -> Vec<String> {
     let shown = left
         .fields
         .iter()
-        .filter(|field| !field.is_hidden && field.expression.ty.is_comparable());
+        .filter(|field| !field.is_hidden_from_using && field.expression.ty.is_comparable());
     let mut names: Vec<String> = shown
         .filter(|field| {
             right
                 .fields
                 .iter()
-                .any(|other| other.name == field.name && !other.is_hidden)
+                .any(|other| other.name == field.name && !other.is_hidden_from_using)
         })
         .map(|field| field.name.clone())
         .collect();
@@ -436,7 +439,7 @@ fn is_unique_name(relation: &Relation, name: &str) -> bool {
     relation
         .fields
         .iter()
-        .filter(|field| field.name == name && !field.is_hidden)
+        .filter(|field| field.name == name && !field.is_hidden_from_using)
         .count()
         == 1
 }
@@ -448,7 +451,7 @@ fn allows_natural_join(left: &Relation, right: &Relation, common: &[String]) -> 
         relation
             .fields
             .iter()
-            .any(|field| !field.is_hidden && !field.expression.ty.is_comparable())
+            .any(|field| !field.is_hidden_from_using && !field.expression.ty.is_comparable())
     };
     !(has_json(left) && has_json(right))
         && common

@@ -51,7 +51,7 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) expression: Expression,
     /// USING and NATURAL cannot match it: an earlier join has merged it, or it stands for the whole row.
-    pub(super) is_hidden: bool,
+    pub(super) is_hidden_from_using: bool,
     /// Expressions may reference it. False for a column merged by USING whose bare name has become ambiguous.
     pub(super) is_nameable: bool,
 }

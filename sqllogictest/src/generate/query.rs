@@ -192,7 +192,7 @@ impl Generator<'_> {
         let field = |ty: Type| Field {
             name: ty.column().to_owned(),
             expression: column(ty.column().to_owned(), ty),
-            is_hidden: false,
+            is_hidden_from_using: false,
             is_nameable: true,
         };
         Query {
@@ -362,7 +362,7 @@ impl Generator<'_> {
             fields.push(Field {
                 name,
                 expression: value,
-                is_hidden: false,
+                is_hidden_from_using: false,
                 is_nameable: true,
             });
         }

@@ -394,7 +394,7 @@ fn fields(table: &Table, name: &str) -> Vec<Field> {
                 magnitude_bits: column.ty.magnitude_bits() + 1,
                 ..expression
             },
-            is_hidden: false,
+            is_hidden_from_using: false,
             is_nameable: true,
         }
     };

@@ -237,14 +237,7 @@ pub fn age(a: i64, b: i64) -> Result<Interval, SqlError> {
     }
     while days < 0 {
         // Borrow the days of the earlier timestamp's month, for either sign.
-        days += if sign > 0 {
-            days_in_month(y.year, y.month)
-        } else {
-            days_in_month(x.year, x.month)
-        };
-        if sign < 0 {
-            days += days_in_month(y.year, y.month) - days_in_month(x.year, x.month);
-        }
+        days += days_in_month(y.year, y.month);
         months -= 1;
     }
     Ok(Interval {

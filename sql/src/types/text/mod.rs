@@ -1,6 +1,6 @@
 //! Functions on text and bytes, pattern matching, regular expressions.
 //!
-//! `regex` is the regular expression engine, `regexp` caches compiled patterns and parses flags, and
+//! `regex` is the regular expression engine, `regex_cache` caches compiled patterns and parses flags, and
 //! `regexp_functions` has the `regexp_*` SQL functions.
 
 mod basic;
@@ -10,7 +10,7 @@ mod format;
 mod pad;
 mod pattern;
 mod regex;
-mod regexp;
+mod regex_cache;
 mod regexp_functions;
 mod sha;
 mod split;

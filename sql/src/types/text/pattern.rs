@@ -7,7 +7,7 @@ use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
 use super::regex::Options;
-use super::regexp::compile;
+use super::regex_cache::compile;
 
 fn trailing_escape_error() -> SqlError {
     SqlError::new(

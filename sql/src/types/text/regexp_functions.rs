@@ -13,7 +13,7 @@ use crate::types::registry::EvalContext;
 
 use super::basic::char_count;
 use super::regex::{Groups, Options, Regex};
-use super::regexp::{compile, flags, for_matches, match_span};
+use super::regex_cache::{compile, flags, for_matches, match_span};
 
 fn texts(items: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(ArrayValue::vector(Oid::TEXT, items)))
