@@ -1,7 +1,7 @@
 //! Time as a trait, so that a whole cluster can run on a simulated clock.
 //!
 //! Timers follow tokio's clock (which a paused runtime drives); a [`Clock`] gives readings. The
-//! real one lives in [`crate::shell`], the only place of this crate that reads the system's.
+//! real clock is in [`crate::shell`], the only module of this crate that reads the operating system's clocks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

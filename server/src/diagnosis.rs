@@ -71,7 +71,7 @@ impl Diagnosis {
     }
 
     /// Whether the range that issues timestamps or that of the catalog is unavailable: statements need both.
-    pub(crate) fn stops_everything(&self) -> bool {
+    pub(crate) fn blocks_all_statements(&self) -> bool {
         let needed = [keys::system_span().start, keys::catalog_prefix().into()];
         let mut spans = self.unavailable.iter().map(|(_, span)| span);
         spans.any(|span| needed.iter().any(|key| span.contains(key)))
@@ -121,7 +121,7 @@ impl Diagnosis {
         match (self.unavailable.len(), self.degraded) {
             (0, 0) => "no range has a voter there".to_owned(),
             (0, count) => format!("{} a majority but too few replicas", ranges(count)),
-            _ if self.stops_everything() => {
+            _ if self.blocks_all_statements() => {
                 format!("{unavailable} no majority, so no table can be read or written")
             }
             _ if self.tables.is_empty() => format!("{unavailable} no majority"),

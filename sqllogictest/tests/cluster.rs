@@ -6,8 +6,6 @@
 
 #[path = "cluster/advisory.rs"]
 mod advisory;
-#[path = "cluster/bad_days.rs"]
-mod bad_days;
 #[path = "cluster/batches.rs"]
 mod batches;
 #[path = "cluster/clock.rs"]
@@ -26,6 +24,8 @@ mod handover;
 mod joins;
 #[path = "cluster/kills.rs"]
 mod kills;
+#[path = "cluster/operational_faults.rs"]
+mod operational_faults;
 #[path = "cluster/ranges.rs"]
 mod ranges;
 #[path = "cluster/restart.rs"]

@@ -55,7 +55,7 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
         };
         let (runtime, interval) = (
             strong.runtime.clone(),
-            strong.router.task_interval(INTERVAL),
+            strong.router.longer_if_standalone(INTERVAL),
         );
         drop(strong);
         runtime.sleep(interval).await;

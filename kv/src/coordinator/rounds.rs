@@ -49,7 +49,7 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
         };
         let (runtime, interval) = (
             strong.runtime.clone(),
-            strong.router.task_interval(INTERVAL),
+            strong.router.longer_if_standalone(INTERVAL),
         );
         drop(strong);
         runtime.sleep(interval).await;
@@ -217,7 +217,7 @@ impl Coordinator {
                 return Err(Refusal::NotLeader(None));
             }
             self.runtime
-                .sleep(self.router.task_interval(INTERVAL) / 10)
+                .sleep(self.router.longer_if_standalone(INTERVAL) / 10)
                 .await;
         }
         let mut planner_input = self.planner_input(now);

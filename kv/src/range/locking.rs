@@ -59,7 +59,7 @@ pub struct PrefetchRow {
     /// The key of the row or of an index entry.
     pub key: Bytes,
     /// Set if `key` is an index entry: the row's key is this prefix followed by the entry's value.
-    pub through: Option<Bytes>,
+    pub row_key_prefix: Option<Bytes>,
     /// How it is to be locked.
     pub lock: PrefetchLock,
 }
@@ -229,9 +229,14 @@ impl Replica {
             self.await_leadership().await?;
         }
         let (mut found, mut bytes) = (Vec::with_capacity(request.rows.len()), 0);
-        for PrefetchRow { key, through, lock } in &request.rows {
+        for PrefetchRow {
+            key,
+            row_key_prefix,
+            lock,
+        } in &request.rows
+        {
             let mut row = key.clone();
-            if let Some(prefix) = through {
+            if let Some(prefix) = row_key_prefix {
                 let Ok(entry) = self.get(key, request.at).await else {
                     break;
                 };

@@ -48,6 +48,7 @@ impl Replica {
                 let bytes = engine.span_bytes(space, &from, &to)?;
                 match space {
                     Space::History => stored.history += bytes,
+                    // `version_spans` never yields `Meta`.
                     Space::Newest | Space::Meta => stored.rows += bytes,
                 }
             }

@@ -74,7 +74,7 @@ impl Router {
     }
 
     /// The interval of a periodic task: `usual`, or a longer one on a standalone node.
-    pub(crate) fn task_interval(&self, usual: Duration) -> Duration {
+    pub(crate) fn longer_if_standalone(&self, usual: Duration) -> Duration {
         match self.peers {
             Some(_) => usual,
             None => STANDALONE_INTERVAL,

@@ -183,7 +183,7 @@ async fn get(txn: &Txn, key: &Key) -> Result<u64, Error> {
 pub(super) async fn prefetch(txn: &Txn, rows: &[(Key, bool)]) {
     let rows = rows.iter().map(|(key, locks)| PrefetchRow {
         key: key.clone(),
-        through: None,
+        row_key_prefix: None,
         lock: if *locks {
             PrefetchLock::Update
         } else {
@@ -311,7 +311,7 @@ impl Client {
         self.last_error = match &outcome {
             Ok(Ok(_)) => None,
             Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some("it takes too long".to_owned()),
+            Err(_) => Some("timed out".to_owned()),
         };
         let end = match outcome {
             Ok(Ok(at)) => End::Done(at),
@@ -350,7 +350,7 @@ impl Client {
             Operation::Write { register, value } => {
                 txn.put(register_key(*register), encode(*value))?;
                 if self.cluster.stress() == Stress::Large {
-                    txn.spill().await?;
+                    txn.spill_to_disk().await?;
                 }
             }
             Operation::Read { register, value } => {
@@ -497,7 +497,9 @@ impl Client {
         }
         match seen {
             Some((_, before)) if before != rows => {
-                let failure = format!("the past has changed: {before:?}, then {rows:?} at {at}");
+                let failure = format!(
+                    "a repeated historical read differs: {before:?}, then {rows:?} at {at}"
+                );
                 self.cluster.fail(failure);
             }
             Some(_) => {}
@@ -537,7 +539,7 @@ impl Client {
         }
         if self.rng.random_bool(0.2) {
             // Spill like a transaction that is too large for memory.
-            txn.spill().await?;
+            txn.spill_to_disk().await?;
         }
         Ok(())
     }

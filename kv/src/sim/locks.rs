@@ -324,7 +324,7 @@ fn a_prefetch_stops_at_the_first_locked_row() {
         let by_index = begin(other, 4).await;
         let wanted = PrefetchRow {
             key: entry.clone(),
-            through: Some(row.clone()),
+            row_key_prefix: Some(row.clone()),
             lock: crate::PrefetchLock::Update,
         };
         by_index.prefetch([wanted]).unwrap().await;

@@ -68,7 +68,7 @@ const SEEDS_DEFAULT: u64 = 60;
 const SHARDS: u64 = 8;
 
 /// The seeds of one shard. A replayed seed runs in every shard.
-fn seeds(shard: u64) -> impl Iterator<Item = u64> {
+fn seeds_of_shard(shard: u64) -> impl Iterator<Item = u64> {
     let replayed = number("PONTOON_SIM_SEED");
     let seeds = match replayed {
         Some(seed) => seed..seed + 1,
@@ -93,7 +93,7 @@ const FOUR_MOVES: Shape = Shape {
     split: true,
     stress: Stress::Moves,
 };
-const THREE_BOUNCES: Shape = Shape {
+const THREE_LEADER_ROUND_TRIPS: Shape = Shape {
     nodes: 3,
     split: true,
     stress: Stress::LeaderRoundTrips,
@@ -125,7 +125,7 @@ fn run_shard(shard: u64) {
     } else {
         THREE_SPLIT
     };
-    run_seeds(shape, seeds(shard));
+    run_seeds(shape, seeds_of_shard(shard));
 }
 
 fn run_seeds(shape: Shape, seeds: impl Iterator<Item = u64>) {
@@ -212,37 +212,37 @@ fn seeds_without_failure_7() {
 
 #[test]
 fn seeds_without_failure_on_a_single_node() {
-    run_seeds(ONE, seeds(0));
+    run_seeds(ONE, seeds_of_shard(0));
 }
 
 #[test]
 fn seeds_without_failure_on_a_single_node_with_several_ranges() {
-    run_seeds(ONE_SPLIT, seeds(4));
+    run_seeds(ONE_SPLIT, seeds_of_shard(4));
 }
 
 #[test]
 fn seeds_without_failure_while_replicas_move_0() {
-    run_seeds(FOUR_MOVES, seeds(0));
+    run_seeds(FOUR_MOVES, seeds_of_shard(0));
 }
 
 #[test]
 fn seeds_without_failure_while_replicas_move_1() {
-    run_seeds(FOUR_MOVES, seeds(4));
+    run_seeds(FOUR_MOVES, seeds_of_shard(4));
 }
 
 #[test]
 fn seeds_without_failure_while_leaders_change() {
-    run_seeds(THREE_BOUNCES, seeds(2));
+    run_seeds(THREE_LEADER_ROUND_TRIPS, seeds_of_shard(2));
 }
 
 #[test]
 fn seeds_without_failure_on_a_lossy_network() {
-    run_seeds(THREE_LOSSY, seeds(6));
+    run_seeds(THREE_LOSSY, seeds_of_shard(6));
 }
 
 #[test]
 fn seeds_without_failure_with_large_transactions() {
-    run_seeds(THREE_LARGE, seeds(1).step_by(4));
+    run_seeds(THREE_LARGE, seeds_of_shard(1).step_by(4));
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn the_same_seed_gives_the_same_history() {
         ONE,
         ONE_SPLIT,
         FOUR_MOVES,
-        THREE_BOUNCES,
+        THREE_LEADER_ROUND_TRIPS,
         THREE_LOSSY,
     ];
     for (shape, seed) in shapes.into_iter().zip(5..) {
@@ -316,7 +316,11 @@ fn metadata_watches_that_skip_in_flight_commits_are_found() {
 #[test]
 fn unchecked_inserts_are_found() {
     // Only a leader change lets two transactions lock the same key.
-    assert_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipsInsertCheck), 1_000);
+    assert_found(
+        THREE_LEADER_ROUND_TRIPS,
+        Bug::Protocol(Fault::SkipsInsertCheck),
+        1_000,
+    );
 }
 
 #[test]
@@ -346,7 +350,7 @@ fn unreported_catalog_changes_are_found() {
 #[test]
 fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
     assert_found(
-        THREE_BOUNCES,
+        THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::ForgetCatalogChange),
         200,
     );
@@ -355,7 +359,7 @@ fn catalog_changes_that_a_new_coordinator_forgets_are_found() {
 #[test]
 fn unreplicated_catalog_changes_are_found() {
     assert_found(
-        THREE_BOUNCES,
+        THREE_LEADER_ROUND_TRIPS,
         Bug::Protocol(Fault::UnreplicatedCatalogChange),
         200,
     );
@@ -378,7 +382,11 @@ fn early_merges_are_found() {
 
 #[test]
 fn skipped_term_checks_on_apply_are_found() {
-    assert_found(THREE_BOUNCES, Bug::Protocol(Fault::SkipTerms), 200);
+    assert_found(
+        THREE_LEADER_ROUND_TRIPS,
+        Bug::Protocol(Fault::SkipTerms),
+        200,
+    );
 }
 
 #[test]

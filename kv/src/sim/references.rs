@@ -19,7 +19,7 @@ use crate::fault::Fault;
 use crate::keys::{Key, Span, table_prefix};
 use crate::sim::cluster::{Bug, Cluster};
 use crate::sim::run::{faults, heal, simulate, start_cluster};
-use crate::sim::{THREE_BOUNCES, seeds};
+use crate::sim::{THREE_LEADER_ROUND_TRIPS, seeds_of_shard};
 use crate::txn::{
     ForeignKeyMarkerPrefixes, IsolationLevel, ParentLookup, ScanOptions, Txn, TxnOptions,
 };
@@ -162,7 +162,7 @@ impl Referrer {
         for child in children(txn, parent).await? {
             txn.delete(child)?;
         }
-        guard.keep();
+        guard.validate_at_commit();
         self.commit(txn).await?;
         self.counts.removals += 1;
         Ok(())
@@ -192,7 +192,7 @@ impl Referrer {
 }
 
 async fn run(seed: u64, bug: Bug, total: &mut Counts) -> Result<(), String> {
-    let (cluster, _) = start_cluster(THREE_BOUNCES, seed, bug).await?;
+    let (cluster, _) = start_cluster(THREE_LEADER_ROUND_TRIPS, seed, bug).await?;
     let until = Instant::now() + WORK_TIME;
     let clients: Vec<_> = (0..CLIENTS)
         .map(|client| tokio::spawn(Referrer::new(&cluster, seed, client).work(until)))
@@ -215,7 +215,7 @@ async fn run(seed: u64, bug: Bug, total: &mut Counts) -> Result<(), String> {
 #[test]
 fn foreign_keys_leave_no_orphan_rows() {
     let (mut runs, mut total) = (0, Counts::default());
-    for seed in seeds(3) {
+    for seed in seeds_of_shard(3) {
         assert_eq!(
             simulate(run(seed, Bug::None, &mut total)),
             Ok(()),

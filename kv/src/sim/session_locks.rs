@@ -36,7 +36,9 @@ impl Holders {
         let others = all.iter().filter(|(_, other)| other.is_held());
         let others: Vec<usize> = others.map(|(other, _)| *other).collect();
         if lock.is_held() && !others.is_empty() {
-            cluster.fail(format!("node {node} has the lock beside {others:?}"));
+            cluster.fail(format!(
+                "node {node} holds the lock at the same time as {others:?}"
+            ));
         }
         all.push((node, Arc::clone(lock)));
         self.taken.fetch_add(1, Ordering::Relaxed);

@@ -106,7 +106,7 @@ impl Txn {
         if self.would_block_others() {
             // If spilling fails for lack of space, the writes stay in memory; one command may still be
             // admitted.
-            let _ = self.spill().boxed().await;
+            let _ = self.spill_to_disk().boxed().await;
         }
         let bytes_max = self
             .inner
@@ -193,7 +193,7 @@ impl Txn {
 
     /// Spills the writes and commits them in batches.
     async fn commit_large<'a>(&'a self, locks: &mut HeldLocks<'a>) -> Result<CommitInfo, Error> {
-        self.spill().await?;
+        self.spill_to_disk().await?;
         let (writes, (reads, dependencies)) = {
             let mut state = self.inner.state.lock();
             *locks = self.finish(&mut state)?;

@@ -49,7 +49,7 @@ impl<I: Iterator<Item = Result<(Bytes, WriteEntry), Error>>> Iterator for WriteB
 
 impl Commit {
     /// Writes the intents of a large transaction, piece by piece.
-    pub(super) async fn prewrite_pieces(&self, writes: &WriteView) -> Result<(), Error> {
+    pub(super) async fn prewrite_batches(&self, writes: &WriteView) -> Result<(), Error> {
         let mut pieces = WriteBatches {
             writes: writes.in_order(),
         };

@@ -14,7 +14,7 @@
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
-//! * `private`: the rows of temporary tables. `numbers`: row ids for tables without a primary key.
+//! * `private`: the rows of temporary tables. `row_ids`: row ids for tables without a primary key.
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock, which expires with the `NodeLease` when its node's heartbeats stop.
@@ -43,7 +43,6 @@ mod multi_range;
 mod multi_range_tests;
 mod newest;
 mod node_lease;
-mod numbers;
 mod prefetch;
 mod private;
 mod probe;
@@ -51,6 +50,7 @@ mod read;
 mod reads;
 mod references;
 mod request_stats;
+mod row_ids;
 mod run;
 mod scan;
 mod session_lock;
@@ -67,10 +67,10 @@ pub(crate) use context::sweep_abandoned;
 pub(crate) use deadlock::remove_stale_session_locks;
 pub use long_wait::{LongWait, WaitObserver};
 pub(crate) use node_lease::{NodeLease, as_millis};
-pub use numbers::AllocatedRowIds;
 pub use private::{FIRST_PRIVATE_TABLE_ID, PrivateRows};
 pub use references::{ForeignKeyMarkerPrefixes, ParentLookup, SpanGuard};
 pub use request_stats::RequestStats;
+pub use row_ids::AllocatedRowIds;
 pub use scan::Scan;
 pub(crate) use session_lock::HolderEntryId;
 pub use session_lock::SessionLock;

@@ -283,7 +283,7 @@ impl Commit {
                 prewritten.map_err(unambiguous)?;
             }
             WriteSet::Large(writes) => {
-                self.prewrite_pieces(writes).await?;
+                self.prewrite_batches(writes).await?;
                 let finishes_prewrites = !router.planted.has(Fault::KeepsOpenMark);
                 if finishes_prewrites {
                     let (primary, start) = (self.primary.clone(), self.start);

@@ -71,7 +71,7 @@ pub struct SpanGuard {
 
 impl SpanGuard {
     /// Makes the commit fail if another transaction writes to the spans.
-    pub fn keep(self) {
+    pub fn validate_at_commit(self) {
         if self
             .txn
             .txn_context()
@@ -202,7 +202,7 @@ impl Txn {
 
     /// Records that this transaction removes parents, and guards against new children. `children` are the
     /// spans of their children, for a relationship without markers of additions. The caller then reads the
-    /// children, applies the referential action, and calls [`SpanGuard::keep`].
+    /// children, applies the referential action, and calls [`SpanGuard::validate_at_commit`].
     ///
     /// # Errors
     /// Those of [`Self::guard`].

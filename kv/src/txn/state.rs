@@ -17,11 +17,11 @@ use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
 use crate::txn::long_wait::WaitObserver;
-use crate::txn::numbers::UnusedRowNumbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
 use crate::txn::request_stats::RequestCounters;
+use crate::txn::row_ids::UnusedRowIds;
 
 /// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
@@ -63,7 +63,7 @@ pub(super) struct State {
     /// Keys referenced by foreign keys, whose rows are locked and whose removal the commit validates.
     pub(super) referenced: BTreeSet<Key>,
     /// Unused row ids for tables without a primary key.
-    pub(super) numbers: UnusedRowNumbers,
+    pub(super) row_ids: UnusedRowIds,
     pub(super) finished: bool,
 }
 

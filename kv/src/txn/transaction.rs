@@ -21,11 +21,11 @@ use crate::txn::TxnContext;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
-use crate::txn::numbers::UnusedRowNumbers;
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
 use crate::txn::request_stats::RequestCounters;
+use crate::txn::row_ids::UnusedRowIds;
 use crate::txn::run::Run;
 use crate::txn::state::{AbsentKeys, HeldLocks, Inner, SavepointState, State};
 
@@ -173,7 +173,7 @@ impl Txn {
             absent_keys: AbsentKeys::default(),
             prefetched: Prefetched::default(),
             referenced: BTreeSet::new(),
-            numbers: UnusedRowNumbers::of(start),
+            row_ids: UnusedRowIds::of(start),
             finished: false,
         };
         let inner = Inner {
@@ -279,7 +279,7 @@ impl Txn {
             return Err(Error::Finished);
         }
         state.reads.begin_statement(!has_earlier_readers);
-        state.numbers.begin_statement();
+        state.row_ids.begin_statement();
         if let Some(dependencies) = &mut state.dependencies {
             dependencies.begin_statement();
         }
@@ -460,13 +460,13 @@ impl Txn {
                 .await;
         }
         if bytes > bytes_max {
-            return self.spill().boxed().await;
+            return self.spill_to_disk().boxed().await;
         }
         Ok(())
     }
 
     /// Spills all buffered writes to disk.
-    pub(crate) async fn spill(&self) -> Result<(), Error> {
+    pub(crate) async fn spill_to_disk(&self) -> Result<(), Error> {
         let view = {
             let mut state = self.inner.state.lock();
             // Safe to drop: this cache only saves lookups of inserted keys.

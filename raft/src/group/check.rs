@@ -24,7 +24,7 @@ impl Group {
         log.check()?;
         let state = log.state();
         let index = |position: Option<LogPosition>| position.map(|at| at.index);
-        let snapshot = index(state.snapshot_expected);
+        let snapshot = index(state.expected_snapshot);
         ensure(
             index(applied) <= index(state.last).max(snapshot),
             "the state machine is not ahead of the log",

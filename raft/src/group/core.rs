@@ -189,7 +189,7 @@ impl Core {
     pub(super) fn holds_lease(&self, group: &GroupInner, term: u64) -> bool {
         let lease = group.host_context.config.timing.lease();
         // The clock stops while the machine is suspended, so earlier acknowledgements do not count.
-        let suspended = group.host_context.suspensions.last_detected();
+        let suspended = group.host_context.system_sleeps.last_detected();
         let metrics = self.metrics.borrow_watched();
         metrics.last_quorum_acked.is_some_and(|acked| {
             let acked = acked.into_inner();

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::applier::MachineFactory;
 use super::core::Core;
 use super::leadership::{CellView, LeaderCell, Leadership};
-use super::suspension::Suspensions;
+use super::suspension::SystemSleeps;
 use crate::config::HostConfig;
 use crate::counts::Counters;
 use crate::error::{BarrierError, MembershipError, ProposeError};
@@ -107,7 +107,7 @@ pub(crate) struct HostContext {
     pub(crate) spool: Arc<dyn SnapshotSpool>,
     pub(crate) counters: Arc<Counters>,
     /// Detects suspensions of the machine, which invalidate leases.
-    pub(crate) suspensions: Suspensions,
+    pub(crate) system_sleeps: SystemSleeps,
     /// Set while the disk is low on space: logs retain almost no applied entries.
     pub(crate) keeps_logs_short: AtomicBool,
 }

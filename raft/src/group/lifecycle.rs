@@ -120,7 +120,7 @@ impl GroupInner {
         let state = log.state();
         let end = state
             .last
-            .max(state.snapshot_expected)
+            .max(state.expected_snapshot)
             .map_or(0, |position| position.index);
         if let Some(applied) = applied.filter(|applied| applied.index > end) {
             let last = state.last.unwrap_or_default();

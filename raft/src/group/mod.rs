@@ -14,7 +14,7 @@
 //! * `Committed`: a committed command. `Proposed`: a command that is also applied.
 //! * `acknowledged`, `unanswered`: each follower's acknowledged position, and how long it is unresponsive.
 //! * `unsynced`: appends that are not yet durable. `pacer`: paces append requests.
-//! * `Suspensions`: detects that the operating system resumes from a suspend.
+//! * `SystemSleeps`: detects that the operating system resumes from a suspend.
 //! * `watch`: a watch channel that wakes its receivers in FIFO order.
 //! * `check`: verifies Raft's invariants. `serve`: handles the messages of other replicas.
 //! * `runtime`: a deterministic async runtime for openraft. `task_set`: runs a `Core`'s tasks in one
@@ -56,4 +56,4 @@ pub use leadership::Leadership;
 pub(crate) use applier::MachineFactory;
 pub(crate) use core::{Core, CoreFailure};
 pub(crate) use handle::{GroupInner, HostContext, Running, SnapshotFilter};
-pub(crate) use suspension::Suspensions;
+pub(crate) use suspension::SystemSleeps;

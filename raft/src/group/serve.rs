@@ -111,7 +111,7 @@ impl GroupInner {
     fn serve_log_lost(&self, core: &Core, lost: LogLost) -> Reply {
         let LogLost { term, acknowledged } = lost;
         let state = core.log.state();
-        let end = state.last.max(state.snapshot_expected).unwrap_or_default();
+        let end = state.last.max(state.expected_snapshot).unwrap_or_default();
         let voted_term = state.vote.map_or(0, |vote| vote.term);
         // After a vote in a later term, a newer leader may have truncated the entries legitimately.
         let confirmed = end.index < acknowledged.index && voted_term <= term;

@@ -1,4 +1,4 @@
-//! [`Suspensions`]: detects that the machine was suspended.
+//! [`SystemSleeps`]: detects that the machine was suspended.
 //!
 //! A Raft leader's lease uses the monotonic clock, which stops during a suspension, while the other members
 //! elect a new leader. The boot-time clock keeps running, so a change in the offset between the two clocks
@@ -23,7 +23,7 @@ const TOLERANCE_NS: u64 = 50_000_000;
 const READINGS: usize = 4;
 
 /// Tracks suspensions of the machine.
-pub(crate) struct Suspensions {
+pub(crate) struct SystemSleeps {
     clock: Arc<dyn Clock>,
     created_at: Instant,
     /// The difference between the clocks at the last suspension, or at the beginning.
@@ -32,7 +32,7 @@ pub(crate) struct Suspensions {
     detected_ns: AtomicU64,
 }
 
-impl Suspensions {
+impl SystemSleeps {
     /// No suspension so far.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -86,14 +86,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_suspension_beyond_the_tolerance_is_detected_once() {
         let clock = SimClock::new(0);
-        let suspensions = Suspensions::new(Arc::clone(&clock) as Arc<dyn Clock>);
+        let system_sleeps = SystemSleeps::new(Arc::clone(&clock) as Arc<dyn Clock>);
         tokio::time::advance(Duration::from_secs(5)).await;
         let now = Instant::now();
         clock.suspend(Duration::from_millis(40));
-        assert_eq!(suspensions.last_detected(), None, "within the tolerance");
+        assert_eq!(system_sleeps.last_detected(), None, "within the tolerance");
         clock.suspend(Duration::from_millis(40));
-        assert_eq!(suspensions.last_detected(), Some(now), "not twice");
+        assert_eq!(system_sleeps.last_detected(), Some(now), "not twice");
         tokio::time::advance(Duration::from_secs(5)).await;
-        assert_eq!(suspensions.last_detected(), Some(now));
+        assert_eq!(system_sleeps.last_detected(), Some(now));
     }
 }

@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::config::HostConfig;
 use crate::counts::HostCounts;
 use crate::error::OpenError;
-use crate::group::{Group, GroupInner, HostContext, MachineFactory, SnapshotFilter, Suspensions};
+use crate::group::{Group, GroupInner, HostContext, MachineFactory, SnapshotFilter, SystemSleeps};
 use crate::ids::{GroupId, LogPosition, ReplicaId};
 use crate::log_store::LogEngine;
 use crate::snapshot::SnapshotSpool;
@@ -69,7 +69,7 @@ impl Host {
             snapshot_permits: Arc::new(Semaphore::new(CONCURRENT_SNAPSHOTS_MAX)),
             spool,
             counters: Arc::default(),
-            suspensions: Suspensions::new(Arc::clone(&clock)),
+            system_sleeps: SystemSleeps::new(Arc::clone(&clock)),
             keeps_logs_short: AtomicBool::new(false),
         });
         let inner = Arc::new(HostInner {

@@ -31,7 +31,7 @@ fn records() -> [(&'static str, Record); 9] {
         replica: ReplicaId(8),
         vote: Some(vote),
         purged: Some(position),
-        snapshot_expected: None,
+        expected_snapshot: None,
     };
     let entry = |payload| Record::Entry(Entry { position, payload });
     [

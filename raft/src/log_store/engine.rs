@@ -108,7 +108,7 @@ pub struct LogState {
     pub vote: Option<Vote>,
     /// A snapshot up to here is being installed or the replica began with one: the data may be
     /// ahead of the log up to this position, and no further.
-    pub snapshot_expected: Option<LogPosition>,
+    pub expected_snapshot: Option<LogPosition>,
     /// The last entry purged.
     pub purged: Option<LogPosition>,
     /// The last entry; `purged` when there is none after it.

@@ -124,7 +124,10 @@ impl GroupIndex {
             bytes += u64::from(slot.length);
             if slot.payload.is_some() {
                 cached_bytes += slot.length as usize;
-                ensure(index >= self.cached_from, "eviction reaches every payload")?;
+                ensure(
+                    index >= self.cached_from,
+                    "no payload below `cached_from` is in memory",
+                )?;
             } else {
                 ensure(slot.location.is_some(), "an evicted entry is on disk")?;
             }
@@ -139,7 +142,7 @@ impl GroupIndex {
         let GroupMeta {
             vote,
             purged,
-            snapshot_expected: expected,
+            expected_snapshot: expected,
             ..
         } = self.meta;
         let last = self.slots.back().map_or(purged, |slot| {
@@ -150,7 +153,7 @@ impl GroupIndex {
         });
         LogState {
             vote,
-            snapshot_expected: expected,
+            expected_snapshot: expected,
             purged,
             last,
         }

@@ -40,7 +40,7 @@ const BLOCKS: [usize; 3] = [16, 512, 4096];
 struct Model {
     vote: Option<Vote>,
     /// The position of an incoming snapshot, which the log records before its installation.
-    expected: Option<LogPosition>,
+    expected_snapshot: Option<LogPosition>,
     purged: Option<LogPosition>,
     /// The term and command of each entry, by index.
     entries: BTreeMap<u64, (u64, Bytes)>,
@@ -95,7 +95,7 @@ fn open_with(disk: &SimDisk, options: LogOptions) -> Result<Opened, LogOpenError
 fn read_back(log: &Arc<dyn GroupLog>) -> Model {
     let LogState {
         vote,
-        snapshot_expected: expected,
+        expected_snapshot,
         purged,
         last,
     } = log.state();
@@ -108,7 +108,7 @@ fn read_back(log: &Arc<dyn GroupLog>) -> Model {
     });
     let model = Model {
         vote,
-        expected,
+        expected_snapshot,
         purged,
         entries: entries.collect(),
     };
@@ -196,7 +196,7 @@ impl Run {
                     term: self.term,
                     index: last_index + 5,
                 };
-                self.models[group].expected = Some(position);
+                self.models[group].expected_snapshot = Some(position);
                 log.expect_snapshot(position, done);
             }
             65..75 => {
@@ -254,7 +254,7 @@ impl Run {
                 let meta_matches = later.iter().any(|state| state[group].vote == found.vote)
                     && later
                         .iter()
-                        .any(|state| state[group].expected == found.expected)
+                        .any(|state| state[group].expected_snapshot == found.expected_snapshot)
                     && later
                         .iter()
                         .any(|state| state[group].purged == found.purged);
@@ -370,7 +370,7 @@ fn finished_log(seed: u64) -> (SimDisk, Vec<Model>) {
 }
 
 /// Opens a corrupted copy: it must be rejected or intact. Returns whether it is rejected.
-fn assert_refused_or_whole(disk: &SimDisk, contents: &[Model], what: &str) -> bool {
+fn assert_rejected_or_intact(disk: &SimDisk, contents: &[Model], what: &str) -> bool {
     match open(disk) {
         Err(_) => true,
         Ok((log, logs)) => {
@@ -396,7 +396,7 @@ fn a_flipped_bit_is_refused_or_harmless() {
             let copy = disk.duplicate(1);
             copy.overwrite(name, damaged);
             let what = format!("{name} at {at}");
-            refused += usize::from(assert_refused_or_whole(&copy, &contents, &what));
+            refused += usize::from(assert_rejected_or_intact(&copy, &contents, &what));
         }
     }
     assert!(refused > 500, "only {refused} were refused");
@@ -412,12 +412,12 @@ fn a_file_that_is_short_or_missing_is_refused_or_harmless() {
             let copy = disk.duplicate(1);
             copy.overwrite(&name, bytes[..length].to_vec());
             let what = format!("{name} cut at {length}");
-            refused += usize::from(assert_refused_or_whole(&copy, &contents, &what));
+            refused += usize::from(assert_rejected_or_intact(&copy, &contents, &what));
         }
         let copy = disk.duplicate(1);
         copy.remove(&name);
         let what = format!("{name} removed");
-        refused += usize::from(assert_refused_or_whole(&copy, &contents, &what));
+        refused += usize::from(assert_rejected_or_intact(&copy, &contents, &what));
     }
     assert!(refused > 100, "only {refused} were refused");
 }
@@ -516,7 +516,7 @@ fn a_shrink_frees_padding_and_purged_entries_without_an_append() {
     assert!(files_after_shrink() < 20);
     let syncs = disk.syncs();
     files_after_shrink();
-    assert_eq!(disk.syncs(), syncs, "a packed log is left alone");
+    assert_eq!(disk.syncs(), syncs, "a compacted log is left alone");
     logs[0].purge(position(1_990));
     // The manifest, two spares, and one or two segments.
     assert!(files_after_shrink() <= 5);

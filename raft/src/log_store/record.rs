@@ -59,7 +59,7 @@ pub(super) struct GroupMeta {
     pub(super) replica: ReplicaId,
     pub(super) vote: Option<Vote>,
     pub(super) purged: Option<LogPosition>,
-    pub(super) snapshot_expected: Option<LogPosition>,
+    pub(super) expected_snapshot: Option<LogPosition>,
 }
 
 /// Bytes of the entry's record.
@@ -85,7 +85,7 @@ pub(super) fn put(buffer: &mut Vec<u8>, group: GroupId, record: &Record) -> usiz
             buffer.put_u64(meta.replica.0);
             put_option(buffer, meta.vote.as_ref(), put_vote);
             put_option(buffer, meta.purged.as_ref(), put_position);
-            put_option(buffer, meta.snapshot_expected.as_ref(), put_position);
+            put_option(buffer, meta.expected_snapshot.as_ref(), put_position);
         }),
         Record::Remove => put_record(buffer, REMOVE, group, |_| {}),
     }
@@ -191,7 +191,7 @@ fn parse(body: Bytes) -> Result<(GroupId, Record), Malformed> {
             replica: ReplicaId(reader.u64()?),
             vote: read_option(&mut reader, read_vote)?,
             purged: read_option(&mut reader, read_position)?,
-            snapshot_expected: read_option(&mut reader, read_position)?,
+            expected_snapshot: read_option(&mut reader, read_position)?,
         }),
         REMOVE => Record::Remove,
         _ => return Err(Malformed),
@@ -280,7 +280,7 @@ mod tests {
                     replica: ReplicaId(replica),
                     vote,
                     purged,
-                    snapshot_expected: expected
+                    expected_snapshot: expected
                 })
             ),
             Just(Record::Remove),

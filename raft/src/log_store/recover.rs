@@ -481,7 +481,7 @@ impl Replay {
                     group.meta.purged = Some(upto);
                 }
             }
-            Record::ExpectSnapshot(position) => group.meta.snapshot_expected = Some(position),
+            Record::ExpectSnapshot(position) => group.meta.expected_snapshot = Some(position),
             Record::Group(_) | Record::Remove => {}
         }
         Ok(())

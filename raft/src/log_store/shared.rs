@@ -353,7 +353,7 @@ impl GroupLog for WalGroup {
         if index.removed {
             return done(Err(self.removed_error()));
         }
-        index.meta.snapshot_expected = Some(position);
+        index.meta.expected_snapshot = Some(position);
         self.queue_metadata(
             Record::ExpectSnapshot(position),
             BytesBySegment::new(),

@@ -63,16 +63,18 @@ impl Page {
 pub(super) async fn page(target: &str, phase: &StartupPhase) -> Page {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     match (path, phase) {
-        ("/health", StartupPhase::Serving(facts)) => health(query, &facts.monitor).await,
-        ("/metrics", StartupPhase::Serving(facts)) => Page {
+        ("/health", StartupPhase::Serving(sources)) => health(query, &sources.monitor).await,
+        ("/metrics", StartupPhase::Serving(sources)) => Page {
             content_type: "text/plain; version=0.0.4",
-            ..Page::text(OK, metrics(facts))
+            ..Page::text(OK, metrics(sources))
         },
-        ("/", StartupPhase::Serving(facts)) => Page {
+        ("/", StartupPhase::Serving(sources)) => Page {
             content_type: "text/html; charset=utf-8",
-            ..Page::text(OK, status_page(facts))
+            ..Page::text(OK, status_page(sources))
         },
-        ("/cluster", StartupPhase::Serving(facts)) => Page::text(OK, cluster::page(&facts.monitor)),
+        ("/cluster", StartupPhase::Serving(sources)) => {
+            Page::text(OK, cluster::page(&sources.monitor))
+        }
         ("/cluster", StartupPhase::Waiting(monitor)) => Page::text(OK, cluster::page(monitor)),
         ("/" | "/health" | "/metrics" | "/cluster", _) => {
             let detail = phase.detail();
@@ -85,13 +87,13 @@ pub(super) async fn page(target: &str, phase: &StartupPhase) -> Page {
     }
 }
 
-fn metrics(facts: &PageSources) -> String {
-    let engine = facts.engine.upgrade();
-    let mut text = facts.metrics.prometheus(Gauges {
-        disk_space: facts.monitor.db().disk_stats(),
+fn metrics(sources: &PageSources) -> String {
+    let engine = sources.engine.upgrade();
+    let mut text = sources.metrics.prometheus(Gauges {
+        disk_space: sources.monitor.db().disk_stats(),
         column_cache_bytes: engine.map_or(0, |engine| engine.column_cache_bytes()),
     });
-    cluster::metrics(&facts.monitor, facts.network.as_ref(), &mut text);
+    cluster::metrics(&sources.monitor, sources.network.as_ref(), &mut text);
     text
 }
 
@@ -107,7 +109,9 @@ async fn health(query: &str, monitor: &Monitor) -> Page {
     let scope = parts.find_map(|part| part.strip_prefix("scope="));
     let scope = scope.unwrap_or("node");
     let probe = match scope {
-        "node" if diagnosis.stops_everything() => return Page::text(OK, problem + &role(node)),
+        "node" if diagnosis.blocks_all_statements() => {
+            return Page::text(OK, problem + &role(node));
+        }
         "node" => Ok(Ok(())),
         "read" => tokio::time::timeout(PROBE_TIME_MAX, node.txn_context.probe_read()).await,
         "write" if diagnosis.refuses_writes => return Page::text(UNAVAILABLE, problem),
@@ -136,8 +140,8 @@ fn role(node: &Node) -> String {
     }
 }
 
-fn status_page(facts: &PageSources) -> String {
-    let (metrics, db) = (&facts.metrics, facts.monitor.db());
+fn status_page(sources: &PageSources) -> String {
+    let (metrics, db) = (&sources.metrics, sources.monitor.db());
     let (disk_space, node) = (db.disk_stats(), db.node().id());
     let escape = |s: &str| {
         s.replace('&', "&amp;")
@@ -152,13 +156,13 @@ fn status_page(facts: &PageSources) -> String {
             format!("{} MiB free{refuses}", free >> 20)
         },
     );
-    let sql_address = facts.sql_address;
+    let sql_address = sources.sql_address;
     let sql_address = sql_address.map_or_else(|| "none".to_owned(), |sql| sql.to_string());
     let rows = [
         ("Version", crate::VERSION.to_owned()),
         ("SQL address", sql_address),
         ("Roles", db.node().router.roles().to_string()),
-        ("Data directory", facts.data_dir.clone()),
+        ("Data directory", sources.data_dir.clone()),
         ("Up for", format!("{} s", metrics.uptime_s())),
         ("Sessions", metrics.sessions().to_string()),
         ("Statements", metrics.statements.value().to_string()),
@@ -170,7 +174,7 @@ fn status_page(facts: &PageSources) -> String {
     for (name, value) in rows {
         table.push_str(&format!("<tr><th>{name}<td>{}", escape(&value)));
     }
-    let health = escape(&facts.monitor.diagnosis().lines()).replace('\n', "<br>");
+    let health = escape(&sources.monitor.diagnosis().lines()).replace('\n', "<br>");
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>Pontoon {node}</title>\
          <style>body{{font:16px system-ui;margin:3em auto;max-width:40em}}\

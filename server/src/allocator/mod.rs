@@ -7,7 +7,7 @@
 //! Large blocks stay in mimalloc's arenas. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` would return them at once, but
 //! each then gets a new address, and mimalloc's map of all addresses ever used grows to gigabytes.
 //!
-//! `pause_huge_pages` runs before a replica opens, so that its unused queues do not become resident.
+//! `pause_huge_pages` runs before a replica opens, so that its unused Raft queues do not become resident.
 
 mod huge_pages;
 
@@ -25,7 +25,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The interval between two purges. Several fit into the time that a statement waits for memory before it
 /// fails.
 const PURGE_EVERY: Duration = Duration::from_millis(200);
-/// The number of purges between two calls on [`COLLECT`]: 15 seconds.
+/// The number of purges between two notifications of [`COLLECT`]: 15 seconds.
 const PURGES_PER_COLLECTION: u32 = 75;
 
 /// Wakes the tasks of [`collect_thread_heap`]. They have no timer of their own, because a thread with a

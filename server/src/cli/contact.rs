@@ -147,7 +147,10 @@ impl Contact {
         let quorum_lost = async {
             loop {
                 sleep(POLL_INTERVAL).await;
-                if let Some(diagnosis) = self.diagnosis().await.filter(Diagnosis::stops_everything)
+                if let Some(diagnosis) = self
+                    .diagnosis()
+                    .await
+                    .filter(Diagnosis::blocks_all_statements)
                 {
                     return Failure::NoMajority(Box::new(diagnosis));
                 }

@@ -200,7 +200,7 @@ impl MonitorTask {
 
     async fn unavailable_tables(&self, diagnosis: &Diagnosis) -> Vec<String> {
         let engine = self.engine.get().and_then(Weak::upgrade);
-        let needs_names = !diagnosis.unavailable.is_empty() && !diagnosis.stops_everything();
+        let needs_names = !diagnosis.unavailable.is_empty() && !diagnosis.blocks_all_statements();
         let Some(engine) = engine.filter(|_| needs_names) else {
             return Vec::new();
         };

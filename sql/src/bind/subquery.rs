@@ -442,7 +442,7 @@ impl Binder<'_> {
                 exprs: vec![(e, column.clone())],
             },
             columns: vec![column],
-            kind: SubqueryKind::Operand,
+            kind: SubqueryKind::VolatileOperand,
             ty,
         }))
     }

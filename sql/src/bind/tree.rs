@@ -229,7 +229,7 @@ pub enum SubqueryKind {
     Array,
     /// A synthetic subquery around a volatile operand that is used more than once, so that its copies share
     /// one value per row.
-    Operand,
+    VolatileOperand,
 }
 
 /// A key of ORDER BY.

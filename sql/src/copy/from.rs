@@ -362,7 +362,7 @@ impl CopySink for CopyIn {
             let interrupts = self.interrupts.clone();
             interrupts.scope(self.consume_chunk(None)).await?;
             interrupts
-                .run(exec::integrity::finish(&self.context))
+                .run(exec::integrity::run_actions_and_checks(&self.context))
                 .await?;
             Ok(format!("COPY {}", self.count))
         })

@@ -306,7 +306,7 @@ impl Ddl {
         let column = table
             .columns
             .get(position)
-            .ok_or_else(|| SqlError::internal("a column vanished"))?;
+            .ok_or_else(|| SqlError::internal("column position out of range"))?;
         let text = match &column.generated {
             Some(text) => text.clone(),
             None => super::expression::default_text(self.catalog(), column)?
@@ -335,6 +335,7 @@ impl Ddl {
             Err(error) => return Err(error),
         };
         self.drop_views_of_column(table, name, cascade).await?;
+        // A view's alias list, t(a, b), is positional and would shift.
         self.check_not_aliased(table, position)?;
         self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
         self.drop_sequences_of_column(&*self.table_now(table.oid)?, position, cascade)?;
@@ -353,7 +354,7 @@ impl Ddl {
         };
         let dropped_indexes: Vec<_> = new.indexes.extract_if(.., |i| touches(i)).collect();
         let Some(column) = new.columns.get_mut(position) else {
-            return Err(SqlError::internal("a column vanished"));
+            return Err(SqlError::internal("column position out of range"));
         };
         let name = format!("........pg.dropped.{}........", column.attnum);
         *column = ColumnDesc {

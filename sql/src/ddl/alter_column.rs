@@ -103,7 +103,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
         let Some(old) = table.columns.get(position) else {
-            return Err(SqlError::internal("a column vanished"));
+            return Err(SqlError::internal("column position out of range"));
         };
         if old.identity.is_some() {
             let mut error = column_error(
@@ -197,7 +197,7 @@ impl Ddl {
         let (written, ty) = (ty, resolve_type(ty, self)?);
         check_column_type(&name.value, ty)?;
         let Some(old) = table.columns.get(position) else {
-            return Err(SqlError::internal("a column vanished"));
+            return Err(SqlError::internal("column position out of range"));
         };
         if let Some(sequence) = old.identity.and(old.sequence) {
             check_identity_type(ty)?;
@@ -314,7 +314,7 @@ impl Ddl {
         let position = column(table, name)?;
         let mut new = TableDesc::clone(table);
         let Some(old) = table.columns.get(position) else {
-            return Err(SqlError::internal("a column vanished"));
+            return Err(SqlError::internal("column position out of range"));
         };
         let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         if old.identity.is_some() {

@@ -25,7 +25,7 @@ impl Engine {
         let me = self.db.node().id();
         let engine = Arc::downgrade(self);
         let all = PeersAndSelf { me, engine, others };
-        self.node_runtime.set_peers(SqlPeers {
+        self.node_resources.set_peers(SqlPeers {
             me,
             transport: Arc::new(all),
         });

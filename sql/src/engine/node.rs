@@ -63,7 +63,7 @@ pub struct Engine {
     pub(crate) statement_stats: StatementStatsTable,
     pub(crate) oids: OidAllocator,
     pub(crate) sequences: Sequences,
-    pub(crate) node_runtime: Arc<exec::NodeRuntime>,
+    pub(crate) node_resources: Arc<exec::NodeResources>,
     /// The plan fragments that this node runs for peers.
     pub(crate) cursors: exec::remote::Cursors,
     threads: Arc<LongThreads>,
@@ -75,7 +75,7 @@ impl Engine {
     /// Opens the SQL layer over a store; a new store gets its first catalog rows.
     pub async fn open(db: Db, config: EngineConfig) -> Result<Arc<Self>, SqlError> {
         bootstrap(&db).await?;
-        let node_runtime = exec::NodeRuntime::new(
+        let node_resources = exec::NodeResources::new(
             config.memory_bytes,
             exec::SpillFiles::in_scratch_of(&db, config.disk_bytes),
             exec::ColumnCache::new(config.columns_bytes),
@@ -88,12 +88,12 @@ impl Engine {
             statement_stats: StatementStatsTable::default(),
             oids: OidAllocator::default(),
             sequences: Sequences::default(),
-            node_runtime: Arc::new(node_runtime),
+            node_resources: Arc::new(node_resources),
             cursors: exec::remote::Cursors::new(Arc::clone(&threads)),
             threads,
             removal: Arc::new(Notify::new()),
         });
-        engine.node_runtime.set_store(engine.db.clone());
+        engine.node_resources.set_store(engine.db.clone());
         let txn = engine.begin_reading().await?;
         engine.catalogs.of(POSTGRES_DATABASE).load(&txn).await?;
         let wake = Arc::clone(&engine.removal);
@@ -109,7 +109,7 @@ impl Engine {
 
     /// Memory used by the column cache.
     pub fn column_cache_bytes(&self) -> u64 {
-        self.node_runtime.column_cache().memory() as u64
+        self.node_resources.column_cache().memory() as u64
     }
 
     /// The thread pool to which long-running statements move, so that they do not delay Raft or other

@@ -130,7 +130,7 @@ impl Engine {
         request: DatabaseSessionsRequest,
     ) -> usize {
         let local_count = self.count(request);
-        let Some(sql_peers) = self.node_runtime.sql_peers() else {
+        let Some(sql_peers) = self.node_resources.sql_peers() else {
             return local_count;
         };
         let others = self
@@ -185,7 +185,7 @@ impl SharedSession {
     pub(crate) async fn backends(&self, request: BackendsRequest) -> Vec<Backend> {
         let mut found = self.engine.backends(request);
         let is_found = request.pid.is_some() && !found.is_empty();
-        if let Some(sql_peers) = self.engine.node_runtime.sql_peers().filter(|_| !is_found) {
+        if let Some(sql_peers) = self.engine.node_resources.sql_peers().filter(|_| !is_found) {
             let ask = |node| request.ask(&sql_peers, node);
             found.extend(
                 self.ask_others("its sessions are left out", ask)
@@ -201,7 +201,7 @@ impl SharedSession {
     /// The statement statistics, summed over all nodes that answer; empty if the request resets them.
     pub(crate) async fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics> {
         let mut found = self.engine.statistics(request);
-        if let Some(sql_peers) = self.engine.node_runtime.sql_peers() {
+        if let Some(sql_peers) = self.engine.node_resources.sql_peers() {
             let ask = |node| request.ask(&sql_peers, node);
             found.extend(
                 self.ask_others("its statements are left out", ask)
@@ -215,7 +215,7 @@ impl SharedSession {
 
     /// Makes the other nodes continue a sequence from its stored position.
     pub(crate) async fn forget_sequence_on_peers(&self, request: ForgetSequenceRequest) {
-        if let Some(sql_peers) = self.engine.node_runtime.sql_peers() {
+        if let Some(sql_peers) = self.engine.node_resources.sql_peers() {
             let ask = |node| request.ask(&sql_peers, node);
             self.ask_others("it may still issue the values that it has reserved", ask)
                 .await;

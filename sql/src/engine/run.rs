@@ -89,13 +89,13 @@ impl Runner {
             catalog: Arc::clone(catalog),
             eval: self.eval(catalog),
             params,
-            node_runtime: Arc::clone(&self.shared.engine.node_runtime),
+            node_resources: Arc::clone(&self.shared.engine.node_resources),
             fast_path: self.values.fast_path,
             distribute: self.values.distribute,
-            broadcast_max: self.values.broadcast_max,
+            broadcast_max_bytes: self.values.broadcast_max_bytes,
             fragment_stats: None,
             deferred: Arc::clone(&self.shared.deferred),
-            events: None,
+            changes_to_check: None,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The per-statement execution context and the per-node runtime.
+//! The per-statement execution context and the resources of a node.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,29 +37,30 @@ pub struct ExecContext {
     pub eval: Arc<dyn EvalContext>,
     /// Values of the parameters.
     pub params: Arc<[Datum]>,
-    /// The node's shared runtime.
-    pub node_runtime: Arc<NodeRuntime>,
+    /// The memory pool, spill files and caches of the node.
+    pub node_resources: Arc<NodeResources>,
     /// Whether a statement that accesses rows by key may bypass the planner ([`super::point`]).
     pub fast_path: bool,
     /// Whether plan fragments may run on other nodes.
     pub distribute: bool,
     /// Maximum size of a broadcast join input, in bytes.
-    pub broadcast_max: usize,
+    pub broadcast_max_bytes: usize,
     /// Collects fragment statistics for EXPLAIN (DIST).
     pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
     /// Row changes that foreign keys and deferrable unique keys check at the end of the statement; `None` if
     /// there are no such checks.
-    pub events: Option<Arc<Events>>,
+    pub changes_to_check: Option<Arc<Events>>,
 }
 
 impl ExecContext {
-    /// Enables `events` for a statement that writes `table`, if it has constraints to check afterwards and
-    /// `session_replication_role` is not `replica`. The statement must end with [`super::integrity::finish`].
+    /// Enables `changes_to_check` for a statement that writes `table`, if it has constraints to check
+    /// afterwards and `session_replication_role` is not `replica`. The statement must end with
+    /// [`super::integrity::run_actions_and_checks`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
         let is_checked = table.has_checks_after_write() && !self.eval.is_replica();
-        self.events = is_checked.then(Arc::default);
+        self.changes_to_check = is_checked.then(Arc::default);
     }
 
     /// The context for binding expressions stored in descriptors.
@@ -75,7 +76,7 @@ impl ExecContext {
 
     /// The layout of a table's rows.
     pub fn layout(&self, table: &TableDesc) -> Result<Arc<Layout>, SqlError> {
-        self.node_runtime.layout(table, self.eval.as_ref())
+        self.node_resources.layout(table, self.eval.as_ref())
     }
 }
 
@@ -124,7 +125,7 @@ const CACHED_MAX: usize = 4_096;
 const CACHED_COLUMNS_MAX: usize = 1 << 17;
 
 /// State shared by all statements of a node: DataFusion's memory pool and spill files, and caches.
-pub struct NodeRuntime {
+pub struct NodeResources {
     environment: Arc<RuntimeEnv>,
     config: SessionConfig,
     /// Keyed by storage id (the table id in keys), because databases copied from one template share OIDs.
@@ -140,8 +141,8 @@ pub struct NodeRuntime {
     fragment_counter: AtomicU64,
 }
 
-impl NodeRuntime {
-    /// Creates a runtime whose queries may use `memory_max` bytes and spill the excess to `files`.
+impl NodeResources {
+    /// Creates the resources of a node whose queries may use `memory_max` bytes and spill the excess to `files`.
     pub fn new(
         memory_max: usize,
         files: SpillFiles,
@@ -326,8 +327,8 @@ impl NodeRuntime {
     }
 }
 
-impl std::fmt::Debug for NodeRuntime {
+impl std::fmt::Debug for NodeResources {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("NodeRuntime")
+        f.write_str("NodeResources")
     }
 }

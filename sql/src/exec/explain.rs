@@ -33,7 +33,7 @@ pub struct ExplainOptions {
     pub verbose: bool,
     /// Omit row estimates.
     pub no_costs: bool,
-    /// Show which node runs each plan fragment.
+    /// DIST: show which node runs each plan fragment, and the requests to each range.
     pub dist: bool,
     /// Show the measured time in the first line.
     pub timing: bool,
@@ -76,7 +76,7 @@ pub async fn explain(
         BoundStatement::Delete(d) => (Some("Delete"), Some(&d.table), &d.source, d.source.output()),
     };
     let plan = build::plan(rel, &wanted, &|storage| {
-        cx.node_runtime.row_estimate(storage)
+        cx.node_resources.row_estimate(storage)
     })?;
     let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
     out.collect_names(&plan);
@@ -172,7 +172,7 @@ impl Printer<'_> {
         let engine = match point {
             Some(PointPlan::Insert { .. }) => "Compiled: insert of values",
             Some(_) => "Compiled: access by key",
-            None if super::query::is_worth_vectorizing(plan, &self.cx.node_runtime) => {
+            None if super::query::is_worth_vectorizing(plan, &self.cx.node_resources) => {
                 "Engine: vectorized"
             }
             None => return,

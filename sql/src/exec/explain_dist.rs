@@ -55,7 +55,7 @@ impl DistReport {
         local_reason: Option<&'static str>,
     ) -> Self {
         Self {
-            me: cx.node_runtime.sql_peers().map(|sql_peers| sql_peers.me),
+            me: cx.node_resources.sql_peers().map(|sql_peers| sql_peers.me),
             analyzed: !fragment_stats.is_dry_run,
             operators: fragment_stats
                 .distributions()
@@ -70,7 +70,7 @@ impl DistReport {
 
 /// Why a statement that is about to run cannot be distributed, if so.
 pub(super) fn local_reason(cx: &ExecContext) -> Option<&'static str> {
-    if cx.node_runtime.sql_peers().is_none() {
+    if cx.node_resources.sql_peers().is_none() {
         Some("there is no other node")
     } else if !cx.distribute {
         Some("pontoon.distribute is off")

@@ -8,7 +8,7 @@
 //! ("events"). Nothing here begins or ends transactions.
 //!
 //! * `Executable`: a bound statement with its cached point plan and query plan.
-//! * `NodeRuntime`: the memory pool, spill files and caches that a node's statements share.
+//! * `NodeResources`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 //! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.
 //! * `ColumnCache`: caches table data as decoded columns for scans.
@@ -35,7 +35,7 @@ use pontoon_kv::PrefetchRow;
 use crate::bind::tree::BoundStatement;
 use crate::result::Outcome;
 
-pub use context::{ExecContext, NodeRuntime};
+pub use context::{ExecContext, NodeResources};
 pub use error::{is_rerun, rerun};
 pub use explain::{ExplainOptions, explain};
 pub use prepared::Executable;
@@ -58,8 +58,8 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
         && let Some(point) = executable.point()
         && let Some(outcome) = point::run(point, &cx).await?
     {
-        if cx.events.is_some() {
-            integrity::finish(&cx).await?;
+        if cx.changes_to_check.is_some() {
+            integrity::run_actions_and_checks(&cx).await?;
         }
         return Ok(outcome);
     }
@@ -69,7 +69,7 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
         BoundStatement::Update(update) => write::update(update, executable, cx.clone()).await?,
         BoundStatement::Delete(delete) => write::delete(delete, executable, cx.clone()).await?,
     };
-    integrity::finish(&cx).await?;
+    integrity::run_actions_and_checks(&cx).await?;
     Ok(outcome)
 }
 

@@ -64,7 +64,7 @@ impl Executable {
         source: &StatementSource<'_>,
         cx: &ExecContext,
     ) -> Result<Arc<Plan>, SqlError> {
-        let sizes = |storage| cx.node_runtime.row_estimate(storage);
+        let sizes = |storage| cx.node_resources.row_estimate(storage);
         if !cx.params.is_empty()
             && *self.has_arrays.get_or_init(|| has_arrays(source.rel))
             && let Some(rel) = with_constant_arrays(source.rel, cx)

@@ -13,7 +13,7 @@ use crate::result::{Outcome, RowBatch, RowSource, RowsTag};
 use crate::scheduling;
 use crate::types::Datum;
 
-use super::context::{ExecContext, NodeRuntime};
+use super::context::{ExecContext, NodeResources};
 use super::prepared::{Executable, StatementSource};
 use super::rows::{Executor, Slots};
 use super::vector;
@@ -48,10 +48,10 @@ const SMALL_TABLE_ROWS_MAX: f64 = 500.0;
 
 /// Whether DataFusion is worth its set-up: the plan reads a whole table that is not known to be small, a
 /// large key range, or the input of a plan fragment.
-pub fn is_worth_vectorizing(plan: &Plan, node_runtime: &NodeRuntime) -> bool {
+pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool {
     match &plan.op {
         Op::Scan(scan) => match &scan.access {
-            Access::Full => node_runtime
+            Access::Full => node_resources
                 .row_estimate(scan.table.storage)
                 .is_none_or(|n| n > SMALL_TABLE_ROWS_MAX),
             Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE_ROWS_MAX,
@@ -75,10 +75,10 @@ pub fn is_worth_vectorizing(plan: &Plan, node_runtime: &NodeRuntime) -> bool {
             lateral: true,
             left,
             ..
-        } => is_worth_vectorizing(left, node_runtime),
+        } => is_worth_vectorizing(left, node_resources),
         _ => children(plan)
             .into_iter()
-            .any(|p| is_worth_vectorizing(p, node_runtime)),
+            .any(|p| is_worth_vectorizing(p, node_resources)),
     }
 }
 
@@ -131,7 +131,7 @@ pub async fn run(
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
-    if is_worth_vectorizing(&plan, &cx.node_runtime) && !query.takes_locks {
+    if is_worth_vectorizing(&plan, &cx.node_resources) && !query.takes_locks {
         let executor = Executor::new(cx.clone());
         let source = vector::stream(&executor, &plan, &wanted).await?;
         return Ok(Outcome::Rows {
@@ -154,7 +154,7 @@ pub async fn collect(
     wanted: &[Column],
     cx: &ExecContext,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    if !is_worth_vectorizing(&plan, &cx.node_runtime) {
+    if !is_worth_vectorizing(&plan, &cx.node_resources) {
         return collect_by_rows(&plan, wanted, cx).await;
     }
     collect_by_batches(&Executor::new(cx.clone()), &plan, wanted, None).await
@@ -180,7 +180,7 @@ pub async fn collect_by_batches(
             }
         }
         // A rough estimate: 24 bytes per row and 24 per value.
-        if out.len().saturating_mul(24 + wanted.len() * 24) > cx.node_runtime.memory_max() {
+        if out.len().saturating_mul(24 + wanted.len() * 24) > cx.node_resources.memory_max() {
             return Err(SqlError::new(
                 crate::SqlState::OUT_OF_MEMORY,
                 "out of memory",

@@ -116,6 +116,7 @@ impl Session {
         parsed: Arc<Parsed>,
         types: &[Oid],
     ) -> Result<Prepared, SqlError> {
+        // The runner holds the settings and the transaction of this statement.
         let (runner, catalog) = self.catalog_for_lookup().await?;
         let types = Self::declared_param_types(types);
         let prepared = Prepared::query_or_dml(Arc::clone(&parsed), &types, &runner, &catalog)?;

@@ -49,7 +49,7 @@ pub(crate) struct SettingValues {
     /// `search_path`, split.
     pub(crate) search_path: Arc<[String]>,
     /// `pontoon.broadcast_max`: the largest join side, in bytes, that is broadcast instead of shuffled.
-    pub(crate) broadcast_max: usize,
+    pub(crate) broadcast_max_bytes: usize,
     /// `pontoon.distribute`: fragments of large queries run on the leaders of their ranges.
     pub(crate) distribute: bool,
     /// `pontoon.fast_path`: statements that access rows by key bypass the general planner.
@@ -87,7 +87,7 @@ impl Default for SettingValues {
             read_only: false,
             is_replica: false,
             search_path: Arc::from([]),
-            broadcast_max: 0,
+            broadcast_max_bytes: 0,
             distribute: true,
             fast_path: true,
             notices: true,
@@ -168,7 +168,7 @@ impl SettingValues {
             }
             "pontoon.broadcast_max" => {
                 let bytes = number().saturating_mul(1_024);
-                self.broadcast_max = usize::try_from(bytes).unwrap_or(usize::MAX);
+                self.broadcast_max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
             }
             "pontoon.distribute" => self.distribute = canonical == "on",
             "pontoon.fast_path" => self.fast_path = canonical == "on",

@@ -5,7 +5,7 @@
 //! ([`query`]), groups and windows ([`group`]), writes (`write`), deliberate errors ([`mistake`]). Both
 //! servers answer it ([`pair`]); where the answers differ ([`difference`]), the statement and its tables are
 //! minimized ([`shrink`]) and printed as a script. `statement` defines one test input: a statement, a
-//! prepared statement or a script.
+//! prepared statement or a script. `session` is the connection to one server.
 //!
 //! Each statement has exactly one correct result. The generator avoids unspecified behaviour, such as the order
 //! without ORDER BY or which of several equal values min returns, so the comparison is strict. No expression

@@ -55,7 +55,7 @@ impl ChildChange {
         Ok(Self {
             changes_unique_keys: unique
                 .any(|index| set.iter().any(|(position, _)| index.depends_on(*position))),
-            checks: cx.node_runtime.checks(table, cx)?,
+            checks: cx.node_resources.checks(table, cx)?,
             set,
         })
     }

@@ -45,7 +45,7 @@ struct ChildSearch<'a> {
     link: &'a Link<'a>,
     removed: &'a Removed<'a>,
     reader: RowReader,
-    /// After [`SpanGuard::keep`], the commit fails if a concurrent transaction has added a child.
+    /// After [`SpanGuard::validate_at_commit`], the commit fails if a concurrent transaction has added a child.
     guard: SpanGuard,
 }
 
@@ -130,7 +130,7 @@ async fn refuse_children(link: &Link<'_>, removed: &Removed<'_>) -> Result<(), S
             return Err(link.still_referenced(&parent.values));
         }
     }
-    search.guard.keep();
+    search.guard.validate_at_commit();
     Ok(())
 }
 
@@ -144,7 +144,7 @@ async fn act(
     for _ in 0..ATTEMPTS_MAX {
         let (events, before) = (Arc::<Events>::default(), txn.savepoint());
         let cx = ExecContext {
-            events: Some(Arc::clone(&events)),
+            changes_to_check: Some(Arc::clone(&events)),
             ..link.cx.clone()
         };
         match act_once(link, removed, change, &cx).await {
@@ -180,6 +180,6 @@ async fn act_once(
         }
     }
     apply(link.child, &batch, cx).await?;
-    search.guard.keep();
+    search.guard.validate_at_commit();
     Ok(())
 }

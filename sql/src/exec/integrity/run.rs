@@ -28,8 +28,12 @@ pub(super) fn conflict() -> SqlError {
 /// Ends a statement: runs the referential actions (such as CASCADE) of its events, and checks or defers the
 /// rest. A check that meets a concurrent change retries by itself, so the caller is never asked to rerun the
 /// statement.
-pub(crate) async fn finish(cx: &ExecContext) -> Result<(), SqlError> {
-    let queue: VecDeque<_> = cx.events.iter().flat_map(|events| events.take()).collect();
+pub(crate) async fn run_actions_and_checks(cx: &ExecContext) -> Result<(), SqlError> {
+    let queue: VecDeque<_> = cx
+        .changes_to_check
+        .iter()
+        .flat_map(|events| events.take())
+        .collect();
     match queue.is_empty() {
         true => Ok(()),
         false => handle(queue, true, cx).boxed().await,

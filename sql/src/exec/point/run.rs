@@ -124,7 +124,7 @@ async fn update(
     returning_row: &[(usize, Column)],
     cx: &ExecContext,
 ) -> Result<Outcome, SqlError> {
-    let checks = cx.node_runtime.checks(&read.table, cx)?;
+    let checks = cx.node_resources.checks(&read.table, cx)?;
     let (mut changes, mut decoded) = (Vec::new(), Vec::new());
     read.rows(cx, |row, env| {
         let old = read.full(row);
@@ -192,11 +192,11 @@ impl PointPlan {
         let mut keys = read.keys(cx).ok()?;
         keys.sort_unstable();
         // For index entries, the prefix that turns an entry's value into the key of its row.
-        let through = read.access.index.as_ref();
-        let through = through.map(|_| key::row_key_of_entry(read.table.storage, &[]));
+        let row_key_prefix = read.access.index.as_ref();
+        let row_key_prefix = row_key_prefix.map(|_| key::row_key_of_entry(read.table.storage, &[]));
         let wanted = |key| PrefetchRow {
             key,
-            through: through.clone(),
+            row_key_prefix: row_key_prefix.clone(),
             lock,
         };
         Some(keys.into_iter().map(wanted).collect())

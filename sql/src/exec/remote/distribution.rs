@@ -104,7 +104,7 @@ pub async fn distribution(
 
 fn empty_broadcasts(executor: &Executor) -> Broadcasts {
     let cx = &executor.cx;
-    Broadcasts::new(cx.txn.records_reads(), cx.broadcast_max)
+    Broadcasts::new(cx.txn.records_reads(), cx.broadcast_max_bytes)
 }
 
 /// A dry run of distribution, for EXPLAIN: records the fragments in the statistics and returns the plans of
@@ -154,7 +154,7 @@ fn draft_with_spans<'p>(
     // inputs runs a fragment, which is never distributed again.
     let may_distribute =
         cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
-    let Some(sql_peers) = cx.node_runtime.sql_peers().filter(|_| may_distribute) else {
+    let Some(sql_peers) = cx.node_resources.sql_peers().filter(|_| may_distribute) else {
         return Ok(None);
     };
     let Some(draft) = Draft::of(plan, wanted.clone(), &cx.params, broadcast_state) else {
@@ -192,14 +192,14 @@ async fn collect_broadcast(
 ) -> Result<Option<Bytes>, SqlError> {
     let lowered = lower(executor, plan).await?;
     let exec = with_columns(lowered, &plan.columns)?;
-    let stream = exec.execute(0, executor.cx.node_runtime.task_context());
+    let stream = exec.execute(0, executor.cx.node_resources.task_context());
     let mut stream = stream.map_err(from_datafusion)?;
     let (mut batches, mut bytes) = (Vec::new(), 0);
     while let Some(batch) = stream.next().await {
         executor.cx.eval.check_cancelled()?;
         let batch = batch.map_err(from_datafusion)?;
         bytes += super::produce::bytes_of(&batch);
-        if bytes > executor.cx.broadcast_max {
+        if bytes > executor.cx.broadcast_max_bytes {
             return Ok(None);
         }
         batches.push(batch);

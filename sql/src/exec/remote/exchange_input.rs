@@ -45,11 +45,11 @@ fn batches(executor: &Executor, number: usize, schema: &SchemaRef) -> Result<Bat
             Ok(stream::iter(batches.into_iter().map(Ok)).boxed())
         }
         Some(ExchangeInput::Shuffled { from, partitions }) => {
-            let node_runtime = &executor.cx.node_runtime;
-            let sql_peers = node_runtime.sql_peers();
+            let node_resources = &executor.cx.node_resources;
+            let sql_peers = node_resources.sql_peers();
             let read_state = SharedReadState {
                 sql_peers: sql_peers.ok_or_else(|| SqlError::internal("there is no other node"))?,
-                node_runtime: Arc::clone(node_runtime),
+                node_resources: Arc::clone(node_resources),
                 txn: None,
                 rows_read: Arc::default(),
                 schema: Arc::clone(schema),

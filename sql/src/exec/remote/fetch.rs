@@ -16,7 +16,7 @@ use futures::stream::{self, BoxStream, StreamExt, try_unfold};
 use pontoon_kv::{NodeId, Txn};
 
 use crate::error::{Recovery, SqlError, SqlState};
-use crate::exec::context::NodeRuntime;
+use crate::exec::context::NodeResources;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
 use crate::exec::vector::custom::CustomExec;
@@ -64,7 +64,7 @@ pub enum PreparedFragment {
 #[derive(Clone)]
 pub(super) struct SharedReadState {
     pub(super) sql_peers: SqlPeers,
-    pub(super) node_runtime: Arc<NodeRuntime>,
+    pub(super) node_resources: Arc<NodeResources>,
     /// The transaction that records the fragments' reads. Shuffled rows carry no read set.
     pub(super) txn: Option<Txn>,
     /// Table rows read so far by all fragments.
@@ -79,7 +79,7 @@ impl SharedReadState {
         let operators = &distributed.operators;
         Self {
             sql_peers: distributed.sql_peers.clone(),
-            node_runtime: Arc::clone(&executor.cx.node_runtime),
+            node_resources: Arc::clone(&executor.cx.node_resources),
             txn: Some(executor.cx.txn.clone()),
             rows_read: Arc::clone(&distributed.rows_read),
             schema,
@@ -93,7 +93,7 @@ impl SharedReadState {
         let end = stream::once(async move {
             if let Some(storage) = self.full_scan_storage {
                 let rows = self.rows_read.load(Ordering::Relaxed);
-                self.node_runtime.set_row_estimate(storage, rows);
+                self.node_resources.set_row_estimate(storage, rows);
             }
             None
         });
@@ -164,7 +164,7 @@ fn execute(
     read_state: &SharedReadState,
     exec: &Arc<dyn ExecutionPlan>,
 ) -> Result<Batches, SqlError> {
-    let stream = exec.execute(0, read_state.node_runtime.task_context());
+    let stream = exec.execute(0, read_state.node_resources.task_context());
     let stream = stream.map_err(crate::exec::error::from_datafusion)?;
     Ok(stream.boxed())
 }
@@ -185,7 +185,7 @@ pub(super) fn open_later(read_state: &SharedReadState, remote: &RemoteFragment) 
 async fn open(read_state: &SharedReadState, remote: &RemoteFragment) -> Result<Batches, SqlError> {
     let cursor = Cursor {
         node: remote.node,
-        fragment_id: read_state.node_runtime.next_fragment_id(),
+        fragment_id: read_state.node_resources.next_fragment_id(),
         partition: None,
         sql_peers: read_state.sql_peers.clone(),
         open: true,

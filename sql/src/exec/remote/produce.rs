@@ -58,7 +58,7 @@ async fn batches_of(
     rows_read: &Arc<AtomicUsize>,
 ) -> Result<SendableRecordBatchStream, SqlError> {
     let exec = fragment.lowered(cx, rows_read).await?;
-    let stream = exec.execute(0, cx.node_runtime.task_context());
+    let stream = exec.execute(0, cx.node_resources.task_context());
     stream.map_err(from_datafusion)
 }
 

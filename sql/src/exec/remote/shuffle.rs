@@ -19,7 +19,7 @@ use futures::stream::{self, StreamExt};
 use pontoon_kv::NodeId;
 
 use crate::error::SqlError;
-use crate::exec::context::NodeRuntime;
+use crate::exec::context::NodeResources;
 use crate::exec::error::into_datafusion;
 use crate::exec::rows::Executor;
 use crate::exec::vector::custom::CustomExec;
@@ -41,14 +41,14 @@ pub fn shuffle(
     shuffled: Shuffled,
     schema: SchemaRef,
 ) -> Arc<dyn ExecutionPlan> {
-    let (node_runtime, stream_schema) =
-        (Arc::clone(&executor.cx.node_runtime), Arc::clone(&schema));
+    let (node_resources, stream_schema) =
+        (Arc::clone(&executor.cx.node_resources), Arc::clone(&schema));
     let shuffled = Arc::new(shuffled);
     let start = move |_: Vec<SendableRecordBatchStream>| {
-        let (node_runtime, schema) = (Arc::clone(&node_runtime), Arc::clone(&stream_schema));
+        let (node_resources, schema) = (Arc::clone(&node_resources), Arc::clone(&stream_schema));
         let shuffled = Arc::clone(&shuffled);
         let opened = async move {
-            match open(&shuffled, &node_runtime, &schema).await {
+            match open(&shuffled, &node_resources, &schema).await {
                 Ok(batches) => batches,
                 Err(error) => stream::once(async { Err(into_datafusion(error)) }).boxed(),
             }
@@ -108,7 +108,7 @@ impl Drop for Producers {
 /// Opens all fragments and returns the consumers' rows.
 async fn open(
     shuffled: &Shuffled,
-    node_runtime: &Arc<NodeRuntime>,
+    node_resources: &Arc<NodeResources>,
     schema: &SchemaRef,
 ) -> Result<Batches, SqlError> {
     let sql_peers = &shuffled.sql_peers;
@@ -121,7 +121,7 @@ async fn open(
     for (side_index, side) in shuffled.sides.iter().enumerate() {
         let fragments = fragments_of(side).into_iter();
         let opened =
-            fragments.map(|placed| open_producer(sql_peers, node_runtime, placed, side_index));
+            fragments.map(|placed| open_producer(sql_peers, node_resources, placed, side_index));
         let opened = try_join_all(opened).await?;
         from.push(opened.iter().map(|b| (b.node, b.id)).collect::<Vec<_>>());
         producers.opened.extend(opened);
@@ -131,7 +131,7 @@ async fn open(
 
     let read_state = SharedReadState {
         sql_peers: sql_peers.clone(),
-        node_runtime: Arc::clone(node_runtime),
+        node_resources: Arc::clone(node_resources),
         txn: None,
         rows_read: Arc::default(),
         schema: Arc::clone(schema),
@@ -160,11 +160,11 @@ async fn open(
         all: true,
     });
     let tables = tables.collect();
-    let node_runtime = Arc::clone(node_runtime);
+    let node_resources = Arc::clone(node_resources);
     let end = stream::once(async move {
         for table in finish(&mut producers, tables).await {
             if let Some(storage) = table.storage.filter(|_| table.all) {
-                node_runtime.set_row_estimate(storage, table.rows_read.load(Ordering::Relaxed));
+                node_resources.set_row_estimate(storage, table.rows_read.load(Ordering::Relaxed));
             }
         }
         None
@@ -251,11 +251,11 @@ fn fragments_of(side: &DistributedScan) -> Vec<Producer> {
 /// Opens a producer on its node, or locally if that node refuses or does not respond.
 async fn open_producer(
     sql_peers: &SqlPeers,
-    node_runtime: &NodeRuntime,
+    node_resources: &NodeResources,
     (node, fragment, fragment_stats): Producer,
     side: usize,
 ) -> Result<OpenProducer, SqlError> {
-    let id = node_runtime.next_fragment_id();
+    let id = node_resources.next_fragment_id();
     if let Some(fragment_stats) = &fragment_stats {
         fragment_stats.begin();
     }

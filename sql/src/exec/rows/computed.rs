@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 
 use crate::catalog::virtual_tables::{VirtualRowSource, VirtualTable};
 use crate::error::{SqlError, SqlState};
-use crate::exec::context::NodeRuntime;
+use crate::exec::context::NodeResources;
 
 use super::Values;
 use super::executor::Executor;
@@ -39,7 +39,7 @@ impl Executor {
                 rows(self.overview().await?.as_ref(), catalog, eval)?
             }
             VirtualRowSource::Locks(rows) => {
-                let store = self.cx.node_runtime.store().ok_or_else(no_coordinator)?;
+                let store = self.cx.node_resources.store().ok_or_else(no_coordinator)?;
                 rows(&store.node().txn_context.locks().await, catalog, eval)?
             }
         };
@@ -56,7 +56,7 @@ impl Executor {
         let fetched = self.cluster.0.get_or_try_init(|| async {
             let until = Instant::now() + TIMEOUT;
             loop {
-                if let Some(overview) = fetch_overview(&self.cx.node_runtime).await? {
+                if let Some(overview) = fetch_overview(&self.cx.node_resources).await? {
                     return Ok(Arc::new(overview));
                 }
                 if Instant::now() >= until {
@@ -71,8 +71,8 @@ impl Executor {
 }
 
 /// Queries the coordinator once; `None` if it is not found or has no node reports yet.
-async fn fetch_overview(node_runtime: &NodeRuntime) -> Result<Option<Overview>, SqlError> {
-    let store = node_runtime.store().ok_or_else(no_coordinator)?;
+async fn fetch_overview(node_resources: &NodeResources) -> Result<Option<Overview>, SqlError> {
+    let store = node_resources.store().ok_or_else(no_coordinator)?;
     match store.node().coordinator.overview().await {
         Ok(overview) => Ok((!overview.view.nodes.is_empty()).then_some(overview)),
         Err(Refusal::Error(error)) => Err(no_coordinator().with_detail(format!("{error}."))),

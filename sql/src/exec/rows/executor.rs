@@ -90,11 +90,11 @@ impl Executor {
     pub fn reserve_rows(&self, rows: usize, width: usize) -> Result<(), SqlError> {
         let bytes = rows.saturating_mul(24 + width * 24);
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if reserved_bytes > self.cx.node_runtime.memory_max() {
+        if reserved_bytes > self.cx.node_resources.memory_max() {
             return Err(
                 SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
                     "The statement's rows exceed {} bytes.",
-                    self.cx.node_runtime.memory_max()
+                    self.cx.node_resources.memory_max()
                 )),
             );
         }
@@ -460,7 +460,7 @@ impl Executor {
         }
         if matches!(scan.access, Access::Full) && (wanted == usize::MAX || !is_unfiltered) {
             self.cx
-                .node_runtime
+                .node_resources
                 .set_row_estimate(scan.table.storage, read);
         }
         Ok(out)

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::bind::tree::Expr;
 use crate::error::SqlError;
-use crate::exec::vector::keys::widened;
+use crate::exec::vector::keys::widen_integer;
 use crate::memory_limit;
 use crate::plan::node::{JoinKey, JoinType, Op, Plan};
 use crate::types::{Datum, sort_key};
@@ -205,7 +205,7 @@ impl Executor {
             if value.is_null() {
                 return Ok(None);
             }
-            let (value, oid) = widened(value, key.left.ty().oid, key.right.ty().oid);
+            let (value, oid) = widen_integer(value, key.left.ty().oid, key.right.ty().oid);
             sort_key::append(&value, oid, &mut bytes);
         }
         memory_limit::track_allocation(bytes.len())?;

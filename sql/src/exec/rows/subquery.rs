@@ -68,7 +68,7 @@ struct SubqueryCache {
 
 impl SubPlan {
     fn new(query: &Subquery, cx: &ExecContext) -> Result<Self, SqlError> {
-        let sizes = |storage| cx.node_runtime.row_estimate(storage);
+        let sizes = |storage| cx.node_resources.row_estimate(storage);
         let plan = build::plan(&query.rel, &query.columns, &sizes)?;
         let slots = Slots::new(&plan.columns);
         let order = query
@@ -82,7 +82,7 @@ impl SubPlan {
             plan: Arc::new(plan),
             order,
             is_cacheable: !walk::is_volatile_rel(&query.rel)
-                || (free.is_empty() && !matches!(query.kind, SubqueryKind::Operand)),
+                || (free.is_empty() && !matches!(query.kind, SubqueryKind::VolatileOperand)),
             free,
             ctes: free::ctes_of(&query.rel).into_iter().collect(),
             results: Mutex::default(),
@@ -181,7 +181,7 @@ impl Executor {
         let is_vectorized = subplan.free.is_empty()
             && subplan.ctes.is_empty()
             && self.depth < VECTORIZED_DEPTH_MAX
-            && is_worth_vectorizing(plan, &self.cx.node_runtime)
+            && is_worth_vectorizing(plan, &self.cx.node_resources)
             && !(wanted.is_some() && is_scan(plan))
             && !walk::is_volatile_rel(&query.rel);
         if !is_vectorized {

@@ -33,7 +33,7 @@ impl Executor {
         call: ClusterCall,
         args: &[Datum],
     ) -> Result<Vec<Values>, SqlError> {
-        let store = self.cx.node_runtime.store().ok_or_else(no_coordinator)?;
+        let store = self.cx.node_resources.store().ok_or_else(no_coordinator)?;
         match call {
             ClusterCall::Watch => watch(store, args).await,
             ClusterCall::Revision => {

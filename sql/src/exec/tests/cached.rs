@@ -8,7 +8,7 @@ use pontoon_kv::Span;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::exec::context::{ExecContext, NodeRuntime};
+use crate::exec::context::{ExecContext, NodeResources};
 use crate::exec::reader::RowReader;
 use crate::exec::vector::columns::{ColumnReader, Columns};
 use crate::exec::{ColumnCache, SpillFiles};
@@ -40,8 +40,9 @@ impl Fixture {
     fn new(seed: u64) -> Self {
         let mut db = Database::new();
         let cache = ColumnCache::with_chunks(1 << 20, 8, 1);
-        db.node_runtime =
-            Arc::new(NodeRuntime::new(64 << 20, SpillFiles::in_memory(), cache).expect("runtime"));
+        db.node_resources = Arc::new(
+            NodeResources::new(64 << 20, SpillFiles::in_memory(), cache).expect("runtime"),
+        );
         let scan = TableScan {
             table: table(),
             positions: vec![2, 0],
@@ -167,7 +168,7 @@ async fn reads_match_the_transactions_view() {
             }
         }
         assert!(
-            fixture.db.node_runtime.column_cache().memory() > 0,
+            fixture.db.node_resources.column_cache().memory() > 0,
             "nothing was kept"
         );
     }
@@ -184,7 +185,7 @@ async fn a_cached_read_is_validated_at_commit() {
     cx.txn.commit().await.expect("commit");
     let fill = fixture.db.context(Vec::new()).await;
     fixture.read_all(&fill).await;
-    assert!(fixture.db.node_runtime.column_cache().memory() > 0);
+    assert!(fixture.db.node_resources.column_cache().memory() > 0);
 
     let reader = fixture.db.context(Vec::new()).await;
     fixture.read_all(&reader).await;

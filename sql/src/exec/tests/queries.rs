@@ -26,7 +26,7 @@ async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[
     assert_eq!(by_rows, expected, "row engine: {plan:#?}");
     // A fresh runtime does not know that the tables are small, which would send the plan to the row engine.
     let mut cx = cx.clone();
-    cx.node_runtime = Database::new().node_runtime;
+    cx.node_resources = Database::new().node_resources;
     let executor = Executor::new(cx);
     let mut source = vector::stream(&executor, &plan, columns)
         .await

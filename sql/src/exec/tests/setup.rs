@@ -12,7 +12,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, RelationKind, TableDesc,
 };
 use crate::error::SqlError;
-use crate::exec::context::{ExecContext, NodeRuntime};
+use crate::exec::context::{ExecContext, NodeResources};
 use crate::exec::{ColumnCache, Executable, SpillFiles};
 use crate::result::{Outcome, RowBatch};
 use crate::types::registry::{FunctionBody, registry};
@@ -110,15 +110,15 @@ pub(crate) fn heap() -> Arc<TableDesc> {
 
 pub(crate) struct Database {
     pub(crate) db: Db,
-    pub(crate) node_runtime: Arc<NodeRuntime>,
+    pub(crate) node_resources: Arc<NodeResources>,
 }
 
 impl Database {
     pub(crate) fn new() -> Self {
         Self {
             db: Db::in_memory(),
-            node_runtime: Arc::new(
-                NodeRuntime::new(
+            node_resources: Arc::new(
+                NodeResources::new(
                     64 << 20,
                     SpillFiles::in_memory(),
                     ColumnCache::new(16 << 20),
@@ -134,14 +134,14 @@ impl Database {
             catalog: Arc::new(CatalogSnapshot::default()),
             eval: Arc::new(FixedContext::UTC),
             params: params.into(),
-            node_runtime: Arc::clone(&self.node_runtime),
+            node_resources: Arc::clone(&self.node_resources),
             fast_path: true,
             distribute: true,
-            broadcast_max: 8 << 20,
+            broadcast_max_bytes: 8 << 20,
             fragment_stats: None,
             deferred: Arc::default(),
             // Row changes that foreign keys and deferrable unique keys check; `execute` sets it if needed.
-            events: None,
+            changes_to_check: None,
         }
     }
 

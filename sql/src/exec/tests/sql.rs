@@ -88,7 +88,7 @@ async fn answers(db: &Database, sql: &str) -> Vec<Result<Vec<String>, String>> {
         // A fresh runtime does not know that the tables are small, which would send the plan to the row
         // engine.
         let mut cx = cx.clone();
-        cx.node_runtime = Database::new().node_runtime;
+        cx.node_resources = Database::new().node_resources;
         let executor = Executor::new(cx);
         let mut source = vector::stream(&executor, &plan, &query.columns).await?;
         let mut found = Vec::new();

@@ -17,7 +17,7 @@ use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use crate::error::SqlError;
-use crate::exec::context::NodeRuntime;
+use crate::exec::context::NodeResources;
 use crate::exec::error::into_datafusion;
 use crate::types::Datum;
 use crate::types::arrow::value_offsets;
@@ -50,7 +50,7 @@ pub fn next_batch_length<'a>(
 /// Builds an operator over `inputs` with `make`, limiting its batches to about [`BATCH_BYTES`]. It streams
 /// its last input and buffers the others.
 pub(super) fn with_batch_limit<const N: usize>(
-    node_runtime: &Arc<NodeRuntime>,
+    node_resources: &Arc<NodeResources>,
     inputs: [Operator; N],
     make: impl Fn([Operator; N]) -> Result<Operator, SqlError> + Send + Sync + 'static,
 ) -> Result<Operator, SqlError> {
@@ -62,18 +62,18 @@ pub(super) fn with_batch_limit<const N: usize>(
         return Ok(unlimited);
     }
     let schema = unlimited.schema();
-    let (node_runtime, make, output_schema) = (
-        Arc::clone(node_runtime),
+    let (node_resources, make, output_schema) = (
+        Arc::clone(node_resources),
         Arc::new(make),
         Arc::clone(&schema),
     );
     let start = move |streams| {
-        let (node_runtime, make) = (Arc::clone(&node_runtime), Arc::clone(&make));
+        let (node_resources, make) = (Arc::clone(&node_resources), Arc::clone(&make));
         let started = async move {
-            let (inputs, rows) = measure(&node_runtime, streams).await?;
+            let (inputs, rows) = measure(&node_resources, streams).await?;
             let inputs = inputs.try_into().map_err(|_| unexpected());
             let operator = inputs.and_then(&*make).map_err(into_datafusion)?;
-            operator.execute(0, node_runtime.task_context_for(rows))
+            operator.execute(0, node_resources.task_context_for(rows))
         };
         let batches = stream::once(started).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(
@@ -96,7 +96,7 @@ fn has_variable_width(schema: &SchemaRef) -> bool {
 
 /// Reads ahead to measure row width. Returns operators that replay the inputs, and the batch size in rows.
 async fn measure(
-    node_runtime: &NodeRuntime,
+    node_resources: &NodeResources,
     mut buffered: Vec<SendableRecordBatchStream>,
 ) -> Result<(Vec<Operator>, usize)> {
     let streamed = buffered
@@ -104,7 +104,7 @@ async fn measure(
         .ok_or_else(|| into_datafusion(unexpected()))?;
     // Accounts for these rows until the operator reserves their memory.
     let reserved =
-        MemoryConsumer::new("build side").register(node_runtime.task_context().memory_pool());
+        MemoryConsumer::new("build side").register(node_resources.task_context().memory_pool());
     let (mut inputs, mut row_bytes, mut has_empty) = (Vec::new(), 0, false);
     for mut input in buffered {
         let mut batches = Vec::new();

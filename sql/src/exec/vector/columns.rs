@@ -16,7 +16,7 @@ use arrow::array::ArrayRef;
 use pontoon_kv::{Key, ScanOptions, Span, Txn, Value, Watch};
 
 use crate::error::SqlError;
-use crate::exec::context::{ExecContext, NodeRuntime};
+use crate::exec::context::{ExecContext, NodeResources};
 use crate::exec::reader::{Block, RowReader};
 use crate::plan::access::Keys;
 use crate::plan::node::{Access, TableScan};
@@ -43,7 +43,7 @@ pub struct Columns {
 /// A running read. It sees the transaction as of the time each span is begun.
 pub struct ColumnReader {
     txn: Txn,
-    node_runtime: Arc<NodeRuntime>,
+    node_resources: Arc<NodeResources>,
     layout: Arc<Layout>,
     /// The table's id in keys.
     storage: u32,
@@ -109,13 +109,13 @@ impl ColumnReader {
             Access::Key(_) => false,
         };
         let fills_cache = reads_all
-            && cx.node_runtime.row_estimate(storage).is_none_or(|rows| {
-                let least = cx.node_runtime.column_cache().rows_min();
+            && cx.node_resources.row_estimate(storage).is_none_or(|rows| {
+                let least = cx.node_resources.column_cache().rows_min();
                 rows >= least as f64
             });
         Self {
             txn: cx.txn.clone(),
-            node_runtime: Arc::clone(&cx.node_runtime),
+            node_resources: Arc::clone(&cx.node_resources),
             layout,
             storage,
             positions: scan.positions.clone(),
@@ -145,7 +145,7 @@ impl ColumnReader {
                 self.spans.pop_front();
                 continue;
             }
-            let cache = self.node_runtime.column_cache();
+            let cache = self.node_resources.column_cache();
             match cache.find(self.storage, &self.layout, &self.positions, &span) {
                 ChunkLookup::Chunk(chunk) => {
                     let end = span.end.min(chunk.span().end.clone());
@@ -156,7 +156,7 @@ impl ColumnReader {
                     if self.read_chunk(&chunk, &part).await? {
                         self.advance_to(part.end);
                     } else {
-                        self.node_runtime
+                        self.node_resources
                             .column_cache()
                             .drop_chunk(self.storage, &chunk);
                     }
@@ -187,7 +187,10 @@ impl ColumnReader {
         let pending = if self.fills_cache {
             // Before the scan begins, so that no write comes between the two.
             self.txn.watch(&span).map(|watch| {
-                let mut positions = self.node_runtime.column_cache().positions_of(self.storage);
+                let mut positions = self
+                    .node_resources
+                    .column_cache()
+                    .positions_of(self.storage);
                 positions.retain(|p| *p < self.layout.width());
                 positions.extend(&self.positions);
                 PendingChunk {
@@ -202,7 +205,7 @@ impl ColumnReader {
         let options = ScanOptions {
             reverse: false,
             limit: None,
-            batch_rows: BATCH_ROWS.min(self.node_runtime.column_cache().chunk_rows()),
+            batch_rows: BATCH_ROWS.min(self.node_resources.column_cache().chunk_rows()),
         };
         let keys = Keys::Spans(vec![span]);
         let rows = RowReader::new(self.txn.clone(), self.storage, keys, false, options);
@@ -247,12 +250,12 @@ impl ColumnReader {
             // A commit after the read timestamp but before the watch began is in neither the scanned rows nor
             // the watch, so later readers of the chunk would miss it.
             store.pending_chunk = None;
-        } else if pending.builder.len() >= self.node_runtime.column_cache().chunk_rows()
+        } else if pending.builder.len() >= self.node_resources.column_cache().chunk_rows()
             || pending.bytes >= CHUNK_BYTES_MAX
         {
             let (last, _) = batch.row(rows.saturating_sub(1));
             if let Some(chunk) = pending.close(last)? {
-                self.node_runtime.column_cache().keep(self.storage, chunk);
+                self.node_resources.column_cache().keep(self.storage, chunk);
             }
         }
         Ok(Some(Columns { arrays, rows }))
@@ -260,7 +263,7 @@ impl ColumnReader {
 
     /// Caches the final chunk, which extends to the end of its span.
     fn keep_last(&self, mut pending: PendingChunk) -> Result<(), SqlError> {
-        let cache = self.node_runtime.column_cache();
+        let cache = self.node_resources.column_cache();
         // Cache it if it is large enough or the tail of an already cached table.
         let rows = pending.builder.len();
         if rows >= cache.rows_min() || (rows > 0 && cache.has(self.storage)) {

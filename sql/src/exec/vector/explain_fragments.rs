@@ -16,7 +16,7 @@ use super::aggregate::has_two_stages;
 
 /// Assigns a plan's fragments and records them in the statistics of the executor's context.
 pub fn assign_fragments(executor: &Executor, plan: &Plan) -> Result<(), SqlError> {
-    if !is_worth_vectorizing(plan, &executor.cx.node_runtime) {
+    if !is_worth_vectorizing(plan, &executor.cx.node_resources) {
         return Ok(());
     }
     match &plan.op {

@@ -83,7 +83,7 @@ pub(super) async fn join(executor: &Arc<Executor>, plan: &Plan) -> Result<Lowere
     };
     let kind = kind_of(*kind, builds_right);
     let make = move |[build, probe]: [_; 2]| exec(build, probe, on.clone(), filter.clone(), kind);
-    let exec = with_batch_limit(&executor.cx.node_runtime, [build, probe], make)?;
+    let exec = with_batch_limit(&executor.cx.node_resources, [build, probe], make)?;
     Ok(Lowered { exec, columns })
 }
 

@@ -5,7 +5,7 @@ use crate::types::{Datum, Oid};
 /// Widens an operand of an equality to int8 if the operands have different integer types, so that equal
 /// numbers hash alike. `left` and `right` are the types of the equality's two sides; `value` may come from
 /// either. Returns the value and the type to encode it as.
-pub fn widened(value: Datum, left: Oid, right: Oid) -> (Datum, Oid) {
+pub fn widen_integer(value: Datum, left: Oid, right: Oid) -> (Datum, Oid) {
     if left == right {
         return (value, left);
     }

@@ -84,7 +84,7 @@ fn operator<'a>(
     plan: &'a Plan,
 ) -> BoxFuture<'a, Result<Lowered, SqlError>> {
     async move {
-        if !is_worth_vectorizing(plan, &executor.cx.node_runtime) {
+        if !is_worth_vectorizing(plan, &executor.cx.node_resources) {
             return Ok(on_row_engine(executor, plan.clone(), Vec::new(), false));
         }
         match &plan.op {
@@ -460,7 +460,7 @@ async fn collect(
 ) -> Result<Vec<Vec<crate::types::Datum>>, SqlError> {
     let mut stream = lowered
         .exec
-        .execute(0, executor.cx.node_runtime.task_context())
+        .execute(0, executor.cx.node_resources.task_context())
         .map_err(from_datafusion)?;
     let mut rows = Vec::new();
     while let Some(batch) = stream.next().await {

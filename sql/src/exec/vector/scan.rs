@@ -75,8 +75,8 @@ impl RunningScan {
         loop {
             let Some(columns) = self.reader.next().await? else {
                 if self.whole {
-                    let node_runtime = &self.evaluator.cx.node_runtime;
-                    node_runtime.set_row_estimate(self.scan.table.storage, self.read);
+                    let node_resources = &self.evaluator.cx.node_resources;
+                    node_resources.set_row_estimate(self.scan.table.storage, self.read);
                 }
                 return Ok(None);
             };

@@ -73,7 +73,7 @@ pub(super) async fn sort_lowered(
         Ok(Arc::new(sort.with_fetch(fetch)) as _)
     };
     Ok(Lowered {
-        exec: with_batch_limit(&executor.cx.node_runtime, [below.exec], make)?,
+        exec: with_batch_limit(&executor.cx.node_resources, [below.exec], make)?,
         columns: below.columns,
     })
 }

@@ -36,7 +36,7 @@ pub async fn stream(
         }
         started => started?,
     };
-    if executor.cx.node_runtime.sql_peers().is_none() || !executor.cx.distribute {
+    if executor.cx.node_resources.sql_peers().is_none() || !executor.cx.distribute {
         return Ok(Box::new(batches));
     }
     Ok(match batches.next().await {
@@ -97,7 +97,7 @@ impl Batches {
         let order = column_positions(&Slots::new(&lowered.columns), wanted)?;
         let stream = lowered
             .exec
-            .execute(0, executor.cx.node_runtime.task_context())
+            .execute(0, executor.cx.node_resources.task_context())
             .map_err(from_datafusion)?;
         Ok(Self {
             stream,

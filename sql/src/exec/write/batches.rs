@@ -70,13 +70,14 @@ impl<'a> BatchedWrite<'a> {
             savepoint: None,
             is_stale: false,
         };
-        if in_one_batch || !query::is_worth_vectorizing(&plan, &cx.node_runtime) {
+        if in_one_batch || !query::is_worth_vectorizing(&plan, &cx.node_resources) {
             batches.collected = query::collect(plan, wanted, cx).await?.into_iter();
         } else {
             let reader = ExecContext {
                 txn: cx.txn.with_current_writes(),
                 ..cx.clone()
             };
+            // The executor holds this execution's state, for the vectorized engine too.
             let executor = Executor::new(reader);
             batches.source = Some(vector::stream(&executor, &plan, wanted).await?);
         }
@@ -166,7 +167,8 @@ impl<'a> BatchedWrite<'a> {
 
     /// Fails if the rows of RETURNING exceed the memory limit.
     pub(super) fn check_returning_memory(&self, rows: usize, width: usize) -> Result<(), SqlError> {
-        let bytes_max = self.cx.node_runtime.memory_max();
+        // One statement may hold as much as the node's whole query memory pool.
+        let bytes_max = self.cx.node_resources.memory_max();
         // An estimate: 24 bytes for a row's `Vec` and for each of its `width` values, without their heap
         // data.
         if rows.saturating_mul(24 + width * 24) > bytes_max {

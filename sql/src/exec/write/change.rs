@@ -235,9 +235,10 @@ pub async fn apply(
         .filter(|c| c.old.is_none() && c.new.is_some())
         .count();
     if inserted > 0 {
-        cx.node_runtime.add_to_row_estimate(table.storage, inserted);
+        cx.node_resources
+            .add_to_row_estimate(table.storage, inserted);
     }
-    match &cx.events {
+    match &cx.changes_to_check {
         Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),
     }

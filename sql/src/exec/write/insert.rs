@@ -73,7 +73,7 @@ async fn changes_of(
     cx: &ExecContext,
 ) -> Result<Vec<RowChange>, SqlError> {
     let table = &insert.table;
-    let checks = cx.node_runtime.checks(table, cx)?;
+    let checks = cx.node_resources.checks(table, cx)?;
     let mut ids = RowIds::take(table, sources.len(), &cx.txn).await?;
     let mut rows = Vec::with_capacity(sources.len());
     let mut steps = InterruptCounter::default();

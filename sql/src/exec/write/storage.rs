@@ -25,7 +25,7 @@ pub async fn insert_rows(
     rows: Vec<Vec<Datum>>,
     cx: &ExecContext,
 ) -> Result<u64, SqlError> {
-    let checks = cx.node_runtime.checks(table, cx)?;
+    let checks = cx.node_resources.checks(table, cx)?;
     let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
     let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
     let mut changes = Vec::with_capacity(rows.len());

@@ -81,7 +81,7 @@ pub async fn update(
     let plan = executable.plan(&source, &cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let checks = cx.node_runtime.checks(table, &cx)?;
+    let checks = cx.node_resources.checks(table, &cx)?;
     let mut batches = BatchedWrite::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {

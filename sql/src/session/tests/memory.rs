@@ -93,7 +93,7 @@ async fn outer_joins_of_numbers_lose_no_rows_when_memory_is_short() {
 
 /// Reserves all the memory that an unbounded sort could.
 fn hog(engine: &Engine) -> MemoryReservation {
-    let pool = std::sync::Arc::clone(engine.node_runtime.task_context().memory_pool());
+    let pool = std::sync::Arc::clone(engine.node_resources.task_context().memory_pool());
     let sort = MemoryConsumer::new("sort").with_can_spill(true);
     let sort = sort.register(&pool);
     while sort.try_grow(64 << 10).is_ok() {}

@@ -10,7 +10,7 @@ use super::disks;
 use super::site::Site;
 
 const DAY_SECONDS: i64 = 86_400;
-/// The size of each disk. Logs, journals and the reserve take half of it.
+/// The size of each disk. Logs, journals and the space that commits leave free take half of it.
 pub(super) const DISK_MB: u32 = 600;
 
 /// The context of one fault scenario.
@@ -59,7 +59,7 @@ impl Scenario<'_> {
     /// Waits until the first `living` nodes report the others as unresponsive.
     fn wait_until_reported(&self, living: usize) {
         let (since, (living, dead)) = (Instant::now(), self.site.machines.split_at(living));
-        let mut names: Vec<&str> = dead.iter().map(|of| of.name.as_str()).collect();
+        let mut names: Vec<&str> = dead.iter().map(|machine| machine.name.as_str()).collect();
         names.sort_by_key(|name| (name.len(), *name));
         let sentence = match names.split_last().unwrap() {
             (only, []) => format!("{only} has not answered"),

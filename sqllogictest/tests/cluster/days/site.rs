@@ -10,8 +10,8 @@ use pontoon_sqllogictest::server::{NodeHost, PontoonNode, SmallDisk, pontoon_bin
 use pontoon_sqllogictest::wire::Client;
 
 use super::clients::Clients;
-use crate::bad_days::assert_no_errors_or_debug_output;
 use crate::clock::{self, Clock};
+use crate::operational_faults::assert_no_errors_or_debug_output;
 use crate::{retry, wait_for};
 
 /// A node with its disk and its clock.
@@ -142,7 +142,11 @@ impl Site {
 
     /// Checks the data and the logs.
     pub(super) fn finish(mut self) {
-        let addresses: Vec<_> = self.machines.iter().map(|of| of.node.address()).collect();
+        let addresses: Vec<_> = self
+            .machines
+            .iter()
+            .map(|machine| machine.node.address())
+            .collect();
         self.clients.check(&addresses);
         assert_no_errors_or_debug_output(&self.logs());
     }

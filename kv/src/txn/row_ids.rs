@@ -18,7 +18,7 @@ const RESERVED_MAX: u32 = 4_096;
 
 /// The unused row ids of a transaction.
 #[derive(Debug)]
-pub(super) struct UnusedRowNumbers {
+pub(super) struct UnusedRowIds {
     /// Its start timestamp, available during the first statement only.
     start: Option<Timestamp>,
     reserved: Range<u64>,
@@ -26,7 +26,7 @@ pub(super) struct UnusedRowNumbers {
     block_size: u32,
 }
 
-impl UnusedRowNumbers {
+impl UnusedRowIds {
     pub(super) fn of(start_ts: Timestamp) -> Self {
         Self {
             start: Some(start_ts),
@@ -72,8 +72,8 @@ impl Txn {
         while missing > 0 {
             let (taken, block_len) = {
                 let mut state = self.inner.state.lock();
-                let taken = state.numbers.take(missing);
-                (taken, state.numbers.block_size)
+                let taken = state.row_ids.take(missing);
+                (taken, state.row_ids.block_size)
             };
             if !taken.is_empty() {
                 missing -= u32::try_from(taken.end - taken.start).unwrap_or(missing);
@@ -89,7 +89,7 @@ impl Txn {
             let block_len = block_len.saturating_mul(4).min(RESERVED_MAX).max(missing);
             let reserved = block(timestamps.block(block_len).await?, block_len);
             let mut state = self.inner.state.lock();
-            (state.numbers.reserved, state.numbers.block_size) = (reserved, block_len);
+            (state.row_ids.reserved, state.row_ids.block_size) = (reserved, block_len);
         }
         Ok(found.into_iter().flatten())
     }
