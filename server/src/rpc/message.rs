@@ -166,8 +166,8 @@ fn encode(id: u64, body: &impl Serialize, bytes_hint: usize) -> Result<Bytes, En
         return Err(EncodeError::TooLong { bytes });
     }
     let length = u32::try_from(bytes).map_err(|_| EncodeError::TooLong { bytes })?;
-    if let Some(node_store) = message.first_chunk_mut() {
-        *node_store = length.to_le_bytes();
+    if let Some(prefix) = message.first_chunk_mut() {
+        *prefix = length.to_le_bytes();
     }
     Ok(message.into())
 }

@@ -193,3 +193,42 @@ impl<T> Drop for Batches<T> {
         self.0.end(None);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt, StreamExt};
+
+    use super::*;
+
+    #[test]
+    fn an_outbox_enforces_its_queue_and_batch_limits() {
+        let outbox = Outbox::new(true);
+        let mut batches = Batches(Arc::clone(&outbox));
+        for i in 0..QUEUE_MESSAGES_MAX {
+            outbox.push(i, Bytes::from_static(b"x")).unwrap();
+        }
+        assert_eq!(outbox.push(0, Bytes::new()), Err(Refused::Full));
+        let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
+        assert_eq!(batch.len(), BATCH_MESSAGES_MAX);
+        while batches.next().now_or_never().is_some() {}
+
+        // An empty queue accepts one message above its byte limit.
+        outbox
+            .push(0, Bytes::from(vec![0; QUEUE_BYTES_MAX + 1]))
+            .unwrap();
+        assert_eq!(outbox.push(1, Bytes::from_static(b"x")), Err(Refused::Full));
+        assert!(outbox.wait_for_capacity().now_or_never().is_none());
+        let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
+        assert_eq!(batch.len(), 1);
+        assert!(outbox.wait_for_capacity().now_or_never().is_some());
+
+        let half = Bytes::from(vec![0; BATCH_BYTES_MAX / 2]);
+        for i in 0..3 {
+            outbox.push(i, half.clone()).unwrap();
+        }
+        let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
+        assert_eq!(batch.len(), 2);
+        drop(batches);
+        assert_eq!(outbox.push(4, half), Err(Refused::Ended));
+    }
+}

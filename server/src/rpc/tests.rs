@@ -1,6 +1,5 @@
 //! RPC over loopback sockets: delivery, rejections, and how soon a caller detects an unresponsive peer. Also
-//! has unit tests of pending calls, the send queue and the message encoding, and the helpers of the TLS
-//! tests.
+//! has unit tests of pending calls and the message encoding, and the helpers of the TLS tests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,10 +36,6 @@ use super::codec::{FRAME_BYTES_MAX, Frame, PATH};
 use super::exchange::{DeliveryError, Exchange, Rejected};
 use super::handshake::{Hello, Identity, PROTOCOL};
 use super::message::{self, Answer, Malformed, RpcRequest};
-use super::outbox::{
-    BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, Batches, Outbox, QUEUE_BYTES_MAX, QUEUE_MESSAGES_MAX,
-    Refused,
-};
 use super::{Handler, Network, Operation, OperationResult, serve, socket};
 use crate::certs::Credentials;
 
@@ -846,38 +841,6 @@ fn a_closed_connection_fails_queued_calls_as_unsent_and_sent_ones_as_lost() {
     let refused = exchange.enqueue(4, message).err();
     assert_eq!(refused, Some(Rejected::Down("gone".into())));
     assert!(frames.next().now_or_never().unwrap().is_none());
-}
-
-#[test]
-fn an_outbox_enforces_its_queue_and_batch_limits() {
-    let outbox = Outbox::new(true);
-    let mut batches = Batches(Arc::clone(&outbox));
-    for i in 0..QUEUE_MESSAGES_MAX {
-        outbox.push(i, Bytes::from_static(b"x")).unwrap();
-    }
-    assert_eq!(outbox.push(0, Bytes::new()), Err(Refused::Full));
-    let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
-    assert_eq!(batch.len(), BATCH_MESSAGES_MAX);
-    while batches.next().now_or_never().is_some() {}
-
-    // An empty queue accepts one message above its byte limit.
-    outbox
-        .push(0, Bytes::from(vec![0; QUEUE_BYTES_MAX + 1]))
-        .unwrap();
-    assert_eq!(outbox.push(1, Bytes::from_static(b"x")), Err(Refused::Full));
-    assert!(outbox.wait_for_capacity().now_or_never().is_none());
-    let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
-    assert_eq!(batch.len(), 1);
-    assert!(outbox.wait_for_capacity().now_or_never().is_some());
-
-    let half = Bytes::from(vec![0; BATCH_BYTES_MAX / 2]);
-    for i in 0..3 {
-        outbox.push(i, half.clone()).unwrap();
-    }
-    let batch = batches.next().now_or_never().unwrap().unwrap().unwrap();
-    assert_eq!(batch.len(), 2);
-    drop(batches);
-    assert_eq!(outbox.push(4, half), Err(Refused::Ended));
 }
 
 #[test]

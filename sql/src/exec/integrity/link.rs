@@ -103,7 +103,7 @@ impl<'a> IndexPath<'a> {
         }
     }
 
-    /// The index key prefix made of `value(key_position)` for each of the `key_positions`; `None` if one of them is `None`.
+    /// The index key prefix made of `value` at each of `key_positions`; `None` if one of them is `None`.
     fn start(
         &self,
         table: &TableDesc,

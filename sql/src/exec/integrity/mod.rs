@@ -15,7 +15,7 @@
 //! transactions ([`pontoon_kv::ForeignKeyMarkerPrefixes`]).
 //!
 //! `link` is a foreign key with both of its tables; `DeferredMark` is the state of `Deferred` at a savepoint.
-//! `run_actions_and_checks` runs the checks at the end of a statement; `validate_rows` checks a table's existing rows against a
+//! `run_actions_and_checks` ends a statement; `validate_rows` checks a table's existing rows against a
 //! foreign key during a schema change.
 
 mod action;
