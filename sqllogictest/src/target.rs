@@ -170,7 +170,7 @@ impl Target {
     }
 }
 
-/// Drops every schema, relation and enum type that a user made.
+/// Drops every schema, relation, type and extension that a user made.
 fn drop_user_objects(address: &Address) -> Result<(), TargetFailure> {
     let mut client = Client::connect(address)?;
     let left = leftovers(&mut client)?;
@@ -217,15 +217,12 @@ fn leftovers(client: &mut Client) -> Result<Vec<(&'static str, String)>, WireErr
             }
         }
     }
-    let types = client.query("SELECT oid::regtype FROM pg_catalog.pg_type WHERE typtype = 'e'")?;
-    found.extend(
-        types
-            .rows
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|name| ("TYPE", name)),
-    );
+    let types = "SELECT oid::regtype FROM pg_catalog.pg_type WHERE typtype IN ('d', 'e')";
+    let extensions = "SELECT quote_ident(extname) FROM pg_catalog.pg_extension WHERE oid >= 16384";
+    for (kind, sql) in [("TYPE", types), ("EXTENSION", extensions)] {
+        let names = client.query(sql)?.rows.into_iter().flatten().flatten();
+        found.extend(names.map(|name| (kind, name)));
+    }
     for row in schemas.map(|outcome| outcome.rows).unwrap_or_default() {
         if let [Some(schema)] = row.as_slice() {
             found.push(("SCHEMA", quoted(schema)));

@@ -15,7 +15,7 @@ use super::resolve::ResolvedCall;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::types::registry::{FunctionBody, registry};
+use crate::types::registry::FunctionBody;
 use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// The syntax of a call, split into its name, arguments and clauses.
@@ -88,14 +88,7 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlErr
         [s, n] if s.value == "pg_catalog" || s.value == "information_schema" => {
             Ok((n.value.clone(), position))
         }
-        [s, n] => {
-            let qualified = format!("{}.{}", s.value, n.value);
-            if registry().functions_named(&qualified).is_empty() {
-                let message = format!("function {qualified} does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(position));
-            }
-            Ok((qualified, position))
-        }
+        [s, n] => Ok((format!("{}.{}", s.value, n.value), position)),
         _ => Err(SqlError::unsupported("a function of another database").at(position)),
     }
 }
@@ -274,7 +267,7 @@ impl Binder<'_> {
                 _ => {}
             }
         }
-        let functions = registry().functions_named(&parts.name);
+        let functions = self.functions_named(&parts.name);
         if let Some(over) = parts.over {
             return self.window_call(&parts, over, level);
         }

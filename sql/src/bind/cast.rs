@@ -18,6 +18,7 @@ use super::type_name::{resolve_type, type_named};
 use crate::catalog::names;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
+use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType, catalog_text};
 
 /// The name in a type, without array brackets.
@@ -85,6 +86,12 @@ impl Binder<'_> {
     /// reference if `writes_reference`, and else removed.
     fn cast_target(&mut self, ty: &DataType, writes_reference: bool) -> Result<PgType, SqlError> {
         let target = resolve_type(ty, self)?;
+        if target.oid.extension().is_some()
+            && let Some(name) = written_name(ty)
+            && let Some(named) = registry().type_info(type_named(name, self)?)
+        {
+            self.note_member(named.oid, named.name, names::position(name));
+        }
         let Some(element) = target.oid.underlying_user_type() else {
             return Ok(target);
         };

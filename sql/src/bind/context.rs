@@ -8,6 +8,7 @@ use sqlparser::ast;
 use sqlparser::tokenizer::Span;
 
 use super::coerce::{Assignee, Context};
+use super::extension::MemberUse;
 use super::lock::LockedItems;
 use super::match_marker::MatchMarkers;
 use super::names::{Level, Namespace};
@@ -85,6 +86,10 @@ pub struct Binder<'a> {
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
     pub(crate) named_types: BTreeSet<Oid>,
+    /// The types, functions and operators of extensions that the statement uses.
+    pub(crate) member_uses: RefCell<Vec<MemberUse>>,
+    /// The SQL that is being bound comes from the catalog: a view, a default or the like.
+    pub(super) is_in_stored_sql: bool,
     /// The string literals of a view's query, with their positions.
     pub(crate) strings: Vec<(Arc<str>, Span)>,
 }
@@ -107,6 +112,8 @@ impl<'a> Binder<'a> {
             grouped_primary_keys: BTreeSet::new(),
             named_types: BTreeSet::new(),
             strings: Vec::new(),
+            member_uses: RefCell::default(),
+            is_in_stored_sql: false,
             params: cx.params.iter().map(known).collect(),
             ctes: Vec::new(),
             fold: true,

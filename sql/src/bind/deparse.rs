@@ -40,11 +40,18 @@ struct Printer<'a> {
 }
 
 /// The operator that a function implements.
-fn operator_of(function: &Function, args: &[Expr]) -> Option<&'static str> {
+fn operator_of(function: &Function, args: &[Expr]) -> Option<String> {
     registry()
         .operators()
         .find(|o| o.function == function && (o.left == Oid::INVALID) == (args.len() == 1))
-        .map(|o| o.name)
+        .map(|o| match o.oid.extension() {
+            Some(extension) => format!(
+                "OPERATOR({}.{})",
+                catalog_text::extension_schema(extension),
+                o.name
+            ),
+            None => o.name.to_owned(),
+        })
 }
 
 impl Printer<'_> {
@@ -205,7 +212,7 @@ impl Printer<'_> {
                 _ => format!("({name} {})", self.list(args, "")?),
             });
         }
-        let name = identifier(function.name);
+        let name = catalog_text::built_in_name(function.oid, identifier(function.name));
         // Keywords with special syntax parse as function names only when qualified.
         let name = if name.starts_with('"') {
             format!("pg_catalog.{name}")

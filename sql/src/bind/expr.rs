@@ -562,6 +562,11 @@ impl Binder<'_> {
         if ty == Oid::JSONB {
             return self.json_subscripts(array, subscripts, at, level);
         }
+        if let (Oid::HSTORE, [Subscript::Index { index }]) = (ty, subscripts) {
+            let key = self.expr(index, level)?;
+            let key = self.coerce(key, PgType::new(Oid::TEXT), Context::Assignment, at)?;
+            return self.compare("->", array, key, at);
+        }
         if ty == Oid::NAME
             && let [Subscript::Index { index }] = subscripts
         {

@@ -596,7 +596,8 @@ impl Binder<'_> {
         let ctes = std::mem::take(&mut self.ctes);
         let view_edits = self.view_edits.take();
         self.view_depth += 1;
-        let bound = self.item_query(&query, alias.map_or(&t.name, |a| &a.name.value), None);
+        let name = alias.map_or(&t.name, |a| &a.name.value);
+        let bound = self.in_stored_sql(|binder| binder.item_query(&query, name, None));
         self.view_depth -= 1;
         self.view_edits = view_edits;
         self.ctes = ctes;

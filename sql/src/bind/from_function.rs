@@ -15,7 +15,7 @@ use super::position_of;
 use super::resolve::ResolvedCall;
 use super::tree::{Column, Expr, JoinKind, Rel};
 use crate::error::SqlError;
-use crate::types::registry::{FunctionBody, registry};
+use crate::types::registry::FunctionBody;
 use crate::types::{Datum, Oid, PgType};
 
 impl Binder<'_> {
@@ -86,7 +86,7 @@ impl Binder<'_> {
         if function_name == "unnest" && asts.len() > 1 {
             return self.unnest_all(&asts, ordinality, alias, outer, position);
         }
-        let is_set = registry()
+        let is_set = self
             .functions_named(&function_name)
             .iter()
             .any(|f| matches!(f.body, FunctionBody::Set { .. }));
@@ -152,7 +152,7 @@ impl Binder<'_> {
         let columns: Vec<Column> = if scalar {
             let label = match declared {
                 [(label, _)] => *label,
-                _ => alias_name(alias).unwrap_or(name),
+                _ => alias_name(alias).unwrap_or(found.function.qualified().1),
             };
             let ty = match declared {
                 [(_, t)] if !super::coerce::is_polymorphic(*t) => PgType::new(*t),

@@ -22,6 +22,7 @@ mod context;
 mod cte;
 mod deparse;
 mod expr;
+pub(crate) mod extension;
 mod fold;
 mod from;
 mod from_function;

@@ -119,8 +119,8 @@ impl Binder<'_> {
         right: Oid,
     ) -> Result<Option<&'static Operator>, SqlError> {
         let prefix = left == Oid::INVALID;
-        let all: Vec<&'static Operator> = registry()
-            .operators_named(name)
+        let all: Vec<&'static Operator> = self
+            .operators_named(name, [left, right])
             .iter()
             .copied()
             .filter(|o| (o.left == Oid::INVALID) == prefix)
@@ -190,7 +190,10 @@ impl Binder<'_> {
             .find_operator(name, left, right)
             .map_err(|e| e.at(position))?
         {
-            Some(o) => Ok(o),
+            Some(o) => {
+                self.note_member(o.oid, o.name, position);
+                Ok(o)
+            }
             None => Err(no_operator(name, left, right, position, self)),
         }
     }
@@ -350,8 +353,7 @@ impl Binder<'_> {
         variadic: bool,
         position: usize,
     ) -> Result<ResolvedCall, SqlError> {
-        let functions = registry().functions_named(name);
-        let all = Self::candidates(functions, types.len(), variadic);
+        let all = Self::candidates(&self.functions_named(name), types.len(), variadic);
         if let Some(exact) = all.iter().find(|f| f.declared == types) {
             return Ok(ResolvedCall::Function(exact.clone()));
         }
@@ -418,6 +420,7 @@ impl Binder<'_> {
         positions: &[usize],
         position: usize,
     ) -> Result<(Vec<Expr>, PgType), SqlError> {
+        self.note_member(found.function.oid, found.function.name, position);
         let actual: Vec<Oid> = args.iter().map(|a| a.ty().oid).collect();
         let Some((targets, result)) =
             self.polymorphic(&found.declared, &actual, found.function.result)
@@ -637,7 +640,11 @@ pub(crate) fn no_function(
     position: usize,
     scope: &dyn UserTypes,
 ) -> SqlError {
-    if registry().lacks_function(name) {
+    let (schema, bare) = super::extension::split(name);
+    let lacking = registry().lacking_extension_function(bare);
+    if registry().lacks_function(name)
+        || lacking.is_some_and(|oid| scope.finds_built_in(oid, schema))
+    {
         return SqlError::unsupported(format!("function {name}")).at(position);
     }
     SqlError::new(

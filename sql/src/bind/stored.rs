@@ -19,7 +19,8 @@ pub fn bind_stored_expression(
     columns: &[Column],
 ) -> Result<Expr, SqlError> {
     let ast = crate::parse::expression(sql)?;
-    let bound = Binder::new(cx).over_columns(&ast, "", columns, "stored expressions");
+    let bound = Binder::new(cx)
+        .in_stored_sql(|binder| binder.over_columns(&ast, "", columns, "stored expressions"));
     bound.map_err(without_position)
 }
 
@@ -31,7 +32,8 @@ pub fn default_value(
 ) -> Result<Expr, SqlError> {
     let ast = crate::parse::expression(sql)?;
     let target = (column.ty, Assignee::Default(&column.name));
-    let bound = Binder::new(cx).standalone(&ast, Some(target), "DEFAULT expressions");
+    let bound = Binder::new(cx)
+        .in_stored_sql(|binder| binder.standalone(&ast, Some(target), "DEFAULT expressions"));
     bound.map_err(without_position)
 }
 

@@ -87,7 +87,9 @@ pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid
         [name] | ["pg_catalog", name] if UNSUPPORTED.contains(&name) => {
             return Err(SqlError::unsupported(format!("type {name}")));
         }
-        ["pg_catalog", name] => built_in(name),
+        ["pg_catalog", name] => {
+            built_in(name).or_else(|| scope.user_type_named(Some("pg_catalog"), name))
+        }
         [name] => built_in(name).or_else(|| scope.user_type_named(None, name)),
         [schema, number, ..] if let Some(oid) = catalog_text::parse_name(schema, number) => oid
             .underlying_user_type()

@@ -249,6 +249,27 @@ fn end_of_literal(text: &[char], literal: &str, position: usize) -> Option<usize
     (rest.first() != Some(&'\'')).then_some(position + literal.len())
 }
 
+/// Fails if qualifying the operators of extensions has regrouped their operands.
+fn check_same_meaning(
+    cx: &BindContext<'_>,
+    unqualified: &str,
+    qualified: &str,
+) -> Result<(), SqlError> {
+    let tree = |sql| {
+        let bound = Binder::new(cx).query(&*parse_query(sql).ok()?).ok()?;
+        Some(crate::parse::depth::with_ample_stack(|| {
+            format!("{:?}", bound.rel)
+        }))
+    };
+    if tree(unqualified) == tree(qualified) {
+        return Ok(());
+    }
+    Err(
+        SqlError::unsupported("a view that relies on the precedence of an extension's operator")
+            .with_hint("Put parentheses around the operation and around its operands."),
+    )
+}
+
 /// Validates the query of a view and returns its stored form.
 pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
     let query = parse_query(sql)?;
@@ -269,8 +290,14 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> 
             }
         }
     }
+    let unqualified = edits.apply(chars.clone());
+    let changes_precedence = edits.qualify_members(sql, &binder.member_uses.borrow())?;
+    let sql = edits.apply(chars);
+    if changes_precedence {
+        check_same_meaning(cx, &unqualified, &sql)?;
+    }
     Ok(ViewText {
-        sql: edits.apply(chars),
+        sql,
         reads: edits.relations.into_iter().collect(),
         depends: depends.into_iter().collect(),
         aliased_columns: edits.aliased_columns,

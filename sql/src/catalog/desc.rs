@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::database::{Databases, POSTGRES_DATABASE};
+use super::extension::ExtensionDesc;
 use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
 use super::index::{BoundCache, IndexSql};
@@ -403,6 +404,8 @@ pub struct CatalogSnapshot {
     pub sequences: BTreeMap<Oid, Arc<SequenceDesc>>,
     /// User-defined types by OID.
     pub types: BTreeMap<Oid, Arc<TypeDesc>>,
+    /// The extensions that have a catalog row, by OID.
+    pub extensions: BTreeMap<Oid, Arc<ExtensionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: BTreeMap<(Oid, String), Oid>,
 }
@@ -477,6 +480,7 @@ impl CatalogSnapshot {
             tables: BTreeMap::new(),
             sequences: BTreeMap::new(),
             types: BTreeMap::new(),
+            extensions: BTreeMap::new(),
             names: BTreeMap::new(),
         }
     }

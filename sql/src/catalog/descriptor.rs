@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
+use super::extension::ExtensionDesc;
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
 use crate::types::{Oid, TypeDesc};
@@ -58,6 +59,7 @@ descriptors! {
     TableDesc { rows: Table, snapshot: tables, schema: schema }
     SequenceDesc { rows: Sequence, snapshot: sequences, schema: schema }
     TypeDesc { rows: Type, snapshot: types, schema: schema }
+    ExtensionDesc { rows: Extension, snapshot: extensions, schema: schema }
 }
 
 /// Merges the stored descriptors of a span into `objects`. A row that holds JSON `null` removes its object:

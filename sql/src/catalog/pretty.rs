@@ -31,7 +31,7 @@ enum Kind {
     Binary(Option<char>),
     /// An operator with one operand.
     Unary,
-    /// An operator with ANY or ALL; AT TIME ZONE.
+    /// An operator with ANY or ALL, or with a schema; AT TIME ZONE.
     Other,
     /// No operator: a column, a constant, a call, a cast, a CASE.
     Plain,
@@ -133,7 +133,7 @@ fn kind(tokens: &[Token<'_>]) -> Kind {
     if words().any(|word| word == "IS") {
         return Kind::Test;
     }
-    if words().any(|word| word == "AT") {
+    if words().any(|word| matches!(word, "AT" | "OPERATOR")) {
         return Kind::Other;
     }
     let at = tokens

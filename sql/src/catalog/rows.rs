@@ -8,6 +8,7 @@
 //! catalog ‖ 't' ‖ oid (4)       table or view, with its indexes and constraints
 //! catalog ‖ 's' ‖ oid (4)       sequence
 //! catalog ‖ 'y' ‖ oid (4)       type
+//! catalog ‖ 'x' ‖ oid (4)       extension
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
@@ -21,7 +22,7 @@
 //! versions may still exist.
 //!
 //! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`,
-//! `'s'` and `'y'` of the catalog, and `database (4)` follows the OID in a `'u'` key. Some built-in objects,
+//! `'s'`, `'x'` and `'y'` of the catalog, and `database (4)` follows the OID in a `'u'` key. Some built-in objects,
 //! such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
 //!
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
@@ -65,6 +66,8 @@ pub(crate) enum RowKind {
     Sequence,
     /// User-defined types.
     Type,
+    /// Installed extensions.
+    Extension,
 }
 
 impl RowKind {
@@ -75,6 +78,7 @@ impl RowKind {
             Self::Table => b't',
             Self::Sequence => b's',
             Self::Type => b'y',
+            Self::Extension => b'x',
         }
     }
 

@@ -1,15 +1,16 @@
-//! Finds user-defined types: by name, and in the SQL that the catalog stores (defaults, checks, generated
-//! columns, views). Stored SQL names such a type by OID; this module also restores the names for display.
+//! Finds user-defined types and extensions: by name, and in the SQL that the catalog stores (defaults, checks,
+//! generated columns, views). Stored SQL names them by OID; this module also restores the names for display.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use sqlparser::tokenizer::Token;
 
-use super::desc::{CatalogSnapshot, ColumnDesc, TableDesc};
+use super::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, PG_CATALOG, TableDesc};
 use super::names::path_schemas;
+use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
-use crate::types::catalog_text::{self, TYPE_SCHEMA, VALUE_SCHEMA};
+use crate::types::catalog_text::{self, EXTENSION_SCHEMA, TYPE_SCHEMA, VALUE_SCHEMA};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Oid, PgType, TypeDesc, UserTypes, format_type, io};
 
@@ -38,13 +39,38 @@ impl<T: TypeScope> UserTypes for T {
             catalog.type_in(schema, name).or_else(array)
         };
         match schema {
-            Some(schema) => find(catalog.schema_named(schema)?),
+            Some(schema) => catalog.schema_named(schema).and_then(find),
             None => path_schemas(catalog, search_path).find_map(find),
         }
+        .or_else(|| {
+            let ty = registry().extension_types().find(|ty| ty.name == name)?;
+            self.finds_built_in(ty.oid, schema).then_some(ty.oid)
+        })
+    }
+
+    fn finds_built_in(&self, oid: Oid, schema: Option<&str>) -> bool {
+        let (catalog, search_path) = self.scope();
+        catalog
+            .schema_of_built_in(oid)
+            .is_some_and(|own| match schema {
+                Some(name) if let Some(named) = catalog_text::parse_extension_schema(name) => {
+                    oid.extension() == Some(named)
+                }
+                Some(name) => catalog.schema_named(name) == Some(own),
+                None => {
+                    own == PG_CATALOG || path_schemas(catalog, search_path).any(|each| each == own)
+                }
+            })
+    }
+
+    fn member_qualifier(&self, member: Oid) -> Option<&str> {
+        let (catalog, _) = self.scope();
+        let schema = catalog.schema_of_built_in(member.extension()?)?;
+        (!self.finds_built_in(member, None)).then_some(&catalog.schemas.get(&schema)?.name)
     }
 
     fn has_schema(&self, name: &str) -> bool {
-        self.scope().0.schema_named(name).is_some()
+        self.scope().0.schema_named(name).is_some() || name.starts_with(EXTENSION_SCHEMA)
     }
 
     fn qualifier(&self, ty: &TypeDesc) -> Option<&str> {
@@ -61,6 +87,10 @@ impl CatalogSnapshot {
         types
             .find(|ty| ty.schema == schema && ty.name == name)
             .map(|ty| ty.oid)
+            .or_else(|| {
+                let ty = registry().extension_types().find(|ty| ty.name == name)?;
+                (self.schema_of_built_in(ty.oid) == Some(schema)).then_some(ty.oid)
+            })
     }
 
     /// The name of a type's array type: the type's name, prefixed with enough underscores to make it unique.
@@ -149,17 +179,59 @@ fn references(sql: &str) -> Vec<Reference> {
     found
 }
 
-/// The user-defined types that stored SQL uses.
+/// A member of an extension in stored SQL. Ranges are in bytes.
+struct MemberReference {
+    extension: Oid,
+    schema: Range<usize>,
+    name: Range<usize>,
+    /// The qualified name, with the `OPERATOR(...)` around it.
+    whole: Range<usize>,
+}
+
+fn member_references(sql: &str) -> Vec<MemberReference> {
+    if !sql.contains(EXTENSION_SCHEMA) {
+        return Vec::new();
+    }
+    let tokens = lex_beginning(sql);
+    let reference_at = |at: usize| {
+        let [schema, period, name] = tokens.get(at..)?.first_chunk()?;
+        let (Token::Word(word), Token::Period) = (&schema.token.token, &period.token.token) else {
+            return None;
+        };
+        Some(MemberReference {
+            extension: catalog_text::parse_extension_schema(&word.value)?,
+            schema: schema.start..schema.end,
+            name: name.start..name.end,
+            whole: match name.token.token {
+                Token::Word(_) => schema.start..name.end,
+                _ => tokens.get(at.checked_sub(2)?)?.start..tokens.get(at + 3)?.end,
+            },
+        })
+    };
+    (0..tokens.len()).filter_map(reference_at).collect()
+}
+
+/// The user-defined types and the extensions that stored SQL uses.
 pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
+    let extensions = member_references(sql)
+        .into_iter()
+        .map(|found| found.extension);
     references(sql)
         .into_iter()
         .filter_map(|found| found.ty.underlying_user_type())
+        .chain(extensions)
 }
 
-/// Stored SQL with the current names of its types and enum labels.
+/// Stored SQL with the current names of its types, enum labels and extensions' schemas.
 pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     let mut shown = sql.to_owned();
-    for Reference { bytes, ty, value } in references(sql).into_iter().rev() {
+    for member in member_references(sql).into_iter().rev() {
+        match cx.types().member_qualifier(member.extension) {
+            Some(schema) => shown.replace_range(member.schema, &quoted(schema)),
+            None => shown.replace_range(member.whole, sql.get(member.name).unwrap_or_default()),
+        }
+    }
+    for Reference { bytes, ty, value } in references(&shown).into_iter().rev() {
         let mut text = format_type(PgType::new(ty), cx.types());
         if let Some(value) = value {
             let Ok(value) = catalog_text::parse_value(&value, PgType::new(ty), cx) else {
@@ -176,34 +248,39 @@ pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
 }
 
 impl ColumnDesc {
-    /// The user-defined types without which the column cannot exist: its own type and those of its generation
-    /// expression, but not those of its default.
+    /// The user-defined types and extensions without which the column cannot exist: those of its type and of
+    /// its generation expression, but not those of its default.
     pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
         self.ty
             .oid
-            .underlying_user_type()
+            .defining_object()
             .into_iter()
             .chain(self.generated.iter().flat_map(|sql| types_in(sql)))
     }
 }
 
+impl IndexDesc {
+    /// The user-defined types and extensions of its expressions and operator classes.
+    pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
+        let classes = self.columns.iter().filter_map(|key| key.class?.extension());
+        self.all_sql()
+            .flat_map(|sql| types_in(&sql.text))
+            .chain(classes)
+    }
+}
+
 impl TableDesc {
-    /// The user-defined types of its columns, defaults, checks, indexes and view query.
+    /// The user-defined types and extensions of its columns, defaults, checks, indexes and view query.
     pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
         let columns = || self.live_columns().map(|(_, column)| column);
         let defaults = columns().flat_map(|column| &column.default);
         let texts = defaults
             .chain(self.checks.iter().map(|check| &check.expr))
-            .chain(
-                self.indexes
-                    .iter()
-                    .flat_map(|i| i.all_sql())
-                    .map(|sql| &sql.text),
-            )
             .chain(&self.view);
         texts
             .flat_map(|sql| types_in(sql))
             .chain(columns().flat_map(ColumnDesc::required_types))
+            .chain(self.indexes.iter().flat_map(|index| index.required_types()))
             .collect()
     }
 }

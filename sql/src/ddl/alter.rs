@@ -40,7 +40,7 @@ impl Ddl {
         alter: &AlterTable,
     ) -> Result<&'static str, SqlError> {
         let (tag, word) = match alter.kind {
-            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type => {
+            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension => {
                 ("ALTER TABLE", "relation")
             }
             ObjectKind::View => ("ALTER VIEW", "relation"),
@@ -60,7 +60,9 @@ impl Ddl {
             return Err(error);
         };
         let expected = match alter.kind {
-            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type => None,
+            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension => {
+                None
+            }
             ObjectKind::View => Some("view"),
             ObjectKind::MaterializedView => Some("materialized view"),
             ObjectKind::Index => Some("index"),

@@ -165,6 +165,9 @@ impl CatalogChange {
         for sequence in objects.sequences.values() {
             nested.remove_sequence(sequence)?;
         }
+        for extension in objects.extensions.values() {
+            nested.remove(&**extension)?;
+        }
         for ty in objects.types.values() {
             nested.remove(&**ty)?;
         }

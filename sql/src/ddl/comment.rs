@@ -25,28 +25,13 @@ impl Ddl {
                 new.comment = text;
                 self.change.put(new)?;
             }
-            CommentTarget::Object(kind, name) => self.comment_relation(*kind, name, text)?,
-            CommentTarget::Column(name) => {
-                let mut table = name.clone();
-                let ident = table.0.pop().and_then(|p| p.as_ident().cloned());
-                let (Some(ident), false) = (ident, table.0.is_empty()) else {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "column name must be qualified",
-                    ));
-                };
-                let table = match self.find(&table)? {
-                    Some(Relation::Table(t) | Relation::View(t)) => t,
-                    Some(other) => return Err(super::alter::not_a_table(&other)),
-                    None => return Err(self.missing("relation", &table)),
-                };
-                let position = column(&table, &ident)?;
-                let mut new = TableDesc::clone(&table);
-                if let Some(column) = new.columns.get_mut(position) {
-                    column.comment = text;
-                }
-                self.change.put_table(new)?;
+            CommentTarget::Object(ObjectKind::Extension, name) => {
+                let (_, mut new) = self.extension(&names::parts(name).join("."))?;
+                new.comment = text;
+                self.change.put(new)?;
             }
+            CommentTarget::Object(kind, name) => self.comment_relation(*kind, name, text)?,
+            CommentTarget::Column(name) => self.comment_column(name, text)?,
             CommentTarget::Constraint(name, table) => {
                 let table = self.table(table)?;
                 let mut new = TableDesc::clone(&table);
@@ -70,6 +55,28 @@ impl Ddl {
         Ok(TAG)
     }
 
+    fn comment_column(&mut self, name: &Name, text: Option<String>) -> Result<(), SqlError> {
+        let mut table = name.clone();
+        let ident = table.0.pop().and_then(|p| p.as_ident().cloned());
+        let (Some(ident), false) = (ident, table.0.is_empty()) else {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "column name must be qualified",
+            ));
+        };
+        let table = match self.find(&table)? {
+            Some(Relation::Table(t) | Relation::View(t)) => t,
+            Some(other) => return Err(super::alter::not_a_table(&other)),
+            None => return Err(self.missing("relation", &table)),
+        };
+        let position = column(&table, &ident)?;
+        let mut new = TableDesc::clone(&table);
+        if let Some(column) = new.columns.get_mut(position) {
+            column.comment = text;
+        }
+        self.change.put_table(new).map(drop)
+    }
+
     fn comment_relation(
         &mut self,
         kind: ObjectKind,
@@ -81,7 +88,9 @@ impl Ddl {
             ObjectKind::MaterializedView => "materialized view",
             ObjectKind::Index => "index",
             ObjectKind::Sequence => "sequence",
-            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type => "table",
+            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension => {
+                "table"
+            }
         };
         let Some(relation) = self.find(name)? else {
             return Err(self.missing("relation", name));

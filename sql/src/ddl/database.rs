@@ -255,6 +255,9 @@ impl Ddl {
                 copy.put_schema(schema.as_ref().clone())?;
             }
         }
+        for extension in from.extensions.values() {
+            copy.put(extension.as_ref().clone())?;
+        }
         for ty in from.types.values() {
             copy.put(ty.as_ref().clone())?;
         }

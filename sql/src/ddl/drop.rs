@@ -58,6 +58,9 @@ impl Ddl {
             ObjectKind::Sequence => ("DROP SEQUENCE", "sequence"),
             ObjectKind::Schema => ("DROP SCHEMA", "schema"),
             ObjectKind::Type => return self.drop_types(drop).await.map(|()| "DROP TYPE"),
+            ObjectKind::Extension => {
+                return self.drop_extensions(drop).await.map(|()| "DROP EXTENSION");
+            }
         };
         if drop.kind == ObjectKind::Schema {
             for name in &drop.names {
@@ -469,7 +472,11 @@ impl Ddl {
         let contained = tables.chain(sequences.map(|s| s.oid));
         let contained: Vec<Relation> = contained.filter_map(|oid| catalog.relation(oid)).collect();
         let types = catalog.types.values().filter(|ty| ty.schema == schema);
-        let types: BTreeSet<Oid> = types.map(|ty| ty.oid).collect();
+        let extensions = catalog.extensions.values().filter(|x| x.schema == schema);
+        let types: BTreeSet<Oid> = types
+            .map(|ty| ty.oid)
+            .chain(extensions.map(|x| x.oid))
+            .collect();
         let (mut lines, views) = self.dependents(&contained);
         lines.extend(self.type_dependents(&types, Some(schema)));
         let mut own: Vec<String> = types.iter().map(|ty| self.type_text(*ty)).collect();

@@ -58,6 +58,7 @@ pub(crate) async fn execute(
         change,
         notices: Vec::new(),
     };
+    let own_name = |()| statement.name().to_owned();
     let tag = match statement {
         SchemaChange::CreateTable(s) => ddl.create_table(s).await?.to_owned(),
         SchemaChange::CreateTableAs(s) => ddl.create_table_as(s).await?,
@@ -69,6 +70,10 @@ pub(crate) async fn execute(
         SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),
         SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.to_owned(),
         SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.to_owned(),
+        SchemaChange::CreateExtension(s) => ddl.create_extension(s).map(own_name)?,
+        SchemaChange::AlterExtension(name, action) => {
+            ddl.alter_extension(name, action).map(own_name)?
+        }
         SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
         SchemaChange::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),

@@ -43,12 +43,16 @@ pub(super) fn changes_only_temporary(
         SchemaChange::AlterSequence(s) => is_temporary(&s.name),
         SchemaChange::Truncate(s) => s.tables.iter().all(is_temporary),
         SchemaChange::Drop(s) => {
-            !matches!(s.kind, ObjectKind::Schema | ObjectKind::Type)
-                && s.names.iter().all(is_temporary)
+            !matches!(
+                s.kind,
+                ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension
+            ) && s.names.iter().all(is_temporary)
         }
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
         | SchemaChange::AlterType(..)
+        | SchemaChange::CreateExtension(_)
+        | SchemaChange::AlterExtension(..)
         | SchemaChange::RenameSchema { .. }
         | SchemaChange::SchemaOwner(..)
         | SchemaChange::Database(..)

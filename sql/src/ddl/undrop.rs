@@ -101,13 +101,19 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores the user-defined types that the table uses and that were dropped since `past`.
+    /// Restores the extensions and user-defined types that the table uses and that were dropped since `past`.
     fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
-        for ty in table
-            .used_types()
-            .iter()
-            .filter_map(|oid| past.types.get(oid))
-        {
+        let used = table.used_types();
+        for extension in used.iter().filter_map(|oid| past.extensions.get(oid)) {
+            let mut extension = extension.as_ref().clone();
+            if !self.catalog().schemas.contains_key(&extension.schema) {
+                extension.schema = table.schema;
+            }
+            if !self.catalog().extensions.contains_key(&extension.oid) {
+                self.put_extension(extension)?;
+            }
+        }
+        for ty in used.iter().filter_map(|oid| past.types.get(oid)) {
             if self.catalog().types.contains_key(&ty.oid) {
                 continue;
             }

@@ -1,73 +1,20 @@
-//! CREATE, ALTER and DROP TYPE, and the objects that depend on a type.
+//! CREATE, ALTER and DROP TYPE.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use sqlparser::ast::Ident;
 
 use super::alter::check_owner;
 use super::change::{check_user_schema, creation_target};
-use super::drop::refuse_drop;
 use super::execute::Ddl;
 use crate::bind::type_named;
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
+use crate::catalog::desc::Relation;
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
-use crate::catalog::type_scope::types_in;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name};
 use crate::parse::user_type::{AlterType, NewLabel};
 use crate::types::enumeration::EnumValues;
 use crate::types::{Oid, PgType, TypeDefinition, TypeDesc, format_type};
-
-/// The part of a relation that uses a type.
-enum TypeUse<'a> {
-    View,
-    Column(&'a str),
-    Default(&'a str),
-    Check(&'a str),
-    Index(&'a IndexDesc),
-}
-
-/// The parts of `table` that use one of the `types` being dropped, each with that type. Generated columns
-/// come first, so that they are dropped before the columns that they are computed from.
-fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oid)> {
-    let is_dropped = |ty: &Oid| types.contains(ty);
-    if table.view.is_some() {
-        let used = table.used_types().into_iter().find(is_dropped);
-        return used.map(|ty| (TypeUse::View, ty)).into_iter().collect();
-    }
-    let mut columns: Vec<_> = table.live_columns().map(|(_, column)| column).collect();
-    columns.sort_by_key(|column| column.generated.is_none());
-    let columns =
-        columns
-            .into_iter()
-            .filter_map(|column| match column.required_types().find(is_dropped) {
-                Some(ty) => Some((TypeUse::Column(&column.name), ty)),
-                None => Some((
-                    TypeUse::Default(&column.name),
-                    types_in(column.default.as_ref()?).find(is_dropped)?,
-                )),
-            });
-    let checks = table.checks.iter().filter_map(|check| {
-        Some((
-            TypeUse::Check(&check.name),
-            types_in(&check.expr).find(is_dropped)?,
-        ))
-    });
-    // An index on a dropped column goes with that column.
-    let loses_column = |index: &IndexDesc| {
-        let mut used = table.live_columns().filter(|(at, _)| index.depends_on(*at));
-        used.any(|(_, column)| column.required_types().any(|ty| is_dropped(&ty)))
-    };
-    let indexes = table.indexes.iter().filter(|index| !loses_column(index));
-    let indexes = indexes.filter_map(|index| {
-        let mut used = index.all_sql().flat_map(|sql| types_in(&sql.text));
-        Some((TypeUse::Index(index), used.find(is_dropped)?))
-    });
-    indexes.chain(columns).chain(checks).collect()
-}
 
 impl Ddl {
     /// The user-defined type of that name.
@@ -204,98 +151,16 @@ impl Ddl {
                 Err(error) => return Err(error),
             }
         }
-        let dependents = self.type_dependents(&types, None);
-        if !dependents.is_empty() && !drop.cascade {
-            let dropped: Vec<_> = types.iter().map(|ty| self.type_text(*ty)).collect();
-            return Err(refuse_drop(&dropped, dependents));
-        }
-        self.cascade_notice(dependents.into_iter().map(|(what, _)| what).collect());
-        self.remove_types(&types).await
+        self.drop_with_dependents(&types, drop.cascade).await
     }
 
     /// The error for dropping a built-in type or an array type.
     fn required_type_error(&self, oid: Oid) -> SqlError {
-        let reason = match oid.underlying_user_type() {
+        let reason = match oid.defining_object() {
             Some(element) => format!("{} requires it", self.type_text(element)),
             None => "it is required by the database system".to_owned(),
         };
         let message = format!("cannot drop {} because {reason}", self.type_text(oid));
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-    }
-
-    pub(super) fn type_text(&self, oid: Oid) -> String {
-        format!("type {}", format_type(PgType::new(oid), self))
-    }
-
-    /// The objects outside the schema `except` that use one of `types`, as (object, type) texts for messages.
-    pub(super) fn type_dependents(
-        &self,
-        types: &BTreeSet<Oid>,
-        except: Option<Oid>,
-    ) -> Vec<(String, String)> {
-        let mut lines = Vec::new();
-        for table in self
-            .catalog()
-            .tables
-            .values()
-            .filter(|table| Some(table.schema) != except)
-        {
-            for (part, ty) in uses(table, types) {
-                let relation = Relation::View(Arc::clone(table));
-                let shown = self.display_name(&relation);
-                let what = match part {
-                    TypeUse::View => format!("{} {shown}", relation.kind_name()),
-                    TypeUse::Column(name) => format!("column {name} of table {shown}"),
-                    TypeUse::Default(name) => {
-                        format!("default value for column {name} of table {shown}")
-                    }
-                    TypeUse::Check(name) => self.constraint_text(table, name),
-                    TypeUse::Index(index) => format!("index {}", index.name),
-                };
-                lines.push((what, self.type_text(ty)));
-            }
-        }
-        lines
-    }
-
-    /// Removes types with all that uses them.
-    pub(super) async fn remove_types(&mut self, types: &BTreeSet<Oid>) -> Result<(), SqlError> {
-        let mut tables: Vec<_> = self.catalog().tables.values().cloned().collect();
-        // The loop runs in reverse: views first, the newest first. No drop then cascades to a view that the
-        // caller has already reported.
-        tables.sort_by_key(|table| table.view.is_some());
-        for table in tables.iter().rev() {
-            for (part, _) in uses(table, types) {
-                self.remove_use(table.oid, part).await?;
-            }
-        }
-        for oid in types {
-            if let Some(ty) = self.catalog().types.get(oid).cloned() {
-                self.change.remove(&*ty)?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn remove_use(&mut self, table: Oid, part: TypeUse<'_>) -> Result<(), SqlError> {
-        let Some(table) = self.catalog().tables.get(&table).cloned() else {
-            return Ok(());
-        };
-        let mut new = TableDesc::clone(&table);
-        match part {
-            TypeUse::View => return self.drop_relations(&[Relation::View(table)], true),
-            TypeUse::Column(name) => {
-                self.check_nothing_deferred(&table, "ALTER TABLE")?;
-                return Box::pin(self.drop_column(&table, &Ident::new(name), false, true)).await;
-            }
-            TypeUse::Default(name) => {
-                for column in new.columns.iter_mut().filter(|column| column.name == name) {
-                    column.default = None;
-                }
-            }
-            TypeUse::Index(index) => return self.remove_index(&table, index, true).await,
-            TypeUse::Check(name) => new.checks.retain(|check| check.name != name),
-        }
-        self.change.put_table(new).map(drop)
     }
 }

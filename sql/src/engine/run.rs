@@ -39,8 +39,8 @@ pub(crate) struct Runner {
     pub(crate) source_as_of: Option<Timestamp>,
 }
 
-/// The keys of the catalog rows that a statement depends on: those of `tables`, of `types`, and of the
-/// user-defined types of the tables' columns. The last are included because a table row could otherwise hold
+/// The keys of the catalog rows that a statement depends on: those of `tables`, of `types` (and extensions),
+/// and of the user-defined types of the tables' columns. The last are included because a table row could otherwise hold
 /// an enum value that was added after the statement's catalog snapshot.
 fn dependency_rows(
     catalog: &CatalogSnapshot,
@@ -55,11 +55,11 @@ fn dependency_rows(
     let tables = tables
         .iter()
         .map(|oid| RowKind::Table.key(catalog.database, *oid));
-    tables.chain(
-        types
-            .into_iter()
-            .map(|oid| RowKind::Type.key(catalog.database, oid)),
-    )
+    tables.chain(types.into_iter().map(|oid| {
+        oid.extension()
+            .map_or(RowKind::Type, |_| RowKind::Extension)
+            .key(catalog.database, oid)
+    }))
 }
 
 impl Runner {
@@ -137,6 +137,12 @@ impl Runner {
             // Bound only to infer its parameter types.
             binder.standalone(when, None, AS_OF_CLAUSE)?;
         }
+        let extensions = binder
+            .member_uses
+            .get_mut()
+            .iter()
+            .map(|used| used.extension);
+        binder.named_types.extend(extensions);
         let named = binder.referenced_tables.take();
         Ok(BoundExecutable {
             is_long: binder.has_long_call.get(),

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Parse, ParseError, Parser};
 use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
 use super::user_type;
-use super::{database, dml, object, storage, table, utility};
+use super::{database, dml, extension, object, storage, table, utility};
 
 /// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
 const POSTGRES_ROLE_ATTRIBUTES: [&str; 7] = [
@@ -211,27 +211,6 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
     }))
 }
 
-/// Parses the rest of `CREATE EXTENSION pg_stat_statements`. Every database has that extension already, so
-/// the options are ignored, as PostgreSQL ignores them for an installed extension.
-fn create_statements_extension(p: &mut Parser<'_>) -> Parse<Statement> {
-    p.expect_words(&["extension"])?;
-    let if_not_exists = p.eat(&["if", "not", "exists"]);
-    p.expect_words(&["pg_stat_statements"])?;
-    p.eat(&["with"]);
-    while !p.finished() {
-        if p.eat(&["schema"]) {
-            p.column_id()?;
-        } else if p.eat(&["version"]) {
-            if p.string().is_err() {
-                p.column_id()?;
-            }
-        } else {
-            p.expect_words(&["cascade"])?;
-        }
-    }
-    Ok(Statement::CreateStatementsExtension { if_not_exists })
-}
-
 fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     p.expect_words(&["create"])?;
     if p.eat(&["database"]) {
@@ -244,10 +223,8 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         skip_unsupported(p, "CREATE ROLE");
         return Ok(Statement::CreatePostgresRole);
     }
-    if p.at(&["extension", "if", "not", "exists", "pg_stat_statements"])
-        || p.at(&["extension", "pg_stat_statements"])
-    {
-        return create_statements_extension(p);
+    if p.eat(&["extension"]) {
+        return extension::create(p);
     }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p);
@@ -269,7 +246,6 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "event" => Some("CREATE EVENT TRIGGER"),
         "domain" => Some("CREATE DOMAIN"),
         "role" | "user" | "group" => Some("CREATE ROLE"),
-        "extension" => Some("CREATE EXTENSION"),
         "aggregate" => Some("CREATE AGGREGATE"),
         "operator" => Some("CREATE OPERATOR"),
         "rule" => Some("CREATE RULE"),
@@ -329,7 +305,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "trigger" => "DROP TRIGGER",
         "domain" => "DROP DOMAIN",
         "role" | "user" | "group" => "DROP ROLE",
-        "extension" => "DROP EXTENSION",
         "aggregate" => "DROP AGGREGATE",
         "operator" => "DROP OPERATOR",
         "rule" => "DROP RULE",
@@ -358,6 +333,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.eat(&["type"]) {
         return user_type::alter(p);
+    }
+    if p.eat(&["extension"]) {
+        return extension::alter(p);
     }
     if p.eat(&["role", "postgres"]) {
         p.eat(&["with"]);
@@ -406,7 +384,6 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         "function" | "procedure" | "routine" => "ALTER FUNCTION",
         "domain" => "ALTER DOMAIN",
         "role" | "user" | "group" => "ALTER ROLE",
-        "extension" => "ALTER EXTENSION",
         "system" => "ALTER SYSTEM",
         "default" => "ALTER DEFAULT PRIVILEGES",
         "trigger" | "event" => "ALTER TRIGGER",

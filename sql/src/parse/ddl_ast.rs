@@ -209,6 +209,8 @@ pub enum ObjectKind {
     Schema,
     /// A user-defined type.
     Type,
+    /// EXTENSION
+    Extension,
 }
 
 /// DROP.

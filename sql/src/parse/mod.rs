@@ -18,6 +18,7 @@ mod ddl_ast;
 pub mod depth;
 mod dml;
 mod expr;
+pub mod extension;
 mod from;
 pub(crate) mod keywords;
 pub(crate) mod lexer;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins, With};
 
+use super::extension::{AlterExtension, CreateExtension};
 use super::user_type::AlterType;
 use crate::error::SqlError;
 
@@ -90,11 +91,6 @@ pub enum Statement {
     SetSnapshot(String),
     /// CREATE ROLE postgres, which pg_dumpall emits. It fails as a duplicate, because that role is built in.
     CreatePostgresRole,
-    /// CREATE EXTENSION pg_stat_statements, which is built in.
-    CreateStatementsExtension {
-        /// IF NOT EXISTS.
-        if_not_exists: bool,
-    },
     /// ALTER ROLE postgres that restates its existing attributes.
     AlterPostgresRole,
     /// SET CONSTRAINTS.
@@ -184,7 +180,6 @@ impl Statement {
             Self::Ddl(..)
             | Self::AlterSplitPoints(..)
             | Self::CreatePostgresRole
-            | Self::CreateStatementsExtension { .. }
             | Self::AlterPostgresRole
             | Self::Prepare(..)
             | Self::Declare(..)
@@ -225,6 +220,10 @@ pub enum SchemaChange {
     CreateEnum(Name, Vec<String>),
     /// ALTER TYPE.
     AlterType(Name, AlterType),
+    /// CREATE EXTENSION.
+    CreateExtension(Box<CreateExtension>),
+    /// ALTER EXTENSION, with its name.
+    AlterExtension(String, AlterExtension),
     /// CREATE SCHEMA.
     CreateSchema(CreateSchema),
     /// ALTER SCHEMA ... RENAME TO.
@@ -266,6 +265,7 @@ impl SchemaChange {
                 ObjectKind::Sequence => "DROP SEQUENCE",
                 ObjectKind::Schema => "DROP SCHEMA",
                 ObjectKind::Type => "DROP TYPE",
+                ObjectKind::Extension => "DROP EXTENSION",
             },
             Self::AlterTable(_) => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
@@ -274,6 +274,8 @@ impl SchemaChange {
             Self::CreateView(_) => "CREATE VIEW",
             Self::CreateEnum(..) => "CREATE TYPE",
             Self::AlterType(..) => "ALTER TYPE",
+            Self::CreateExtension(_) => "CREATE EXTENSION",
+            Self::AlterExtension(..) => "ALTER EXTENSION",
             Self::CreateSchema(_) => "CREATE SCHEMA",
             Self::RenameSchema { .. } | Self::SchemaOwner(..) => "ALTER SCHEMA",
             Self::Database(_, DatabaseCommand::Create(_)) => "CREATE DATABASE",

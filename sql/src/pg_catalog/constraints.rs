@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::definitions::{default_text, referenced_columns};
-use super::extension::{self, PG_EXTENSION, PONTOON_EXTENSION};
+use super::extension::{self, PG_EXTENSION};
 use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
@@ -220,8 +220,8 @@ fn edge_row(e: Edge) -> Row {
 }
 
 pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let member = |(class, oid)| (class, oid, 0, PG_EXTENSION, PONTOON_EXTENSION, 0, "e");
-    let mut edges: Vec<Edge> = extension::members().map(member).collect();
+    let member = |(class, oid, extension)| (class, oid, 0, PG_EXTENSION, extension, 0, "e");
+    let mut edges: Vec<Edge> = extension::members(s).map(member).collect();
     for table in s.tables.values() {
         table_edges(s, table, &mut edges);
         for (key, parent) in foreign_keys(s, table) {
@@ -271,6 +271,9 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 /// Adds the dependencies of user-defined types, and those of columns, defaults, checks, indexes and views on
 /// such types.
 fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
+    for x in s.extensions.values() {
+        edges.push((PG_EXTENSION, x.oid, 0, PG_NAMESPACE, x.schema, 0, "n"));
+    }
     for ty in s.types.values() {
         edges.push((PG_TYPE, ty.oid, 0, PG_NAMESPACE, ty.schema, 0, "n"));
         edges.push((PG_TYPE, ty.oid.user_array(), 0, PG_TYPE, ty.oid, 0, "i"));
@@ -297,17 +300,23 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
                 derived_oid(table.oid, attnum),
                 default_text(column),
             ));
-            if ty.underlying_user_type().is_some() {
+            if ty.defining_object().is_some() {
                 edges.push((PG_CLASS, table.oid, attnum.into(), PG_TYPE, ty, 0, "n"));
             }
         }
         for (class, oid, text) in texts {
             let types: BTreeSet<Oid> = types_in(text.unwrap_or_default()).collect();
-            edges.extend(
-                types
-                    .into_iter()
-                    .map(|ty| (class, oid, 0, PG_TYPE, ty, 0, "n")),
-            );
+            edges.extend(types.into_iter().map(|ty| {
+                (
+                    class,
+                    oid,
+                    0,
+                    ty.extension().map_or(PG_TYPE, |_| PG_EXTENSION),
+                    ty,
+                    0,
+                    "n",
+                )
+            }));
         }
     }
 }

@@ -6,6 +6,7 @@ use super::definitions::{
     check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
     view_definition,
 };
+use super::extension::PG_EXTENSION;
 use super::objects::PG_DATABASE;
 use super::registered::PG_TYPE;
 use super::registered::arguments;
@@ -262,6 +263,12 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         .or_else(|| of(PG_NAMESPACE).then(schema).flatten())
         .or_else(|| of(PG_CONSTRAINT).then(constraint).flatten())
         .or_else(|| s.types.get(&oid).filter(|_| of(PG_TYPE))?.comment.clone())
+        .or_else(|| {
+            s.installed_extensions()
+                .find(|(x, _)| x.oid == oid && of(PG_EXTENSION))?
+                .1
+                .comment
+        })
         .or_else(|| of(2601).then(access_method).flatten())
 }
 

@@ -1,55 +1,97 @@
-//! pg_extension, which lists two built-in extensions: `pontoon` and `pg_stat_statements`.
+//! pg_extension, the views of available extensions, and the members of installed ones.
 //!
-//! The members of `pontoon` are the schema pontoon_internal, its views and its functions. That keeps them out
-//! of dumps: pg_dump omits built-in extensions (such as `plpgsql`) and all of their members.
+//! pg_dump omits the members of extensions. Those of `pontoon` are the schema pontoon_internal, its views and
+//! its functions.
 
 use super::constraints::PG_NAMESPACE;
+use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
 use super::row::*;
 use super::tables::TABLES;
-use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL};
+use crate::catalog::desc::{CatalogSnapshot, PONTOON_INTERNAL};
+use crate::catalog::extension::{ExtensionDesc, PONTOON_EXTENSION, all_extensions};
 use crate::error::SqlError;
-use crate::types::Datum;
-use crate::types::Oid;
+use crate::types::extension::Extension;
 use crate::types::registry::{EvalContext, registry};
+use crate::types::{Datum, Oid};
 
 /// Oid of pg_extension.
 pub(super) const PG_EXTENSION: u32 = 3079;
 const PG_PROC: u32 = 1255;
-/// Below the user OIDs, which marks the extension as built in.
-pub(super) const PONTOON_EXTENSION: Oid = Oid(15_999);
-/// Monitoring tools look for this extension before they read its view.
-const STAT_STATEMENTS_EXTENSION: Oid = Oid(15_998);
+const PG_OPERATOR: u32 = 2617;
 const SCHEMA: &str = "pontoon_internal";
 
-pub(super) fn pg_extension(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
-    let row = |(oid, name, version): (Oid, &str, &str)| {
+type Rows = Result<Vec<Row>, SqlError>;
+
+pub(super) fn pg_extension(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |(extension, installed): (&Extension, ExtensionDesc)| {
         vec![
-            Datum::Oid(oid),
-            Datum::text(name),
+            Datum::Oid(extension.oid),
+            Datum::text(extension.name),
             fixed_oid(10),
-            Datum::Oid(PG_CATALOG),
-            Datum::Bool(false),
-            Datum::text(version),
+            Datum::Oid(installed.schema),
+            Datum::Bool(!extension.is_preinstalled()),
+            Datum::text(extension.version),
             NULL,
             NULL,
         ]
     };
-    let built_in = [
-        (PONTOON_EXTENSION, "pontoon", "1.0"),
-        (STAT_STATEMENTS_EXTENSION, "pg_stat_statements", "1.10"),
-    ];
-    Ok(built_in.map(row).into())
+    Ok(s.installed_extensions().map(row).collect())
 }
 
-/// Catalog OID and object OID of each member of the extension `pontoon`.
-pub(super) fn members() -> impl Iterator<Item = (u32, Oid)> {
+fn is_installed(s: &CatalogSnapshot, extension: &Extension) -> bool {
+    s.schema_of_built_in(extension.oid).is_some()
+}
+
+pub(super) fn pg_available_extensions(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |extension: &Extension| {
+        vec![
+            Datum::text(extension.name),
+            Datum::text(extension.version),
+            text_or_null(is_installed(s, extension).then_some(extension.version)),
+            Datum::text(extension.comment),
+        ]
+    };
+    Ok(all_extensions().map(row).collect())
+}
+
+pub(super) fn pg_available_extension_versions(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |extension: &Extension| {
+        let is_optional = !extension.is_preinstalled();
+        let mut row = vec![Datum::text(extension.name), Datum::text(extension.version)];
+        // installed, superuser, trusted, relocatable
+        row.extend([is_installed(s, extension), true, is_optional, is_optional].map(Datum::Bool));
+        row.extend([NULL, NULL, Datum::text(extension.comment)]);
+        row
+    };
+    Ok(all_extensions().map(row).collect())
+}
+
+/// Catalog OID, object OID and extension of each member of an installed extension.
+pub(super) fn members(s: &CatalogSnapshot) -> impl Iterator<Item = (u32, Oid, Oid)> {
     let views = TABLES.iter().filter(|view| view.schema == SCHEMA);
     let functions = registry()
         .functions()
         .filter(|f| f.qualified().0 == Some(SCHEMA));
-    views
+    let of_pontoon = views
         .map(|view| (PG_CLASS, view.oid))
         .chain(functions.map(|function| (PG_PROC, function.oid)))
         .chain([(PG_NAMESPACE, PONTOON_INTERNAL)])
+        .map(|(class, oid)| (class, oid, PONTOON_EXTENSION));
+    let built_in = registry()
+        .extension_types()
+        .map(|ty| (PG_TYPE, ty.oid))
+        .chain(
+            registry()
+                .functions()
+                .map(|function| (PG_PROC, function.oid)),
+        )
+        .chain(
+            registry()
+                .operators()
+                .map(|operator| (PG_OPERATOR, operator.oid)),
+        );
+    let of_others = built_in
+        .filter_map(|(class, oid)| Some((class, oid, s.extensions.get(&oid.extension()?)?.oid)));
+    of_pontoon.chain(of_others)
 }

@@ -131,7 +131,7 @@ fn shape(ty: PgType) -> Shape {
     let mut s = Shape {
         data_type: match info {
             _ if array => "ARRAY".to_owned(),
-            Some(i) if !ty.oid.is_enum() => i.sql_name.to_owned(),
+            Some(i) if ty.oid.defining_object().is_none() => i.sql_name.to_owned(),
             _ => "USER-DEFINED".to_owned(),
         },
         length: NULL,
@@ -241,8 +241,11 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 
 fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
     let Some(ty) = oid.underlying_user_type().and_then(|ty| s.types.get(&ty)) else {
+        let schema = s
+            .schema_of_built_in(oid)
+            .and_then(|schema| s.schemas.get(&schema));
         return [
-            Datum::text("pg_catalog"),
+            Datum::text(schema.map_or("pg_catalog", |schema| &schema.name)),
             Datum::text(registry().type_info(oid).map_or("", |info| info.name)),
         ];
     };

@@ -5,6 +5,7 @@
 use std::sync::LazyLock;
 
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
+use super::extension::PG_EXTENSION;
 use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
 use super::row::*;
@@ -24,7 +25,7 @@ const CIDR: Oid = Oid(650);
 const INET: Oid = Oid(869);
 
 /// oid, name, input type, family, default, key type: the b-tree operator classes of PostgreSQL 15.
-const OPCLASS_TSV: &str = include_str!("opclass.tsv");
+const OPCLASS_TSV: &str = include_str!("../types/rows/opclass.tsv");
 /// oid, name: the b-tree operator families.
 const OPFAMILY_TSV: &str = include_str!("opfamily.tsv");
 
@@ -310,6 +311,9 @@ pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         if let Some(text) = &schema.comment {
             rows.push(row(schema.oid, PG_NAMESPACE, 0, text));
         }
+    }
+    for (_, x) in s.installed_extensions() {
+        rows.extend(x.comment.map(|text| row(x.oid, PG_EXTENSION, 0, &text)));
     }
     for ty in s.types.values() {
         rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));

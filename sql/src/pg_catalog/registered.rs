@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::row::*;
-use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL};
+use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNAL};
 use crate::error::SqlError;
 use crate::types::TypeDefinition;
 use crate::types::registry::{
@@ -62,6 +62,12 @@ fn io_of(ty: Oid) -> Option<&'static TypeIo> {
         Some(_) if ty.is_enum() => Some(&ENUM),
         // An array of a user type has the same generic array functions as oid[].
         Some(_) => IO.get(&Oid::OID_ARRAY.0),
+        // The input and output functions of an extension's type have no rows in pg_proc.
+        None if ty.extension().is_some() => IO.get(&match type_facts(ty)?.category {
+            'A' => Oid::OID_ARRAY.0,
+            'S' => Oid::TEXT.0,
+            _ => Oid::BYTEA.0,
+        }),
         None => IO.get(&ty.0),
     }
 }
@@ -82,7 +88,8 @@ pub(super) fn collation_of(ty: Oid) -> u32 {
 }
 
 pub(super) fn pg_type(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let built_in = registry().types().map(|x| type_row(x, x.name, PG_CATALOG));
+    let built_in = registry().types().chain(registry().extension_types());
+    let built_in = built_in.filter_map(|x| Some(type_row(x, x.name, s.schema_of_built_in(x.oid)?)));
     let user = s.types.values().flat_map(|ty| {
         let both = [
             (ty.oid, ty.name.clone()),
@@ -155,8 +162,11 @@ fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
     ]
 }
 
-pub(super) fn pg_proc(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(registry().functions().map(function_row).collect())
+pub(super) fn pg_proc(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    Ok(registry()
+        .functions()
+        .filter_map(|f| Some(function_row(f, s.schema_of_built_in(f.oid)?)))
+        .collect())
 }
 
 /// The arguments of a function as pg_proc has them, the variadic array included.
@@ -174,7 +184,7 @@ pub(super) fn arguments(f: &Function) -> Vec<Oid> {
     args
 }
 
-fn function_row(f: &'static Function) -> Row {
+fn function_row(f: &'static Function, schema: Oid) -> Row {
     let args = arguments(f);
     let (kind, returns_set) = match &f.body {
         FunctionBody::Scalar { .. } => ("f", false),
@@ -183,11 +193,11 @@ fn function_row(f: &'static Function) -> Row {
         FunctionBody::Set { .. } => ("f", true),
     };
     let (all, modes, names) = output_arguments(f, &args);
-    let (schema, name) = f.qualified();
-    let schema = match schema {
+    let (qualifier, name) = f.qualified();
+    let schema = match qualifier {
         Some(_) => PONTOON_INTERNAL,
         None if name.starts_with("_pg_") => INFORMATION_SCHEMA,
-        None => PG_CATALOG,
+        None => schema,
     };
     vec![
         Datum::Oid(f.oid),
@@ -263,16 +273,20 @@ fn output_arguments(f: &Function, args: &[Oid]) -> (Datum, Datum, Datum) {
     (array(Oid::OID, all), modes, names)
 }
 
-pub(super) fn pg_operator(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(registry().operators().map(operator_row).collect())
+pub(super) fn pg_operator(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    Ok(registry()
+        .operators()
+        .filter_map(|x| Some(operator_row(x, s.schema_of_built_in(x.oid)?)))
+        .collect())
 }
 
-fn operator_row(x: &'static Operator) -> Row {
+fn operator_row(x: &'static Operator, schema: Oid) -> Row {
     let named = |name: Option<&'static str>, left: Oid, right: Oid| {
         let found = name.and_then(|name| {
             registry()
                 .operators_named(name)
                 .iter()
+                .chain(registry().extension_operators_named(name))
                 .find(|c| c.left == left && c.right == right)
         });
         found.map_or(INVALID_OID, |c| Datum::Oid(c.oid))
@@ -281,7 +295,7 @@ fn operator_row(x: &'static Operator) -> Row {
     vec![
         Datum::Oid(x.oid),
         Datum::text(x.name),
-        Datum::Oid(PG_CATALOG),
+        Datum::Oid(schema),
         fixed_oid(10),
         Datum::text(if x.left == Oid::INVALID { "l" } else { "b" }),
         Datum::Bool(equality),
@@ -297,34 +311,38 @@ fn operator_row(x: &'static Operator) -> Row {
     ]
 }
 
-pub(super) fn pg_cast(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = registry().casts().zip(10_000u32..).map(|(c, oid)| {
-        let (method, function) = match c.method {
-            CastMethod::Function(f) => ("f", f.oid),
-            CastMethod::Binary => ("b", Oid::INVALID),
-            CastMethod::InOut => ("i", Oid::INVALID),
-        };
-        let context = match c.context {
-            CastContext::Implicit => "i",
-            CastContext::Assignment => "a",
-            CastContext::Explicit => "e",
-        };
-        vec![
-            fixed_oid(oid),
-            Datum::Oid(c.source),
-            Datum::Oid(c.target),
-            Datum::Oid(function),
-            Datum::text(context),
-            Datum::text(method),
-        ]
-    });
+pub(super) fn pg_cast(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let exists = |ty| s.schema_of_built_in(ty).is_some();
+    let casts = registry().casts().zip(10_000u32..);
+    let rows = casts
+        .filter(|(c, _)| exists(c.source) && exists(c.target))
+        .map(|(c, oid)| {
+            let (method, function) = match c.method {
+                CastMethod::Function(f) => ("f", f.oid),
+                CastMethod::Binary => ("b", Oid::INVALID),
+                CastMethod::InOut => ("i", Oid::INVALID),
+            };
+            let context = match c.context {
+                CastContext::Implicit => "i",
+                CastContext::Assignment => "a",
+                CastContext::Explicit => "e",
+            };
+            vec![
+                fixed_oid(oid),
+                Datum::Oid(c.source),
+                Datum::Oid(c.target),
+                Datum::Oid(function),
+                Datum::text(context),
+                Datum::text(method),
+            ]
+        });
     Ok(rows.collect())
 }
 
-pub(super) fn pg_aggregate(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let aggregates = registry()
-        .functions()
-        .filter(|f| matches!(f.body, FunctionBody::Aggregate(_)));
+pub(super) fn pg_aggregate(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let aggregates = registry().functions().filter(|f| {
+        matches!(f.body, FunctionBody::Aggregate(_)) && s.schema_of_built_in(f.oid).is_some()
+    });
     let row = |f: &'static Function| {
         let mut row = vec![Datum::Oid(f.oid), Datum::text("n"), Datum::Int2(0)];
         row.extend(std::iter::repeat_n(INVALID_OID, 8));

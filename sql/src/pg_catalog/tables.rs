@@ -141,6 +141,8 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_database" => objects::pg_database,
         "pg_db_role_setting" => objects::pg_db_role_setting,
         "pg_extension" => extension::pg_extension,
+        "pg_available_extensions" => extension::pg_available_extensions,
+        "pg_available_extension_versions" => extension::pg_available_extension_versions,
         "pg_init_privs" => objects::pg_init_privs,
         "pg_tablespace" => objects::pg_tablespace,
         "pg_am" => objects::pg_am,

@@ -1,5 +1,4 @@
-//! Reports a session's statements to `pg_stat_activity`, `pg_stat_statements` and the node's log, and answers
-//! `CREATE EXTENSION pg_stat_statements`.
+//! Reports a session's statements to `pg_stat_activity`, `pg_stat_statements` and the node's log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +7,9 @@ use super::explain::explain_options;
 use super::state::Session;
 use crate::engine::STATEMENT_LOG;
 use crate::engine::context::{SharedSession, now_micros};
-use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::SchemaChange;
 use crate::parse::{Parsed, Statement};
-use crate::result::{Outcome, TransactionStatus};
-use crate::session::statement::done;
+use crate::result::TransactionStatus;
 use crate::settings::values::LoggedStatements;
 use crate::types::backend::{Backend, BackendState};
 
@@ -167,23 +164,5 @@ impl Session {
             .engine
             .statement_stats
             .add_to_call(key, duration, rows);
-    }
-
-    /// Responds as PostgreSQL does when the extension is already installed.
-    pub(super) fn create_statements_extension(
-        &self,
-        if_not_exists: bool,
-    ) -> Result<Outcome, SqlError> {
-        let (state, message) = (
-            SqlState::DUPLICATE_OBJECT,
-            "extension \"pg_stat_statements\" already exists",
-        );
-        if !if_not_exists {
-            return Err(SqlError::new(state, message));
-        }
-        let skipping = format!("{message}, skipping");
-        self.shared
-            .notice(SqlError::notice(Severity::Notice, state, skipping));
-        done("CREATE EXTENSION")
     }
 }

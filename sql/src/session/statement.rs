@@ -106,9 +106,6 @@ impl Session {
                 SqlState::DUPLICATE_OBJECT,
                 "role \"postgres\" already exists",
             )),
-            Statement::CreateStatementsExtension { if_not_exists } => {
-                self.create_statements_extension(*if_not_exists)
-            }
             Statement::AlterPostgresRole => done("ALTER ROLE"),
             Statement::Checkpoint => done("CHECKPOINT"),
             Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),

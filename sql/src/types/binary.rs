@@ -22,7 +22,7 @@ fn bad(what: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, what.to_owned())
 }
 
-fn incorrect() -> SqlError {
+pub(super) fn incorrect() -> SqlError {
     bad("incorrect binary data format")
 }
 
@@ -40,7 +40,7 @@ pub(super) fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], SqlError> {
     })
 }
 
-fn text(bytes: &[u8]) -> Result<&str, SqlError> {
+pub(super) fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     let text = std::str::from_utf8(bytes).map_err(|e| invalid_utf8(bytes, e.valid_up_to()))?;
     if text.contains('\0') {
         return Err(invalid_utf8(bytes, text.find('\0').unwrap_or(0)));
@@ -216,18 +216,8 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
     let count = if dims == 0 { 0 } else { count };
     let mut items = Vec::new();
     for _ in 0..count {
-        let (head, tail) = rest.split_at_checked(4).ok_or_else(incorrect)?;
-        let length = i32::from_be_bytes(fixed(head)?);
-        rest = tail;
-        if length < 0 {
-            items.push(Datum::Null);
-            continue;
-        }
-        let (value, tail) = rest
-            .split_at_checked(length as usize)
-            .ok_or_else(incorrect)?;
-        rest = tail;
-        items.push(receive(value, element, cx)?);
+        let item = length_prefixed(&mut rest)?;
+        items.push(item.map_or(Ok(Datum::Null), |item| receive(item, element, cx))?);
     }
     if items.is_empty() {
         shape.clear();
@@ -333,4 +323,14 @@ fn send_array(array: &ArrayValue, element: Oid, types: &dyn UserTypes, out: &mut
     for item in &array.items {
         send_with_length(item, element, types, out);
     }
+}
+
+/// Reads a length of four bytes and that many bytes; `None` for NULL.
+pub(super) fn length_prefixed<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, SqlError> {
+    let (length, tail) = rest.split_first_chunk().ok_or_else(incorrect)?;
+    *rest = tail;
+    let length = usize::try_from(i32::from_be_bytes(*length)).ok();
+    length
+        .map(|length| rest.split_off(..length).ok_or_else(incorrect))
+        .transpose()
 }

@@ -23,6 +23,11 @@ pub(super) type Vector = (&'static str, VectorFn);
 /// What a body returns.
 pub(super) type DatumResult = Result<Datum, SqlError>;
 
+/// A one-dimensional array.
+pub(super) fn array_of(element: Oid, items: impl Iterator<Item = Datum>) -> Datum {
+    Datum::Array(Arc::new(ArrayValue::vector(element, items.collect())))
+}
+
 /// Typed access to arguments.
 pub(super) trait Args {
     /// The value; NULL beyond the end.
@@ -37,6 +42,8 @@ pub(super) trait Args {
     fn numeric(&self, i: usize) -> Result<Numeric, SqlError>;
     /// A text.
     fn text(&self, i: usize) -> Result<&str, SqlError>;
+    /// A value of a type such as `ltree`, whose stored bytes are its text.
+    fn stored_text(&self, i: usize) -> Result<&str, SqlError>;
     /// Bytes.
     fn bytes(&self, i: usize) -> Result<&[u8], SqlError>;
     /// A boolean.
@@ -86,6 +93,12 @@ impl Args for [Datum] {
         self.datum(i)
             .as_str()
             .ok_or_else(|| wrong_argument("text function"))
+    }
+    fn stored_text(&self, i: usize) -> Result<&str, SqlError> {
+        match self.datum(i) {
+            Datum::Other(value) if let Ok(text) = str::from_utf8(value.bytes()) => Ok(text),
+            _ => Err(wrong_argument("function of an extension")),
+        }
     }
     fn bytes(&self, i: usize) -> Result<&[u8], SqlError> {
         match self.datum(i) {

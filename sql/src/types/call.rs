@@ -2,6 +2,8 @@
 
 use super::array::{check_bounds, check_items};
 use super::datum::Datum;
+use super::errors::wrong_argument;
+use super::io::type_of;
 use super::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::error::SqlError;
 use crate::interrupt::catch_interrupt;
@@ -40,6 +42,23 @@ pub fn call(function: &Function, args: &[Datum], cx: &dyn EvalContext) -> Result
         other => memory_limit::track_allocation(other.estimated_memory())?,
     }
     Ok(value)
+}
+
+/// The function of pg_catalog that takes exactly the types of these values.
+pub(super) fn built_in(name: &str, args: &[Datum]) -> Result<&'static Function, SqlError> {
+    let mut overloads = registry().functions_named(name).iter().copied();
+    let found =
+        overloads.find(|function| args.iter().map(type_of).eq(function.args.iter().copied()));
+    found.ok_or_else(|| wrong_argument(name))
+}
+
+/// Calls the scalar function that [`built_in`] finds.
+pub(super) fn call_built_in(
+    name: &str,
+    args: &[Datum],
+    cx: &dyn EvalContext,
+) -> Result<Datum, SqlError> {
+    call(built_in(name, args)?, args, cx)
 }
 
 /// Reserves twice the size of the arguments: the result is assumed to be as large, and is built and then

@@ -9,6 +9,9 @@
 //! Such a *reference* names a type by its OID, and an enum value by its *key*: the bytes that rows store in
 //! place of the label. No user schema can be called `pg_type` or `pg_value`. In a view the type's name may
 //! follow (`pg_type."1073774592".mood`), because a cast can give its result column the name of the type.
+//!
+//! A member of an extension is qualified by a pseudo-schema with the extension's OID:
+//! `pg_extension_805896192.hstore`, `OPERATOR(pg_extension_805502976.%)`.
 
 use std::sync::Arc;
 
@@ -26,6 +29,27 @@ pub(crate) const TYPE_SCHEMA: &str = "pg_type";
 /// Qualifies the OID of a type in the cast of a [`value_text`].
 pub(crate) const VALUE_SCHEMA: &str = "pg_value";
 
+/// The start of the name of an extension's pseudo-schema.
+pub(crate) const EXTENSION_SCHEMA: &str = "pg_extension_";
+
+/// The qualifier of an extension's members in stored SQL.
+pub(crate) fn extension_schema(extension: Oid) -> String {
+    format!("{EXTENSION_SCHEMA}{}", extension.0)
+}
+
+/// Reads an [`extension_schema`].
+pub(crate) fn parse_extension_schema(schema: &str) -> Option<Oid> {
+    Oid(schema.strip_prefix(EXTENSION_SCHEMA)?.parse().ok()?).extension()
+}
+
+/// The name of a built-in type, function or operator in stored SQL.
+pub(crate) fn built_in_name(oid: Oid, name: String) -> String {
+    match oid.extension() {
+        Some(extension) => format!("{}.{name}", extension_schema(extension)),
+        None => name,
+    }
+}
+
 /// The type that a qualified name refers to, if it is a reference.
 pub(crate) fn parse_name(schema: &str, number: &str) -> Option<Oid> {
     let oid = Oid(number.parse().ok()?);
@@ -37,7 +61,7 @@ pub(crate) fn parse_name(schema: &str, number: &str) -> Option<Oid> {
 pub(crate) fn type_name(ty: PgType) -> String {
     match ty.oid.underlying_user_type() {
         Some(_) => format!("{TYPE_SCHEMA}.\"{}\"", ty.oid.0),
-        None => format_type(ty, &NoUserTypes),
+        None => built_in_name(ty.oid, format_type(ty, &NoUserTypes)),
     }
 }
 

@@ -40,7 +40,7 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
         (D::Timestamp(a), D::Timestamp(b)) | (D::Timestamptz(a), D::Timestamptz(b)) => a.cmp(b),
         (D::Interval(a), D::Interval(b)) => a.total_micros().cmp(&b.total_micros()),
         (D::Uuid(a), D::Uuid(b)) => a.cmp(b),
-        (D::Other(a), D::Other(b)) => a.bytes().cmp(b.bytes()),
+        (D::Other(a), D::Other(b)) => a.compared_bytes().cmp(b.compared_bytes()),
         (D::Array(a), D::Array(b)) => arrays(a, b),
         (D::Record(a), D::Record(b)) => a
             .iter()

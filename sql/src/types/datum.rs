@@ -189,6 +189,13 @@ impl Datum {
             _ => None,
         }
     }
+    /// The elements of an array, or another value as the only one.
+    pub(crate) fn elements(&self) -> &[Self] {
+        match self {
+            Self::Array(array) => &array.items,
+            other => std::slice::from_ref(other),
+        }
+    }
     /// The truth value of a bool.
     pub fn as_bool(&self) -> Option<bool> {
         match self {

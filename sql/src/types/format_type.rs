@@ -55,6 +55,9 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
             Some((None, name)) => name.into_owned(),
             None => "???".to_owned(),
         },
+        oid if let Some(schema) = types.member_qualifier(oid) => {
+            format!("{}.{}", quoted(schema), info.name)
+        }
         _ => info.sql_name.to_owned(),
     }
 }
@@ -62,7 +65,7 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
 /// Implements `format_type(oid, NULL)`.
 pub(crate) fn without_typmod(oid: Oid, types: &dyn UserTypes) -> String {
     match registry().type_info(oid) {
-        Some(info) if oid.underlying_user_type().is_none() => info.sql_name.to_owned(),
+        Some(info) if oid.defining_object().is_none() => info.sql_name.to_owned(),
         _ => format_type(PgType::new(oid), types),
     }
 }

@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use super::body::SetReturning;
+use super::extension::Extension;
 use super::oid::Oid;
+use super::other::has_spelling;
 use super::registry::{
     Cast, CastContext, CastMethod, Comparison, Function, FunctionBody, Operator, ScalarFn, SetBody,
     TypeInfo, VectorFn, Volatility,
@@ -14,18 +17,53 @@ use super::{aggregate, functions, json, text, vector};
 pub struct Registry {
     types: HashMap<Oid, &'static TypeInfo>,
     ordered_types: Vec<&'static TypeInfo>,
+    extension_types: Vec<&'static TypeInfo>,
     type_names: HashMap<&'static str, Oid>,
     functions: Vec<&'static Function>,
-    by_name: HashMap<&'static str, Vec<&'static Function>>,
+    by_name: ByName<Function>,
     by_oid: HashMap<Oid, &'static Function>,
     operators: Vec<&'static Operator>,
-    operators_by_name: HashMap<&'static str, Vec<&'static Operator>>,
+    operators_by_name: ByName<Operator>,
     casts: Vec<&'static Cast>,
     casts_by_types: HashMap<(Oid, Oid), &'static Cast>,
 }
 
+/// Functions or operators by their name.
+struct ByName<T: 'static> {
+    of_pg_catalog: HashMap<&'static str, Vec<&'static T>>,
+    of_extensions: HashMap<&'static str, Vec<&'static T>>,
+}
+
+impl<T> ByName<T> {
+    fn new(all: &[&'static T], oid_and_name: fn(&T) -> (Oid, &'static str)) -> Self {
+        let mut maps = Self {
+            of_pg_catalog: HashMap::new(),
+            of_extensions: HashMap::new(),
+        };
+        for each in all {
+            let (oid, name) = oid_and_name(each);
+            let map = match oid.extension() {
+                Some(_) => &mut maps.of_extensions,
+                None => &mut maps.of_pg_catalog,
+            };
+            map.entry(name).or_default().push(each);
+        }
+        maps
+    }
+}
+
+/// The rows of pg_catalog in a file, then those of the extensions.
+macro_rules! with_extensions {
+    ($file:literal) => {
+        concat!(
+            include_str!(concat!("rows/", $file)),
+            include_str!(concat!("extension/rows/", $file))
+        )
+    };
+}
+
 /// Rows of pg_proc. Only those with a *body*, an implementation in this crate, enter the registry.
-const FUNCTIONS: &str = include_str!("rows/proc.tsv");
+const FUNCTIONS: &str = with_extensions!("proc.tsv");
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
 
@@ -56,29 +94,60 @@ impl Registry {
             .filter(|t| t.category == 'A')
             .map(|t| t.element)
     }
-    /// All functions of a name.
+    /// The functions of a name, without those of extensions.
     pub fn functions_named(&self, name: &str) -> &[&'static Function] {
-        self.by_name.get(name).map_or(&[], Vec::as_slice)
+        self.by_name
+            .of_pg_catalog
+            .get(name)
+            .map_or(&[], Vec::as_slice)
     }
     /// Whether PostgreSQL has functions of this name and the registry has none.
     pub fn lacks_function(&self, name: &str) -> bool {
-        let described = rows::<11>(FUNCTIONS).map(|[_, name, ..]| name);
+        let described = rows::<11>(FUNCTIONS)
+            .filter_map(|[oid, name, ..]| number(oid).extension().is_none().then_some(name));
         let others = rows(include_str!("rows/other_proc.tsv")).map(|[name]| name);
         self.functions_named(name).is_empty() && described.chain(others).any(|known| known == name)
+    }
+    /// The functions of a name in all extensions, installed or not.
+    pub(crate) fn extension_functions_named(&self, name: &str) -> &[&'static Function] {
+        self.by_name
+            .of_extensions
+            .get(name)
+            .map_or(&[], Vec::as_slice)
+    }
+    /// The operators of a name in all extensions, installed or not.
+    pub(crate) fn extension_operators_named(&self, name: &str) -> &[&'static Operator] {
+        self.operators_by_name
+            .of_extensions
+            .get(name)
+            .map_or(&[], Vec::as_slice)
+    }
+    /// The types of all extensions, installed or not.
+    pub(crate) fn extension_types(&self) -> impl Iterator<Item = &'static TypeInfo> + '_ {
+        self.extension_types.iter().copied()
+    }
+    /// The OID of an extension's function of this name that is not implemented.
+    pub(crate) fn lacking_extension_function(&self, name: &str) -> Option<Oid> {
+        let mut named = rows::<11>(FUNCTIONS)
+            .filter_map(|[oid, known, ..]| (known == name).then(|| number(oid)));
+        named.find(|oid| oid.extension().is_some() && self.function(*oid).is_none())
     }
     /// Looks up a function by OID.
     pub fn function(&self, oid: Oid) -> Option<&'static Function> {
         self.by_oid.get(&oid).copied()
     }
-    /// All operators of a name.
+    /// The operators of a name, without those of extensions.
     pub fn operators_named(&self, name: &str) -> &[&'static Operator] {
-        self.operators_by_name.get(name).map_or(&[], Vec::as_slice)
+        self.operators_by_name
+            .of_pg_catalog
+            .get(name)
+            .map_or(&[], Vec::as_slice)
     }
     /// The cast between two types.
     pub fn cast(&self, source: Oid, target: Oid) -> Option<&'static Cast> {
         self.casts_by_types.get(&(source, target)).copied()
     }
-    /// All built-in types, in the order of `rows/type.tsv`.
+    /// The types of pg_catalog, in the order of `rows/type.tsv`.
     pub fn types(&self) -> impl Iterator<Item = &'static TypeInfo> + '_ {
         self.ordered_types.iter().copied()
     }
@@ -101,7 +170,7 @@ fn leak<T>(value: T) -> &'static T {
 }
 
 /// Parses an embedded TSV table, skipping the header and malformed lines.
-fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&'static str; N]> {
+pub(super) fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&'static str; N]> {
     tsv.lines()
         .filter(|l| !l.starts_with('#'))
         .filter_map(|line| {
@@ -110,7 +179,7 @@ fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&'static str
         })
 }
 
-fn number(text: &str) -> Oid {
+pub(super) fn number(text: &str) -> Oid {
     Oid(text.parse().unwrap_or(0))
 }
 
@@ -136,10 +205,8 @@ const ALIASES: &[(&str, Oid)] = &[
     ("time", Oid::TIME),
 ];
 
-fn load() -> Registry {
-    let mut types = HashMap::new();
-    let mut ordered_types = Vec::new();
-    let mut type_names = HashMap::new();
+fn load_types() -> Vec<&'static TypeInfo> {
+    let mut types = Vec::new();
     for [
         oid,
         name,
@@ -153,7 +220,7 @@ fn load() -> Registry {
         array,
         delimiter,
         align,
-    ] in rows(include_str!("rows/type.tsv"))
+    ] in rows(with_extensions!("type.tsv"))
     {
         let info = leak(TypeInfo {
             oid: number(oid),
@@ -169,40 +236,34 @@ fn load() -> Registry {
             delimiter: letter(delimiter),
             align: letter(align),
         });
-        types.insert(info.oid, info);
-        ordered_types.push(info);
-        type_names.insert(info.name, info.oid);
-        type_names.insert(info.sql_name, info.oid);
+        types.push(info);
     }
-    type_names.extend(ALIASES.iter().copied());
-    let comparisons = comparison_functions();
-    let functions = load_functions(&comparisons);
-    let mut by_name: HashMap<&'static str, Vec<&'static Function>> = HashMap::new();
-    for function in &functions {
-        by_name.entry(function.name).or_default().push(*function);
-    }
-    let by_oid: HashMap<Oid, &'static Function> = functions.iter().map(|f| (f.oid, *f)).collect();
-    let operators = load_operators(&by_oid);
-    let mut operators_by_name: HashMap<&'static str, Vec<&'static Operator>> = HashMap::new();
-    for operator in &operators {
-        operators_by_name
-            .entry(operator.name)
-            .or_default()
-            .push(*operator);
-    }
-    let casts = load_casts(&by_oid);
-    let casts_by_types = casts.iter().map(|c| ((c.source, c.target), *c)).collect();
+    types
+}
+
+fn load() -> Registry {
+    let all_types = load_types();
+    let (extension_types, ordered_types): (_, Vec<&TypeInfo>) = all_types
+        .iter()
+        .partition(|ty| ty.oid.extension().is_some());
+    let type_names = ordered_types
+        .iter()
+        .flat_map(|ty| [(ty.name, ty.oid), (ty.sql_name, ty.oid)]);
+    let functions = load_functions();
+    let by_oid = functions.iter().map(|f| (f.oid, *f)).collect();
+    let (operators, casts) = (load_operators(&by_oid), load_casts(&by_oid));
     Registry {
-        types,
+        types: all_types.iter().map(|ty| (ty.oid, *ty)).collect(),
+        type_names: type_names.chain(ALIASES.iter().copied()).collect(),
         ordered_types,
-        type_names,
+        extension_types,
+        by_name: ByName::new(&functions, |f| (f.oid, f.name)),
         functions,
-        by_name,
         by_oid,
+        operators_by_name: ByName::new(&operators, |o| (o.oid, o.name)),
         operators,
-        operators_by_name,
+        casts_by_types: casts.iter().map(|c| ((c.source, c.target), *c)).collect(),
         casts,
-        casts_by_types,
     }
 }
 
@@ -221,28 +282,67 @@ fn comparison(name: &str) -> Option<Comparison> {
 
 /// The pg_proc functions that implement comparison operators; they share generic bodies.
 fn comparison_functions() -> HashMap<Oid, Comparison> {
-    rows(include_str!("rows/operator.tsv"))
+    rows(with_extensions!("operator.tsv"))
         .filter_map(|[_, name, _, _, function, _, _]| Some((number(function), comparison(name)?)))
         .collect()
 }
 
-fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Function> {
-    let scalars: HashMap<&str, ScalarFn> = functions::scalars()
-        .into_iter()
-        .chain(text::scalars())
-        .chain(super::other::scalars())
-        .chain(super::enumeration::SCALARS.iter().copied())
-        .chain(super::search::SCALARS.iter().copied())
-        .chain(json::OP_SCALARS.iter().copied())
-        .chain(json::BUILD_SCALARS.iter().copied())
-        .collect();
-    let sets: HashMap<_, _> = functions::sets()
-        .into_iter()
-        .chain(text::sets())
-        .chain(json::SET_FUNCTIONS.iter().copied())
-        .map(|(name, body, columns)| (name, (body, columns)))
-        .collect();
-    let vectors: HashMap<&str, VectorFn> = vector::VECTORS.iter().copied().collect();
+/// The implementations of pg_catalog's functions, by `prosrc`.
+struct Bodies {
+    comparisons: HashMap<Oid, Comparison>,
+    scalars: HashMap<&'static str, ScalarFn>,
+    sets: HashMap<&'static str, SetReturning>,
+    vectors: HashMap<&'static str, VectorFn>,
+}
+
+impl Bodies {
+    fn new() -> Self {
+        let scalars = functions::scalars()
+            .into_iter()
+            .chain(text::scalars())
+            .chain(super::other::scalars())
+            .chain(super::enumeration::SCALARS.iter().copied())
+            .chain(super::search::SCALARS.iter().copied())
+            .chain(json::OP_SCALARS.iter().copied())
+            .chain(json::BUILD_SCALARS.iter().copied());
+        let sets = functions::sets()
+            .into_iter()
+            .chain(text::sets())
+            .chain(json::SET_FUNCTIONS.iter().copied());
+        Self {
+            comparisons: comparison_functions(),
+            scalars: scalars.collect(),
+            sets: sets.map(|set| (set.0, set)).collect(),
+            vectors: vector::VECTORS.iter().copied().collect(),
+        }
+    }
+
+    /// The body of a function that is neither an aggregate nor a window function.
+    fn find(&self, oid: Oid, source: &str, args: &[Oid]) -> Option<FunctionBody> {
+        let comparison = self
+            .comparisons
+            .get(&oid)
+            .and_then(|meaning| functions::comparison(*meaning, args));
+        if let (Some(extension), None) = (Extension::of(oid), comparison) {
+            return extension.body(source);
+        }
+        let set = self
+            .sets
+            .get(source)
+            .map(|(_, rows, columns)| (SetBody::Computed(*rows), *columns));
+        if let Some((body, columns)) = set.or_else(|| functions::cluster(source)) {
+            return Some(FunctionBody::Set { body, columns });
+        }
+        let eval = comparison.or_else(|| self.scalars.get(source).copied());
+        Some(FunctionBody::Scalar {
+            eval: eval.or_else(|| functions::by_name_pattern(source))?,
+            vector: self.vectors.get(source).copied(),
+        })
+    }
+}
+
+fn load_functions() -> Vec<&'static Function> {
+    let bodies = Bodies::new();
     let mut out = Vec::new();
     for [
         oid,
@@ -272,24 +372,7 @@ fn load_functions(comparisons: &HashMap<Oid, Comparison>) -> Vec<&'static Functi
         let body = match kind {
             "a" => aggregate::body(name, args).map(FunctionBody::Aggregate),
             "w" => functions::window(source).map(|native| FunctionBody::Window { native }),
-            _ => {
-                let set = sets.get(source);
-                let set = set.map(|(eval, columns)| (SetBody::Computed(*eval), *columns));
-                if let Some((body, columns)) = set.or_else(|| functions::cluster(source)) {
-                    Some(FunctionBody::Set { body, columns })
-                } else {
-                    let eval = match comparisons.get(&oid) {
-                        Some(meaning) => functions::comparison(*meaning, args),
-                        None => None,
-                    };
-                    eval.or_else(|| scalars.get(source).copied())
-                        .or_else(|| functions::by_name_pattern(source))
-                        .map(|eval| FunctionBody::Scalar {
-                            eval,
-                            vector: vectors.get(source).copied(),
-                        })
-                }
-            }
+            _ => bodies.find(oid, source, args),
         };
         let Some(body) = body else {
             continue;
@@ -326,7 +409,7 @@ fn native_pair(left: Oid, right: Oid) -> bool {
 }
 
 fn load_operators(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Operator> {
-    rows(include_str!("rows/operator.tsv"))
+    rows(with_extensions!("operator.tsv"))
         .filter_map(|[oid, name, left, right, function, commutator, negator]| {
             let function = by_oid.get(&number(function)).copied()?;
             let (left, right) = (number(left), number(right));
@@ -346,10 +429,11 @@ fn load_operators(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Oper
 }
 
 fn load_casts(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Cast> {
-    rows(include_str!("rows/cast.tsv"))
+    rows(with_extensions!("cast.tsv"))
         .filter_map(|[source, target, function, context, method]| {
             let (source, target) = (number(source), number(target));
             let method = match method {
+                "b" if has_spelling(source) || has_spelling(target) => CastMethod::InOut,
                 "b" => CastMethod::Binary,
                 "i" => CastMethod::InOut,
                 _ => CastMethod::Function(by_oid.get(&number(function)).copied()?),
@@ -372,6 +456,7 @@ fn load_casts(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Cast> {
 fn is_long(name: &str, args: &[Oid]) -> bool {
     match name {
         "array_fill" | "factorial" | "format" | "lpad" | "repeat" | "replace" | "rpad" => true,
+        "crypt" => true,
         "exp" | "ln" | "log" | "pow" | "power" | "round" | "sqrt" => args.contains(&Oid::NUMERIC),
         _ => name.contains("regex") || name == "substring" && *args == [Oid::TEXT, Oid::TEXT],
     }

@@ -9,7 +9,7 @@
 //! * `other`, `OtherValue`: types without a dedicated `Datum` variant, such as inet and enums. `TypeOps`:
 //!   their conversions and functions.
 //! * `Representation`: maps a type to its `Datum` variant. `load`: builds the registry.
-//! * `user`: user-defined types. `reference`: how SQL text in the catalog refers to them.
+//! * `user`: user-defined types. `catalog_text`: how SQL text in the catalog refers to them.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `errors`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
@@ -46,6 +46,7 @@ mod differential;
 pub mod elements;
 pub(crate) mod enumeration;
 pub mod errors;
+pub(crate) mod extension;
 mod format_type;
 mod functions;
 pub(crate) mod in_range;

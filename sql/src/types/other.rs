@@ -5,6 +5,12 @@
 //!
 //! Invariant: the bytes of two values compare as the values do in PostgreSQL. These bytes are stored in rows and
 //! keys, so their layout is part of the data format.
+//!
+//! Where equal values can print differently, as in `citext`, a *spelling* follows the compared bytes:
+//!
+//! ```text
+//! compared bytes ‖ spelling ‖ number of compared bytes (4)
+//! ```
 
 use std::sync::Arc;
 
@@ -13,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::body::Scalar;
 use super::datum::Datum;
 use super::enumeration;
+use super::extension;
 use super::oid::Oid;
 use super::registry::{CastMethod, registry};
 use super::user::UserTypes;
@@ -23,6 +30,12 @@ const TYPES: &[&TypeOps] = &[
     &super::inet::CIDR,
     &super::macaddr::MACADDR,
     &super::macaddr::MACADDR8,
+    &extension::citext::CITEXT,
+    &extension::hstore::HSTORE,
+    &extension::intarray::QUERY_INT,
+    &extension::lquery::LQUERY,
+    &extension::lquery::LTXTQUERY,
+    &extension::ltree::LTREE,
 ];
 
 /// The conversions and functions of a type.
@@ -56,6 +69,22 @@ impl TypeOps {
     }
 }
 
+/// The text format of a type whose bytes are its text.
+pub(super) fn utf8(bytes: &[u8]) -> Option<String> {
+    str::from_utf8(bytes).ok().map(str::to_owned)
+}
+
+/// Whether the values of a type have a spelling, which comparisons ignore.
+pub(super) fn has_spelling(ty: Oid) -> bool {
+    ty == extension::citext::CITEXT.oid
+}
+
+/// The compared bytes and the spelling of a value that has one.
+pub(super) fn split_spelling(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (both, length) = bytes.split_last_chunk()?;
+    both.split_at_checked(u32::from_be_bytes(*length) as usize)
+}
+
 /// The function implementations of all [`TYPES`].
 pub(super) fn scalars() -> impl Iterator<Item = Scalar> {
     TYPES.iter().flat_map(|ops| ops.functions).copied()
@@ -77,6 +106,12 @@ impl OtherValue {
         })
     }
 
+    /// A value of a type for which [`has_spelling`] holds.
+    pub(super) fn with_spelling(ty: Oid, compared: &[u8], spelling: &[u8]) -> Datum {
+        let length = (compared.len() as u32).to_be_bytes();
+        Self::datum(ty, &[compared, spelling, &length].concat())
+    }
+
     /// A value from stored bytes; `None` if they are malformed.
     pub(crate) fn stored(ty: Oid, bytes: &[u8]) -> Option<Datum> {
         let is_valid = ty.is_enum() || (TypeOps::of(ty)?.send)(bytes).is_some();
@@ -89,6 +124,14 @@ impl OtherValue {
 
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// The bytes that determine its order and equality.
+    pub(super) fn compared_bytes(&self) -> &[u8] {
+        let parts = has_spelling(self.ty).then(|| split_spelling(&self.bytes));
+        parts
+            .flatten()
+            .map_or(&self.bytes, |(compared, _)| compared)
     }
 
     /// Appends the text format.

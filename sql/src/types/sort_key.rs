@@ -15,6 +15,7 @@ pub fn needs_key(ty: Oid) -> bool {
         // Arrow differs only on -0 and negative NaN, so canonicalizing those suffices.
         Oid::FLOAT4 | Oid::FLOAT8 => false,
         Oid::INT2VECTOR | Oid::OIDVECTOR => true,
+        _ if super::other::has_spelling(ty) => true,
         _ => super::registry::registry()
             .type_info(ty)
             .is_some_and(|t| t.category == 'A'),
@@ -59,7 +60,7 @@ fn append_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(&((v.total_micros() as u128) ^ (1 << 127)).to_be_bytes());
         }
         Datum::Uuid(v) => out.extend_from_slice(v),
-        Datum::Other(v) => append_bytes(v.bytes(), out),
+        Datum::Other(v) => append_bytes(v.compared_bytes(), out),
         Datum::Array(array) => {
             for item in &array.items {
                 append_item(item, out);

@@ -34,7 +34,7 @@ pub(crate) enum TypeDefinition {
     Enum(EnumValues),
 }
 
-/// The user-defined types that a statement sees.
+/// The user-defined types and the extensions that a statement sees.
 pub trait UserTypes {
     /// The descriptor of a type.
     fn user_type(&self, oid: Oid) -> Option<&TypeDesc>;
@@ -44,12 +44,24 @@ pub trait UserTypes {
     fn has_schema(&self, name: &str) -> bool;
     /// The schema by which a type must be qualified; `None` if its name alone finds it.
     fn qualifier(&self, ty: &TypeDesc) -> Option<&str>;
+    /// Whether an object of pg_catalog or of an extension is in `schema`, or else in the search path.
+    fn finds_built_in(&self, oid: Oid, schema: Option<&str>) -> bool;
+    /// The schema by which a member of an extension must be qualified; `None` if the search path has it.
+    fn member_qualifier(&self, member: Oid) -> Option<&str>;
 }
 
 /// For code that handles only built-in types.
 pub struct NoUserTypes;
 
 impl UserTypes for NoUserTypes {
+    fn finds_built_in(&self, oid: Oid, _: Option<&str>) -> bool {
+        oid.extension().is_none()
+    }
+
+    fn member_qualifier(&self, _: Oid) -> Option<&str> {
+        None
+    }
+
     fn has_schema(&self, _: &str) -> bool {
         true
     }
@@ -76,6 +88,11 @@ impl Oid {
     /// The user-defined type that this type is, or is an array of.
     pub(crate) fn underlying_user_type(self) -> Option<Self> {
         (self.0 >> 24 == u32::from(ENUM_TAG)).then_some(Self(self.0 & !1))
+    }
+
+    /// The user-defined type or the extension without which this type or operator class does not exist.
+    pub(crate) fn defining_object(self) -> Option<Self> {
+        self.underlying_user_type().or(self.extension())
     }
 
     /// The array type of a user-defined type.

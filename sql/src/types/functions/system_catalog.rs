@@ -114,7 +114,7 @@ fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 
 fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(oid) = a.oid(0)?.underlying_user_type() else {
-        return Ok(Datum::Bool(true));
+        return is_visible(cx, a);
     };
     let ty = cx.types().user_type(oid);
     Ok(ty.map_or(Datum::Null, |ty| {
@@ -131,9 +131,9 @@ fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(true))
 }
-/// Objects other than relations and types live in pg_catalog, which is always visible.
-fn is_visible(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Bool(true))
+/// For an object of pg_catalog, which is always visible, or of an extension.
+fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
 }
 
 macro_rules! lookup_by_name {

@@ -9,6 +9,7 @@ use crate::memory_limit::OutputCheck;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datetime;
 use crate::types::datum::Datum;
+use crate::types::extension::hstore::{HSTORE, Hstore};
 use crate::types::io;
 use crate::types::numeric::Numeric;
 use crate::types::registry::EvalContext;
@@ -126,6 +127,9 @@ fn append_spaced(value: &Datum, cx: &dyn EvalContext, separator: &str, out: &mut
             }
             out.push('}');
         }
+        Datum::Other(v) if v.ty() == HSTORE.oid => {
+            out.extend(Hstore::of(value).map(|pairs| pairs.json(false)))
+        }
         value if is_finite_number(value) => out.push_str(&scalar_text(value, cx)),
         other => quote(&scalar_text(other, cx), out),
     }
@@ -170,6 +174,7 @@ pub(crate) fn datum_to_value(value: &Datum, cx: &dyn EvalContext) -> Result<Json
             append_datum(value, cx, &mut text);
             parse_value(&text)?
         }
+        Datum::Other(v) if v.ty() == HSTORE.oid => parse_value(&Hstore::of(value)?.json(false))?,
         other => Json::String(scalar_text(other, cx)),
     })
 }

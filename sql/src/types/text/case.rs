@@ -9,7 +9,7 @@ use crate::types::datum::Datum;
 use crate::types::registry::EvalContext;
 
 /// The lower case of a character.
-pub(super) fn lower_char(c: char) -> char {
+pub(in crate::types) fn lower_char(c: char) -> char {
     let mut mapped = c.to_lowercase();
     // only U+0130, I with a dot above, maps to two characters: an i and the dot
     mapped.next().unwrap_or(c)
@@ -41,7 +41,7 @@ fn is_non_digit_number(c: char) -> bool {
 }
 
 /// Whether the character is part of a word.
-fn is_of_word(c: char) -> bool {
+pub(in crate::types) fn is_of_word(c: char) -> bool {
     c.is_alphabetic() || (c.is_numeric() && !is_non_digit_number(c))
 }
 

@@ -5,14 +5,14 @@
 
 mod basic;
 mod bytes;
-mod case;
+pub(super) mod case;
 mod format;
 mod pad;
 mod pattern;
 mod regex;
 mod regex_cache;
 mod regexp_functions;
-mod sha;
+pub(super) mod sha;
 mod split;
 
 use super::body::{Scalar, SetReturning};

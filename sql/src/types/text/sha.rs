@@ -152,7 +152,7 @@ rounds!(hash_32_bit_words u32, 4, 64, 32, [7, 18, 3], [17, 19, 10], [2, 13, 22],
 rounds!(hash_64_bit_words u64, 8, 80, 0, [1, 8, 7], [19, 61, 6], [28, 34, 39], [14, 18, 41]);
 
 /// SHA-256
-pub(super) fn sha256(message: &[u8]) -> Vec<u8> {
+pub(in crate::types) fn sha256(message: &[u8]) -> Vec<u8> {
     hash_32_bit_words(
         message,
         [
@@ -163,7 +163,7 @@ pub(super) fn sha256(message: &[u8]) -> Vec<u8> {
 }
 
 /// SHA-224
-pub(super) fn sha224(message: &[u8]) -> Vec<u8> {
+pub(in crate::types) fn sha224(message: &[u8]) -> Vec<u8> {
     let mut out = hash_32_bit_words(
         message,
         [
@@ -176,7 +176,7 @@ pub(super) fn sha224(message: &[u8]) -> Vec<u8> {
 }
 
 /// SHA-512
-pub(super) fn sha512(message: &[u8]) -> Vec<u8> {
+pub(in crate::types) fn sha512(message: &[u8]) -> Vec<u8> {
     hash_64_bit_words(
         message,
         [
@@ -193,7 +193,7 @@ pub(super) fn sha512(message: &[u8]) -> Vec<u8> {
 }
 
 /// SHA-384
-pub(super) fn sha384(message: &[u8]) -> Vec<u8> {
+pub(in crate::types) fn sha384(message: &[u8]) -> Vec<u8> {
     let mut out = hash_64_bit_words(
         message,
         [

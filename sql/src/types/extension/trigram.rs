@@ -1,0 +1,216 @@
+//! The extension pg_trgm: the similarity of texts, measured by the trigrams that they share.
+//!
+//! A text is split into words of letters and digits. Each word is folded to lower case and padded with two
+//! blanks before and one after it; its trigrams are all runs of three characters. Indexes store trigrams, so
+//! these rules are part of the data format.
+
+use std::collections::{BTreeSet, HashMap};
+
+use crate::error::SqlError;
+use crate::interrupt::{InterruptCounter, interruptible_chars};
+use crate::memory_limit;
+use crate::types::body::{Args, DatumResult, Scalar, array_of};
+use crate::types::registry::EvalContext;
+use crate::types::text::case::{is_of_word, lower_char};
+use crate::types::{Datum, Oid};
+
+/// Three ASCII characters, or a hash of three others.
+pub(in crate::types) type Trigram = [u8; 3];
+
+/// What of the second text a similarity compares the first text with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::types) enum Extent {
+    /// All of it.
+    Whole,
+    /// The most similar run of its trigrams.
+    AnyRun,
+    /// The most similar run of its words.
+    Words,
+}
+
+/// `show_trgm` prints the hash, so it is PostgreSQL's: a CRC-32 that shifts left with the reflected table.
+fn trigram(chars: [char; 3]) -> Trigram {
+    if chars.iter().all(char::is_ascii) {
+        return chars.map(|c| c as u8);
+    }
+    let table = |index: u32| (0..8).fold(index, |crc, _| crc >> 1 ^ ((crc & 1) * 0xedb8_8320));
+    let text = String::from_iter(chars);
+    let crc = text.bytes().fold(u32::MAX, |crc, byte| {
+        table(crc >> 24 ^ u32::from(byte)) ^ crc << 8
+    });
+    let [a, b, c, _] = (!crc).to_le_bytes();
+    [a, b, c]
+}
+
+/// A trigram at a position of a text.
+struct Occurrence {
+    trigram: Trigram,
+    starts_word: bool,
+    ends_word: bool,
+}
+
+/// The trigrams of a text, in order. `None` stands for unknown characters, which are part of no trigram.
+fn occurrences(chars: impl Iterator<Item = Option<char>>) -> impl Iterator<Item = Occurrence> {
+    let mut before = [Some(' '); 2];
+    chars.chain([Some(' ')]).filter_map(move |c| {
+        let c = c.map(|c| if is_of_word(c) { lower_char(c) } else { ' ' });
+        let [first, second] = before;
+        let (starts_word, ends_word) = (second == Some(' '), c == Some(' '));
+        before = [if ends_word { c } else { second }, c];
+        let trigram = trigram([first?, second?, c?]);
+        (!(starts_word && ends_word)).then_some(Occurrence {
+            trigram,
+            starts_word,
+            ends_word,
+        })
+    })
+}
+
+fn distinct(chars: impl Iterator<Item = Option<char>>) -> BTreeSet<Trigram> {
+    let mut set = BTreeSet::new();
+    set.extend(occurrences(chars).map(|found| found.trigram));
+    set
+}
+
+pub(in crate::types) fn trigrams(text: &str) -> BTreeSet<Trigram> {
+    distinct(interruptible_chars(text).map(Some))
+}
+
+/// The trigrams that every text has which matches a pattern of LIKE or ILIKE.
+pub(in crate::types) fn trigrams_of_pattern(pattern: &str) -> BTreeSet<Trigram> {
+    let mut chars = interruptible_chars(pattern);
+    distinct(std::iter::from_fn(|| {
+        Some(match chars.next()? {
+            '%' | '_' => None,
+            '\\' => chars.next(),
+            c => Some(c),
+        })
+    }))
+}
+
+/// The Jaccard index of two sets, from their sizes.
+fn ratio(shared: usize, left: usize, right: usize) -> f32 {
+    shared as f32 / (left + right - shared).max(1) as f32
+}
+
+/// The best similarity of `wanted` with a run of `text`. As in PostgreSQL the search is greedy: for each end
+/// of the run, its start only advances.
+fn best_run(
+    wanted: &BTreeSet<Trigram>,
+    text: &[Occurrence],
+    extent: Extent,
+) -> Result<f32, SqlError> {
+    let (mut start, mut best, mut steps) = (0, 0.0_f32, InterruptCounter::default());
+    // The end for which each trigram was last counted.
+    let mut counted = HashMap::new();
+    for (end, last) in text.iter().enumerate() {
+        let may_end = match extent {
+            Extent::Words => last.ends_word,
+            Extent::Whole | Extent::AnyRun => wanted.contains(&last.trigram),
+        };
+        if !may_end {
+            continue;
+        }
+        let (mut shared, mut size, mut best_here) = (0, 0, 0.0);
+        for (at, first) in text.iter().enumerate().take(end + 1).skip(start).rev() {
+            steps.step()?;
+            if counted.insert(first.trigram, end) != Some(end) {
+                size += 1;
+                shared += usize::from(wanted.contains(&first.trigram));
+            }
+            let similarity = ratio(shared, wanted.len(), size);
+            if similarity >= best_here && (first.starts_word || extent != Extent::Words) {
+                (start, best_here) = (at, similarity);
+            }
+        }
+        best = best.max(best_here);
+    }
+    Ok(best)
+}
+
+impl Extent {
+    fn setting(self) -> &'static str {
+        match self {
+            Self::Whole => "pg_trgm.similarity_threshold",
+            Self::AnyRun => "pg_trgm.word_similarity_threshold",
+            Self::Words => "pg_trgm.strict_word_similarity_threshold",
+        }
+    }
+
+    /// The similarity from which the operator for this extent is true.
+    pub(in crate::types) fn threshold(self, cx: &dyn EvalContext) -> Result<f64, SqlError> {
+        let value = cx
+            .setting(self.setting())
+            .and_then(|text| text.parse().ok());
+        value.ok_or_else(|| SqlError::internal("a similarity threshold is not set"))
+    }
+
+    /// The similarity of the argument at the position `first` with this extent of the other argument.
+    fn similarity(self, a: &[Datum], first: usize) -> Result<f32, SqlError> {
+        let (wanted, text) = (trigrams(a.text(first)?), a.text(1 - first)?);
+        if self == Self::Whole {
+            let other = trigrams(text);
+            return Ok(ratio(
+                wanted.intersection(&other).count(),
+                wanted.len(),
+                other.len(),
+            ));
+        }
+        let _reservation = memory_limit::reserve(text.len() * size_of::<Occurrence>())?;
+        let text: Vec<_> = occurrences(interruptible_chars(text).map(Some)).collect();
+        best_run(&wanted, &text, self)
+    }
+
+    fn is_similar(self, cx: &dyn EvalContext, a: &[Datum], first: usize) -> DatumResult {
+        Ok(Datum::Bool(
+            f64::from(self.similarity(a, first)?) >= self.threshold(cx)?,
+        ))
+    }
+
+    fn distance(self, a: &[Datum], first: usize) -> DatumResult {
+        Ok(Datum::Float4(1.0 - self.similarity(a, first)?))
+    }
+}
+
+fn show_trgm(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let mut sorted = Vec::from_iter(trigrams(a.text(0)?));
+    sorted.sort_by_key(|trigram| trigram.map(u8::cast_signed));
+    let shown = sorted.into_iter().map(|trigram @ [a, b, c]| {
+        Datum::text(
+            match trigram
+                .iter()
+                .all(|c| c.is_ascii_alphanumeric() || *c == b' ')
+            {
+                true => String::from_iter(trigram.map(char::from)),
+                false => format!("0x{a:02x}{b:02x}{c:02x}"),
+            },
+        )
+    });
+    Ok(array_of(Oid::TEXT, shown))
+}
+
+fn set_limit(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let limit = a.float(0)? as f32;
+    cx.set_setting(Extent::Whole.setting(), Some(&limit.to_string()), false)?;
+    Ok(Datum::Float4(limit))
+}
+
+#[rustfmt::skip]
+pub(super) const SCALARS: &[Scalar] = &[
+    ("show_trgm", show_trgm),
+    ("set_limit", set_limit),
+    ("show_limit", |cx, _| Ok(Datum::Float4(Extent::Whole.threshold(cx)? as f32))),
+    ("similarity", |_, a| Extent::Whole.similarity(a, 0).map(Datum::Float4)),
+    ("similarity_op", |cx, a| Extent::Whole.is_similar(cx, a, 0)),
+    ("similarity_dist", |_, a| Extent::Whole.distance(a, 0)),
+    ("word_similarity", |_, a| Extent::AnyRun.similarity(a, 0).map(Datum::Float4)),
+    ("word_similarity_op", |cx, a| Extent::AnyRun.is_similar(cx, a, 0)),
+    ("word_similarity_commutator_op", |cx, a| Extent::AnyRun.is_similar(cx, a, 1)),
+    ("word_similarity_dist_op", |_, a| Extent::AnyRun.distance(a, 0)),
+    ("word_similarity_dist_commutator_op", |_, a| Extent::AnyRun.distance(a, 1)),
+    ("strict_word_similarity", |_, a| Extent::Words.similarity(a, 0).map(Datum::Float4)),
+    ("strict_word_similarity_op", |cx, a| Extent::Words.is_similar(cx, a, 0)),
+    ("strict_word_similarity_commutator_op", |cx, a| Extent::Words.is_similar(cx, a, 1)),
+    ("strict_word_similarity_dist_op", |_, a| Extent::Words.distance(a, 0)),
+    ("strict_word_similarity_dist_commutator_op", |_, a| Extent::Words.distance(a, 1)),
+];
