@@ -8,7 +8,7 @@ use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
 use crate::types::UserTypes;
 use crate::types::registry::{CastContext, CastMethod, registry};
-use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, io, typmod};
+use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, RangeType, format_type, io, typmod};
 
 /// The context of a coercion.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -96,6 +96,8 @@ pub(crate) fn is_polymorphic(oid: Oid) -> bool {
             | Oid::ANYARRAY
             | Oid::ANYNONARRAY
             | Oid::ANYENUM
+            | Oid::ANYRANGE
+            | Oid::ANYMULTIRANGE
             | Oid::ANYCOMPATIBLE
             | Oid::ANYCOMPATIBLEARRAY
             | Oid::ANYCOMPATIBLENONARRAY
@@ -499,6 +501,8 @@ fn fits_polymorphic(from: Oid, to: Oid) -> bool {
         Oid::ANYARRAY | Oid::ANYCOMPATIBLEARRAY => element_of(from).is_some(),
         Oid::ANYNONARRAY | Oid::ANYCOMPATIBLENONARRAY => element_of(from).is_none(),
         Oid::ANYENUM => category(from) == 'E',
+        Oid::ANYRANGE => RangeType::of(from).is_some_and(|types| types.range == from),
+        Oid::ANYMULTIRANGE => RangeType::of(from).is_some_and(|types| types.multirange == from),
         _ => true,
     }
 }

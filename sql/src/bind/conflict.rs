@@ -93,6 +93,7 @@ impl Binder<'_> {
         columns: &[(usize, Column)],
         target: Option<&ConflictTarget>,
     ) -> Result<Vec<Arc<IndexDesc>>, SqlError> {
+        check_no_exclusion(t, target)?;
         match target {
             None => Ok(Vec::new()),
             Some(ConflictTarget::Constraint(name)) => {
@@ -163,4 +164,19 @@ fn is_inferred(index: &BoundIndex, keys: &[Expr], filter: &[Expr]) -> bool {
     are_all_in(keys, &index.keys)
         && are_all_in(&index.keys, keys)
         && index.predicate.iter().all(|wanted| implies(filter, wanted))
+}
+
+/// Refuses a target that would have an exclusion constraint among its arbiters.
+fn check_no_exclusion(table: &TableDesc, target: Option<&ConflictTarget>) -> Result<(), SqlError> {
+    let mut exclusions = table.indexes.iter().filter(|index| index.is_exclusion());
+    match exclusions.any(|index| match target {
+        Some(ConflictTarget::Constraint(name)) => name.value == index.name,
+        Some(ConflictTarget::Columns(..)) => false,
+        None => true,
+    }) {
+        true => Err(SqlError::unsupported(
+            "an exclusion constraint as an arbiter of ON CONFLICT",
+        )),
+        false => Ok(()),
+    }
 }

@@ -566,10 +566,7 @@ impl Binder<'_> {
             match_marker: None,
         };
         // A plan is correct without an index that does not bind; writes report the error.
-        let computed = t
-            .indexes
-            .iter()
-            .filter(|index| index.is_partial_or_has_expressions());
+        let computed = t.indexes.iter().filter(|index| !index.is_simple());
         let indexes = computed.flat_map(|index| super::index::BoundIndex::of(&self.cx, t, index));
         let scan = Rel::Scan {
             table: Arc::clone(t),

@@ -16,7 +16,7 @@ use crate::catalog::index::IndexSql;
 use crate::error::SqlError;
 use crate::parse::depth::with_stack;
 use crate::types::registry::{Function, Volatility};
-use crate::types::{Oid, Representation};
+use crate::types::{Oid, RangeType, Representation};
 
 /// The expressions of a partial or expression index. Unless [`Self::over`] has made it, its column ids are
 /// positions in the table's descriptor.
@@ -155,6 +155,7 @@ fn has_fixed_text(ty: Oid) -> bool {
         Stored::Bool | Stored::Int2 | Stored::Int4 | Stored::Int8 | Stored::Numeric => true,
         Stored::Uuid | Stored::Json => true,
         Stored::Oid => ty == Oid::OID,
+        _ if RangeType::of(ty).is_some() => false,
         // `Other`: enums, whose labels come from the catalog, and types such as `inet`.
         Stored::Text | Stored::Other(_) => ty.underlying_user_type().is_none(),
         _ => false,

@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::scheduling;
 use crate::types::UserTypes;
 use crate::types::registry::{Function, FunctionBody, Operator, Volatility, registry};
-use crate::types::{Datum, Oid, PgType, call, format_type};
+use crate::types::{Datum, Oid, PgType, RangeType, call, format_type};
 
 /// A candidate function and how the arguments match it.
 #[derive(Clone, Debug)]
@@ -35,6 +35,11 @@ fn type_list(types: &[Oid], scope: &dyn UserTypes) -> String {
         .map(|t| format_type(PgType::new(*t), scope))
         .collect::<Vec<_>>()
         .join(", ")
+}
+
+/// Records the type that a polymorphic type stands for; `None` if it already stands for another.
+fn agree(known: &mut Option<Oid>, ty: Oid) -> Option<()> {
+    (*known.get_or_insert(ty) == ty).then_some(())
 }
 
 /// Keeps the candidates with the highest score.
@@ -212,64 +217,43 @@ impl Binder<'_> {
         actual: &[Oid],
         result: Oid,
     ) -> Option<(Vec<Oid>, Oid)> {
-        let mut element: Option<Oid> = None;
-        let mut array: Option<Oid> = None;
-        let mut common: Vec<Oid> = Vec::new();
+        let (mut element, mut array, mut range, mut common) = (None, None, None, Vec::new());
         let has_anycompatible = declared.iter().any(|d| {
             matches!(
                 *d,
                 Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLEARRAY | Oid::ANYCOMPATIBLENONARRAY
             )
         });
-        for (d, a) in declared.iter().zip(actual) {
-            if *a == Oid::UNKNOWN {
-                continue;
-            }
+        for (d, &a) in declared
+            .iter()
+            .zip(actual)
+            .filter(|(_, a)| **a != Oid::UNKNOWN)
+        {
             match *d {
-                Oid::ANYELEMENT | Oid::ANYNONARRAY | Oid::ANYENUM => match element {
-                    None => element = Some(*a),
-                    Some(e) if e == *a => {}
-                    Some(_) => return None,
-                },
-                Oid::ANYARRAY => match array {
-                    None => array = Some(*a),
-                    Some(x) if x == *a => {}
-                    Some(_) => return None,
-                },
-                Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLENONARRAY => common.push(*a),
-                Oid::ANYCOMPATIBLEARRAY => common.push(element_of(*a)?),
+                Oid::ANYELEMENT | Oid::ANYNONARRAY | Oid::ANYENUM => agree(&mut element, a)?,
+                Oid::ANYARRAY => agree(&mut array, a)?,
+                Oid::ANYRANGE | Oid::ANYMULTIRANGE => {
+                    agree(&mut element, range.insert(RangeType::of(a)?).subtype)?
+                }
+                Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLENONARRAY => common.push(a),
+                Oid::ANYCOMPATIBLEARRAY => common.push(element_of(a)?),
                 _ => {}
             }
         }
-        if let Some(a) = array {
-            let e = if a == Oid::ANYARRAY {
-                Oid::ANYELEMENT
-            } else {
-                element_of(a)?
-            };
-            match element {
-                None => element = Some(e),
-                Some(x) if x == e => {}
-                Some(_) => return None,
-            }
+        match array {
+            Some(Oid::ANYARRAY) => agree(&mut element, Oid::ANYELEMENT)?,
+            Some(array) => agree(&mut element, element_of(array)?)?,
+            None => {}
         }
-        let common = if has_anycompatible {
-            Some(if common.is_empty() {
-                Oid::TEXT
-            } else {
-                self.try_common_type(&common).ok()?
-            })
-        } else {
-            None
-        };
+        let common = has_anycompatible.then(|| self.try_common_type(&common));
+        let common = common.transpose().ok()?;
         // With only unknown arguments, anycompatible resolves to text and anyelement fails, as in PostgreSQL.
         let substitute = |d: Oid| -> Option<Oid> {
             Some(match d {
                 Oid::ANYELEMENT | Oid::ANYNONARRAY | Oid::ANYENUM => element?,
-                Oid::ANYARRAY => match array {
-                    Some(a) => a,
-                    None => array_of(element?)?,
-                },
+                Oid::ANYARRAY => array.or_else(|| array_of(element?))?,
+                Oid::ANYRANGE => range?.range,
+                Oid::ANYMULTIRANGE => range?.multirange,
                 Oid::ANYCOMPATIBLE | Oid::ANYCOMPATIBLENONARRAY => common?,
                 Oid::ANYCOMPATIBLEARRAY => array_of(common?)?,
                 other => other,

@@ -343,7 +343,7 @@ pub enum Rel {
         table: Arc<TableDesc>,
         /// Position in the descriptor and the column.
         columns: Vec<(usize, Column)>,
-        /// The table's partial and expression indexes.
+        /// The table's partial, expression and inverted indexes.
         indexes: Vec<Arc<BoundIndex>>,
     },
     /// A catalog view computed from the catalog snapshot (pg_catalog, information_schema).

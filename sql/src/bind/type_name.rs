@@ -48,23 +48,7 @@ pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlE
 
 /// Types of PostgreSQL that are refused by name.
 const UNSUPPORTED: &[&str] = &[
-    "money",
-    "bit",
-    "varbit",
-    "xml",
-    "point",
-    "line",
-    "lseg",
-    "box",
-    "path",
-    "polygon",
-    "circle",
-    "int4range",
-    "int8range",
-    "numrange",
-    "tsrange",
-    "tstzrange",
-    "daterange",
+    "money", "bit", "varbit", "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
     "jsonpath",
 ];
 

@@ -16,6 +16,7 @@ use super::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
 use crate::parse::{OnCommit, is_temporary};
+use crate::types::opclass::IndexMethod;
 use crate::types::{Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
 
 /// OID of the schema pg_catalog.
@@ -100,7 +101,7 @@ impl ColumnDesc {
 }
 
 /// The kind of an index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexKind {
     /// PRIMARY KEY constraint.
     Primary,
@@ -108,13 +109,14 @@ pub enum IndexKind {
     UniqueConstraint,
     /// CREATE UNIQUE INDEX.
     Unique,
-    /// CREATE INDEX.
+    /// CREATE INDEX, or an exclusion constraint.
+    #[default]
     Plain,
 }
 
 /// An index. The rows of a table are stored in its *primary storage* (index id 1), keyed by the primary key
 /// or, if the table is created without one, by the hidden row id.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct IndexDesc {
     /// OID in pg_class.
     pub oid: Oid,
@@ -140,6 +142,15 @@ pub struct IndexDesc {
     /// WHERE of a partial index, which has entries only for the rows that satisfy it.
     #[serde(default, with = "super::stored_only")]
     pub predicate: Option<IndexSql>,
+    /// Its access method.
+    #[serde(default, with = "super::stored_only")]
+    pub method: IndexMethod,
+    /// For an exclusion constraint, the operator of each key.
+    #[serde(default, with = "super::stored_only")]
+    pub exclusion: Vec<Oid>,
+    /// Storage parameters as pg_class shows them, `fillfactor=70`.
+    #[serde(default, with = "super::stored_only")]
+    pub options: Vec<String>,
     /// Its expressions, once they are bound.
     #[serde(skip)]
     pub bound: BoundCache,
@@ -319,6 +330,19 @@ impl TableDesc {
     /// Position of the hidden row id.
     pub fn row_id(&self) -> Option<usize> {
         self.columns.iter().position(|c| c.attnum == 0)
+    }
+
+    /// Allocates the id of a new index.
+    pub(crate) fn take_index_id(&mut self) -> u32 {
+        self.next_index += 1;
+        self.next_index - 1
+    }
+
+    /// Replaces the index with the same OID.
+    pub(crate) fn replace_index(&mut self, index: IndexDesc) {
+        if let Some(old) = self.indexes.iter_mut().find(|old| old.oid == index.oid) {
+            *old = Arc::new(index);
+        }
     }
 
     /// The primary key.

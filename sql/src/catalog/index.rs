@@ -10,7 +10,9 @@ use super::desc::{IndexDesc, TableDesc};
 use super::pretty::{is_wrapped, pretty};
 use super::type_scope::with_type_names;
 use crate::parse::keywords::quoted;
-use crate::types::registry::EvalContext;
+use crate::types::opclass::{IndexMethod, OperatorClass};
+use crate::types::registry::{EvalContext, Operator, registry};
+use crate::types::terms::TermKind;
 use crate::types::{Oid, PgType};
 
 /// [`IndexColumn::column`] of an expression. No table has a column there, so a release without expression
@@ -29,8 +31,8 @@ pub struct IndexColumn {
     /// The expression, if the key is one.
     #[serde(default, with = "super::stored_only")]
     pub expression: Option<KeyExpression>,
-    /// The operator class, unless it is the type's default. All classes of a type order alike, since text has
-    /// only the C collation.
+    /// The operator class; `None` for the default of a b-tree. All b-tree classes of a type order alike, since
+    /// text has only the C collation.
     #[serde(default, with = "super::stored_only")]
     pub class: Option<Oid>,
 }
@@ -88,6 +90,22 @@ impl IndexColumn {
         self.name_and_type(table).map(|(_, ty)| ty)
     }
 
+    /// What the terms of a key of an inverted index are.
+    pub(crate) fn term_kind(&self) -> TermKind {
+        self.class
+            .and_then(OperatorClass::by_oid)
+            .map_or(TermKind::Value, TermKind::of)
+    }
+
+    /// Its operator class in an index of `table`, unless that is the default.
+    pub(crate) fn explicit_class(&self, table: &TableDesc) -> Option<&'static OperatorClass> {
+        let class = OperatorClass::by_oid(self.class?)?;
+        let default = OperatorClass::default_for(class.method, self.ty(table)?.oid);
+        default
+            .is_none_or(|default| default.oid != class.oid)
+            .then_some(class)
+    }
+
     /// The key as CREATE INDEX has it, without operator class and ordering.
     pub(crate) fn text(&self, table: &TableDesc, is_pretty: bool, cx: &dyn EvalContext) -> String {
         let Some(expression) = &self.expression else {
@@ -114,6 +132,28 @@ impl IndexSql {
 }
 
 impl IndexDesc {
+    /// Whether it has an entry for each term of a row, instead of one for the row.
+    pub fn is_inverted(&self) -> bool {
+        self.method != IndexMethod::Btree
+    }
+
+    /// Whether it backs an exclusion constraint.
+    pub fn is_exclusion(&self) -> bool {
+        !self.exclusion.is_empty()
+    }
+
+    /// Whether it is a b-tree over columns with an entry for every row.
+    pub fn is_simple(&self) -> bool {
+        !self.is_inverted() && !self.is_partial_or_has_expressions()
+    }
+
+    /// The operator of each key of an exclusion constraint.
+    pub(crate) fn exclusion_operators(&self) -> impl Iterator<Item = &'static Operator> {
+        self.exclusion
+            .iter()
+            .map_while(|oid| registry().operator(*oid))
+    }
+
     /// Whether it is partial or has an expression as a key.
     pub fn is_partial_or_has_expressions(&self) -> bool {
         self.all_sql().next().is_some()

@@ -239,7 +239,7 @@ impl Ddl {
             column.ty = ty;
         }
         self.rebind_checks(&new)?;
-        self.rebind_indexes(&mut new, position)?;
+        self.rebind_indexes(table, &mut new, position)?;
         if in_place {
             return self.change.put_table(new).map(drop);
         }

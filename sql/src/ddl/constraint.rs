@@ -12,11 +12,11 @@ use super::index::ConstraintIndex;
 use super::options;
 use crate::catalog::desc::{CheckDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::foreign_key::ForeignKeyDesc;
-use crate::catalog::index::BoundCache;
 use crate::catalog::names::{self, ident_position};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{Constraint, ConstraintKind};
+use crate::types::opclass::IndexMethod;
 
 /// Id of the primary index, which holds the rows. Its key, the *storage key*, is the non-deferrable primary
 /// key given in CREATE TABLE, or else a hidden row id; any other primary key is a secondary index.
@@ -90,6 +90,7 @@ fn new_key(table: &TableDesc, constraint: &Constraint) -> Result<ConstraintIndex
         kind,
         nulls_not_distinct,
         deferral: constraint.deferral,
+        options: options::changed(&[], &constraint.options),
     })
 }
 
@@ -107,7 +108,7 @@ impl Ddl {
         // PostgreSQL makes the primary key's index first.
         let (primary, others): (Vec<_>, Vec<_>) = constraints.iter().partition(is_primary);
         for constraint in primary.iter().chain(&others) {
-            options::check_index(&constraint.options)?;
+            options::check_index("btree", &constraint.options)?;
             match &constraint.kind {
                 ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {
                     let new = new_key(table, constraint)?;
@@ -116,6 +117,10 @@ impl Ddl {
                 ConstraintKind::Check(expr) => {
                     let check = self.new_check(table, constraint, expr).await?;
                     table.checks.push(check);
+                }
+                ConstraintKind::Exclude(definition) => {
+                    let index = self.exclusion_index(table, constraint, definition).await?;
+                    table.indexes.push(Arc::new(index));
                 }
                 // Foreign keys are added once the table exists, since they may reference it.
                 ConstraintKind::ForeignKey(_) => {}
@@ -140,7 +145,9 @@ impl Ddl {
         new: ConstraintIndex,
     ) -> Result<(), SqlError> {
         let is_plain = new.name.is_none() && new.include.is_empty() && !new.nulls_not_distinct;
-        let same = |i: &Arc<IndexDesc>| i.positions() == new.columns && i.deferral == new.deferral;
+        let same = |i: &Arc<IndexDesc>| {
+            i.is_unique() && i.positions() == new.columns && i.deferral == new.deferral
+        };
         if is_plain && table.indexes.iter().any(same) {
             return Ok(());
         }
@@ -153,8 +160,7 @@ impl Ddl {
             table.storage_key.clone_from(&new.columns);
             PRIMARY_INDEX_ID
         } else {
-            table.next_index += 1;
-            table.next_index - 1
+            table.take_index_id()
         };
         let mut used = vec![table.name.clone()];
         used.extend(table.indexes.iter().map(|i| i.name.clone()));
@@ -205,21 +211,12 @@ impl Ddl {
     ) -> Result<IndexDesc, SqlError> {
         for position in &new.columns {
             if let Some(column) = table.columns.get(*position) {
-                super::index::check_indexable(column)?;
+                self.key_class(IndexMethod::Btree, column.ty.oid, None)?;
             }
         }
         let name = match &new.name {
             Some(name) => {
-                if names::constraint_names(table).contains(&name.as_str()) {
-                    return Err(duplicate_constraint(&table.name, name));
-                }
-                if used.contains(name) {
-                    return Err(SqlError::new(
-                        SqlState::DUPLICATE_TABLE,
-                        format!("relation \"{name}\" already exists"),
-                    ));
-                }
-                self.change.check_free(table.schema, name)?;
+                self.check_constraint_index_name(table, name, used)?;
                 name.clone()
             }
             None if new.kind == IndexKind::Primary => {
@@ -253,9 +250,28 @@ impl Ddl {
             include: new.include,
             comment: None,
             deferral: new.deferral,
-            predicate: None,
-            bound: BoundCache::default(),
+            options: new.options,
+            ..IndexDesc::default()
         })
+    }
+
+    /// Fails if a constraint of the table, a relation or one of the `used` names has this name.
+    pub(super) fn check_constraint_index_name(
+        &self,
+        table: &TableDesc,
+        name: &str,
+        used: &[String],
+    ) -> Result<(), SqlError> {
+        if names::constraint_names(table).contains(&name) {
+            return Err(duplicate_constraint(&table.name, name));
+        }
+        if used.iter().any(|taken| taken == name) {
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            ));
+        }
+        self.change.check_free(table.schema, name)
     }
 
     /// ADD CONSTRAINT. Checks the existing rows unless the constraint is NOT VALID.
@@ -264,7 +280,7 @@ impl Ddl {
         table: &Arc<TableDesc>,
         constraint: &Constraint,
     ) -> Result<(), SqlError> {
-        options::check_index(&constraint.options)?;
+        options::check_index("btree", &constraint.options)?;
         let index = match &constraint.kind {
             ConstraintKind::Check(expr) => {
                 let mut check = self.new_check(table, constraint, expr).await?;
@@ -286,6 +302,13 @@ impl Ddl {
             ConstraintKind::UsingIndex { primary, index } => {
                 return self.adopt_index(table, constraint, *primary, index).await;
             }
+            ConstraintKind::Exclude(definition) => {
+                let mut new = TableDesc::clone(table);
+                let index = self
+                    .exclusion_index(&mut new, constraint, definition)
+                    .await?;
+                return self.publish_index(table, new, index).await;
+            }
             ConstraintKind::ForeignKey(def) => {
                 return self
                     .add_foreign_key(table.oid, constraint, def, constraint.not_valid)
@@ -301,8 +324,7 @@ impl Ddl {
                 }
             }
         }
-        let id = new.next_index;
-        new.next_index += 1;
+        let id = new.take_index_id();
         let index = self.constraint_index(table, index, id, &[]).await?;
         self.publish_index(table, new, index).await
     }
@@ -363,6 +385,18 @@ impl Ddl {
         Ok(())
     }
 
+    /// Writes the entries of an index for the rows of `table`, and checks its constraint.
+    pub(super) async fn backfill(
+        &mut self,
+        table: &TableDesc,
+        index: &IndexDesc,
+    ) -> Result<(), SqlError> {
+        let context = self
+            .runner
+            .context(&self.change.snapshot_so_far(), Arc::from([]));
+        Box::pin(exec::backfill_index(table, index, &context)).await
+    }
+
     /// Backfills `index` from the rows of `old`, adds it to `new`, the table's next descriptor, and writes
     /// that.
     pub(crate) async fn publish_index(
@@ -371,9 +405,7 @@ impl Ddl {
         mut new: TableDesc,
         index: IndexDesc,
     ) -> Result<(), SqlError> {
-        let catalog = self.change.snapshot_so_far();
-        let context = self.runner.context(&catalog, Arc::from([]));
-        exec::backfill_index(old, &index, &context).await?;
+        self.backfill(old, &index).await?;
         new.indexes.push(Arc::new(index));
         self.change.put_table(new)?;
         Ok(())
@@ -457,10 +489,7 @@ impl Ddl {
                 "DEFERRABLE for an index that a foreign key uses",
             ));
         }
-        let context = self
-            .runner
-            .context(&self.change.snapshot_so_far(), Arc::from([]));
-        exec::backfill_index(table, new, &context).await?;
+        self.backfill(table, new).await?;
         self.change.drop_index_storage(table.storage, old)
     }
 

@@ -65,6 +65,7 @@ pub(crate) async fn execute(
         SchemaChange::Drop(s) => ddl.drop(s).await?.to_owned(),
         SchemaChange::AlterTable(s) => ddl.alter_table(s).await?.to_owned(),
         SchemaChange::CreateIndex(s) => ddl.create_index(s).await?.to_owned(),
+        SchemaChange::Reindex(s) => ddl.reindex(s).await.map(own_name)?,
         SchemaChange::CreateSequence(s) => ddl.create_sequence(s).await?.to_owned(),
         SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
         SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),

@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::Expr;
+use sqlparser::ast::{Expr, Ident};
 
 use super::change::choose_relation_name;
 use super::create_table::check_column_type;
 use super::execute::Ddl;
+use super::index_method::method_of;
 use super::options;
 use crate::bind::StoredKind;
 use crate::bind::output_name::of_index_key;
 use crate::bind::tree::Expr as BoundExpr;
-use crate::catalog::desc::{ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc};
-use crate::catalog::index::{BoundCache, IndexSql, KeyExpression};
+use crate::catalog::desc::{IndexColumn, IndexDesc, IndexKind, TableDesc};
+use crate::catalog::index::{IndexSql, KeyExpression};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{CreateIndex, Deferral, TableElement};
-use crate::pg_catalog::{opclass, opclass_name};
-use crate::types::{NoUserTypes, Oid, PgType, format_type};
+use crate::parse::statement::{Constraint, CreateIndex, Deferral, IndexDefinition, TableElement};
+use crate::types::opclass::IndexMethod;
+use crate::types::{Oid, catalog_text};
 
 /// The index to create for a PRIMARY KEY or UNIQUE constraint. Columns are positions in the table.
 pub(crate) struct ConstraintIndex {
@@ -27,25 +28,7 @@ pub(crate) struct ConstraintIndex {
     pub(crate) kind: IndexKind,
     pub(crate) nulls_not_distinct: bool,
     pub(crate) deferral: Deferral,
-}
-
-/// Refuses columns of types without an order.
-pub(crate) fn check_indexable(column: &ColumnDesc) -> Result<(), SqlError> {
-    crate::types::search::check_ordered(column.ty.oid)?;
-    if matches!(column.ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
-        return Err(SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!(
-                "data type {} has no default operator class for access method \"btree\"",
-                format_type(column.ty, &NoUserTypes)
-            ),
-        )
-        .with_hint(
-            "You must specify an operator class for the index or define a default operator class \
-             for the data type.",
-        ));
-    }
-    Ok(())
+    pub(crate) options: Vec<String>,
 }
 
 fn no_column(name: &str) -> SqlError {
@@ -63,42 +46,8 @@ fn position_of(table: &TableDesc, name: &str) -> Result<usize, SqlError> {
         .ok_or_else(|| no_column(name))
 }
 
-/// Refuses what the access method of a new index lacks. Returns the method if a b-tree replaces it.
-fn check_method(create: &CreateIndex) -> Result<Option<&str>, SqlError> {
-    let method = match create.method.as_deref() {
-        None | Some("btree") => return options::check_index(&create.options).map(|()| None),
-        Some(method @ ("hash" | "brin")) => method,
-        Some(method @ ("gin" | "gist" | "spgist")) => {
-            return Err(SqlError::unsupported(format!(
-                "index access method \"{method}\""
-            )));
-        }
-        Some(method) => {
-            let message = format!("access method \"{method}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-        }
-    };
-    let keys = &create.columns;
-    let lacking = [
-        (create.unique, "unique indexes"),
-        (!create.include.is_empty(), "included columns"),
-        (method == "hash" && keys.len() > 1, "multicolumn indexes"),
-        (keys.iter().any(|key| key.descending), "ASC/DESC options"),
-        (
-            keys.iter().any(|key| key.nulls_first.is_some()),
-            "NULLS FIRST/LAST options",
-        ),
-    ];
-    if let Some((_, what)) = lacking.iter().find(|(is_used, _)| *is_used) {
-        let message = format!("access method \"{method}\" does not support {what}");
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
-    if !create.options.is_empty() || keys.iter().any(|key| key.class.is_some()) {
-        return Err(SqlError::unsupported(format!(
-            "an operator class or storage parameter of a {method} index"
-        )));
-    }
-    Ok(Some(method))
+fn key_type(table: &TableDesc, key: &IndexColumn) -> Oid {
+    key.ty(table).map_or(Oid::INVALID, |ty| ty.oid)
 }
 
 /// A copy of an index of `source`, over the columns of the same names in `table`.
@@ -140,7 +89,7 @@ impl Ddl {
         expr: &Expr,
         name: &str,
     ) -> Result<IndexColumn, SqlError> {
-        let key = match expr {
+        Ok(match expr {
             Expr::Identifier(ident) => IndexColumn::at(position_of(table, &ident.value)?),
             Expr::Collate { .. } => return Err(SqlError::unsupported("COLLATE of an index key")),
             _ => match self.bind_index_sql(expr, StoredKind::IndexKey, table)? {
@@ -151,38 +100,25 @@ impl Ddl {
                     IndexColumn::of_expression(KeyExpression { name, ty, sql })
                 }
             },
-        };
-        if let Some((name, ty)) = key.name_and_type(table) {
-            check_indexable(&ColumnDesc::plain(0, name, ty))?;
-        }
-        Ok(key)
-    }
-
-    /// The operator class `name` for a key; `None` if it is the default.
-    fn key_class(
-        &self,
-        table: &TableDesc,
-        key: &IndexColumn,
-        name: &str,
-    ) -> Result<Option<Oid>, SqlError> {
-        let ty = key.ty(table).map_or(Oid::INVALID, |ty| ty.oid);
-        opclass(name, ty, &format_type(PgType::new(ty), self))
+        })
     }
 
     /// The keys of a new index, and the names of all its columns.
     fn index_keys(
         &mut self,
         table: &TableDesc,
-        create: &CreateIndex,
+        create: &IndexDefinition,
+        method: IndexMethod,
     ) -> Result<(Vec<IndexColumn>, Vec<String>), SqlError> {
         let (mut keys, mut key_names) = (Vec::new(), Vec::new());
         for element in &create.columns {
             let name = distinct_name(&of_index_key(&element.expr), &key_names);
             let mut key = self.index_key(table, &element.expr, &name)?;
-            if let Some(class) = &element.class {
-                let class = names::parts(class).pop().unwrap_or_default();
-                key.class = self.key_class(table, &key, &class)?;
-            }
+            let class = element
+                .class
+                .as_ref()
+                .map(|name| self.class_named(method, name));
+            key.class = self.key_class(method, key_type(table, &key), class.transpose()?)?;
             key.descending = element.descending;
             key.nulls_first = element.nulls_first.unwrap_or(element.descending);
             keys.push(key);
@@ -203,6 +139,7 @@ impl Ddl {
     /// Binds again the indexes that depend on the column at `position`, whose type has changed in `table`.
     pub(super) fn rebind_indexes(
         &mut self,
+        before: &TableDesc,
         table: &mut TableDesc,
         position: usize,
     ) -> Result<(), SqlError> {
@@ -214,15 +151,19 @@ impl Ddl {
             // A copy, so that the bound form is discarded.
             let mut index = IndexDesc::clone(shared);
             for key in &mut index.columns {
+                let class = key.explicit_class(before);
                 if let Some(old) = &key.expression {
                     let expr = crate::parse::expression(&old.sql.text)?;
                     let new = self.index_key(table, &expr, &old.name)?;
                     (key.column, key.expression) = (new.column, new.expression);
                 }
-                if let Some(class) = key.class.and_then(opclass_name) {
-                    key.class = self.key_class(table, key, class)?;
-                }
+                key.class = self.key_class(index.method, key_type(table, key), class)?;
             }
+            let operators = index
+                .exclusion_operators()
+                .map(|o| catalog_text::built_in_name(o.oid, o.name.to_owned()));
+            index.exclusion =
+                self.exclusion_operators(table, &index, &Vec::from_iter(operators))?;
             if let Some(old) = &index.predicate {
                 let expr = crate::parse::expression(&old.text)?;
                 index.predicate = Some(self.index_predicate(table, &expr)?);
@@ -233,6 +174,60 @@ impl Ddl {
         Ok(())
     }
 
+    /// The descriptor of a new index of `table`, without an id. A given `name` may be taken.
+    async fn new_index(
+        &mut self,
+        table: &TableDesc,
+        name: Option<&Ident>,
+        definition: &IndexDefinition,
+    ) -> Result<IndexDesc, SqlError> {
+        let method = method_of(definition)?;
+        let predicate = definition
+            .filter
+            .as_ref()
+            .map(|filter| self.index_predicate(table, filter))
+            .transpose()?;
+        let (columns, column_names) = self.index_keys(table, definition, method)?;
+        let include = definition
+            .include
+            .iter()
+            .map(|ident| position_of(table, &ident.value));
+        let mut index = IndexDesc {
+            include: include.collect::<Result<_, _>>()?,
+            columns,
+            kind: if definition.unique {
+                IndexKind::Unique
+            } else {
+                IndexKind::Plain
+            },
+            nulls_not_distinct: definition.nulls_not_distinct,
+            predicate,
+            method,
+            ..IndexDesc::default()
+        };
+        index.oid = self.new_oid().await?;
+        index.exclusion = self.exclusion_operators(table, &index, &definition.exclusion)?;
+        index.name = name.map_or_else(
+            || self.default_index_name(table, &index, &column_names),
+            |name| name.value.clone(),
+        );
+        match definition
+            .method
+            .as_deref()
+            .filter(|written| *written != method.name())
+        {
+            Some(written) => {
+                let message = format!(
+                    "index \"{}\" uses access method \"btree\" instead of \"{written}\"",
+                    index.name
+                );
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+            }
+            None => index.options = options::changed(&[], &definition.options),
+        }
+        Ok(index)
+    }
+
     pub(crate) async fn create_index(
         &mut self,
         create: &CreateIndex,
@@ -240,64 +235,42 @@ impl Ddl {
         const TAG: &str = "CREATE INDEX";
         let table = self.table(&create.table)?;
         self.check_nothing_deferred(&table, TAG)?;
-        let replaced_method = check_method(create)?;
-        let predicate = create
-            .filter
-            .as_ref()
-            .map(|filter| self.index_predicate(&table, filter))
-            .transpose()?;
-        let (columns, column_names) = self.index_keys(&table, create)?;
-        let include = create
-            .include
-            .iter()
-            .map(|ident| position_of(&table, &ident.value));
-        let include = include.collect::<Result<_, _>>()?;
-        let name = match &create.name {
-            Some(name) => {
-                if create.if_not_exists
-                    && self.change.relation_in(table.schema, &name.value).is_some()
-                {
-                    self.notice(
-                        SqlState::DUPLICATE_TABLE,
-                        format!("relation \"{}\" already exists, skipping", name.value),
-                    );
-                    return Ok(TAG);
-                }
-                self.change.check_free(table.schema, &name.value)?;
-                name.value.clone()
+        let mut index = self
+            .new_index(&table, create.name.as_ref(), &create.definition)
+            .await?;
+        match self.change.check_free(table.schema, &index.name) {
+            Err(error) if create.if_not_exists => {
+                self.notice(error.state, format!("{}, skipping", error.message));
+                return Ok(TAG);
             }
-            None => self.default_index_name(&table, &column_names),
-        };
-        if let Some(method) = replaced_method {
-            let message =
-                format!("index \"{name}\" uses access method \"btree\" instead of \"{method}\"");
-            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+            checked => checked?,
         }
-        let kind = match create.unique {
-            true => IndexKind::Unique,
-            false => IndexKind::Plain,
-        };
         let mut new = TableDesc::clone(&table);
-        let index = IndexDesc {
-            oid: self.new_oid().await?,
-            id: new.next_index,
-            name,
-            columns,
-            kind,
-            constraint: None,
-            nulls_not_distinct: create.nulls_not_distinct,
-            include,
-            comment: None,
-            deferral: Deferral::Never,
-            predicate,
-            bound: BoundCache::default(),
-        };
-        new.next_index += 1;
+        index.id = new.take_index_id();
         self.publish_index(&table, new, index).await?;
         Ok(TAG)
     }
 
-    /// Adds to a new table the indexes without a constraint that its LIKE clauses include.
+    /// The index of a new exclusion constraint. It takes its id from `table`.
+    pub(super) async fn exclusion_index(
+        &mut self,
+        table: &mut TableDesc,
+        constraint: &Constraint,
+        definition: &IndexDefinition,
+    ) -> Result<IndexDesc, SqlError> {
+        let index = self
+            .new_index(table, constraint.name.as_ref(), definition)
+            .await?;
+        self.check_constraint_index_name(table, &index.name, std::slice::from_ref(&table.name))?;
+        Ok(IndexDesc {
+            id: table.take_index_id(),
+            constraint: Some(self.new_oid().await?),
+            deferral: constraint.deferral,
+            ..index
+        })
+    }
+
+    /// Adds to a new table the indexes that its LIKE clauses include, except primary and unique keys.
     pub(super) async fn copy_indexes(
         &mut self,
         table: &mut TableDesc,
@@ -309,7 +282,9 @@ impl Ddl {
             };
             let source = self.like_source(like)?;
             let indexes = source.indexes.iter();
-            for index in indexes.filter(|index| like.indexes && index.constraint.is_none()) {
+            for index in indexes.filter(|index| {
+                like.indexes && (index.constraint.is_none() || index.is_exclusion())
+            }) {
                 let mut copy = over_columns_of(table, &source, index)?;
                 let keys = copy
                     .columns
@@ -320,17 +295,25 @@ impl Ddl {
                 for name in keys.map(|(name, _)| name).chain(included) {
                     column_names.push(distinct_name(name, &column_names));
                 }
-                copy.name = self.default_index_name(table, &column_names);
-                (copy.oid, copy.id) = (self.new_oid().await?, table.next_index);
+                copy.name = self.default_index_name(table, &copy, &column_names);
+                if copy.constraint.is_some() {
+                    copy.constraint = Some(self.new_oid().await?);
+                }
+                (copy.oid, copy.id) = (self.new_oid().await?, table.take_index_id());
                 copy.comment = copy.comment.filter(|_| like.comments);
-                table.next_index += 1;
+
                 table.indexes.push(Arc::new(copy));
             }
         }
         Ok(())
     }
 
-    fn default_index_name(&self, table: &TableDesc, columns: &[String]) -> String {
+    fn default_index_name(
+        &self,
+        table: &TableDesc,
+        index: &IndexDesc,
+        columns: &[String],
+    ) -> String {
         let taken: Vec<String> = table
             .indexes
             .iter()
@@ -343,7 +326,7 @@ impl Ddl {
             table.schema,
             &table.name,
             Some(&joined),
-            "idx",
+            if index.is_exclusion() { "excl" } else { "idx" },
             &taken,
         )
     }

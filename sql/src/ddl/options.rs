@@ -1,7 +1,7 @@
 //! Storage parameters: their definitions, validation and stored form.
 //!
 //! PostgreSQL's parameters mostly control page fill and vacuuming, and have no effect in Pontoon. They are
-//! validated, and for tables stored and shown, since dumps and tools set them. Pontoon's own form a table's
+//! validated, stored and shown, since dumps and tools set them. Pontoon's own form a table's
 //! *placement rule* ([`crate::catalog::placement`]): `replicas` (how many), `placement` (on which nodes),
 //! `leaders` (preferred nodes for raft leaders) and `retention` (how long old row versions are kept).
 
@@ -9,7 +9,7 @@ use pontoon_kv::cluster::{Constraint, RETENTION_MIN_MS};
 use pontoon_kv::placement::unsatisfiable_reason;
 
 use super::execute::Ddl;
-use crate::catalog::desc::{Relation, TableDesc};
+use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::placement::{LEADERS, PLACEMENT, REPLICAS, RETENTION, retention_ms, rule_of};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::StorageOption;
@@ -87,11 +87,23 @@ const TABLE_PARAMETERS: &[(&str, Kind)] = &[
     ("vacuum_truncate", Kind::Boolean),
 ];
 
-/// The parameters of indexes.
-const INDEX_PARAMETERS: &[(&str, Kind)] = &[
-    ("fillfactor", Kind::Integer(10, 100)),
-    ("deduplicate_items", Kind::Boolean),
-];
+/// The parameters of the indexes of an access method.
+fn index_parameters(method: &str) -> &'static [(&'static str, Kind)] {
+    const FILLFACTOR: (&str, Kind) = ("fillfactor", Kind::Integer(10, 100));
+    match method {
+        "btree" => &[FILLFACTOR, ("deduplicate_items", Kind::Boolean)],
+        "gin" => &[
+            ("fastupdate", Kind::Boolean),
+            ("gin_pending_list_limit", Kind::Integer(64, INT_MAX)),
+        ],
+        "gist" => &[FILLFACTOR, ("buffering", Kind::OnOffAuto)],
+        "brin" => &[
+            ("pages_per_range", Kind::Integer(1, 131_072)),
+            ("autosummarize", Kind::Boolean),
+        ],
+        _ => &[FILLFACTOR],
+    }
+}
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -208,14 +220,14 @@ pub(crate) fn of_new_table(options: &[StorageOption]) -> Result<Vec<String>, Sql
     Ok(changed(&[], &kept))
 }
 
-/// Validates the options of an index, which are not stored.
-pub(crate) fn check_index(options: &[StorageOption]) -> Result<(), SqlError> {
-    check(options, INDEX_PARAMETERS)
+/// Validates the options of an index.
+pub(crate) fn check_index(method: &str, options: &[StorageOption]) -> Result<(), SqlError> {
+    check(options, index_parameters(method))
 }
 
 /// The stored options `kept` (`name=value`) with those in `set` added or replaced. TOAST options are not
 /// stored.
-fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
+pub(super) fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
     let mut kept = without(kept, set);
     let set = set.iter().filter(|option| !option.name.starts_with(TOAST));
     kept.extend(set.map(|StorageOption { name, value }| {
@@ -269,7 +281,10 @@ impl Ddl {
                 }
                 Ok(())
             }
-            Relation::Index(..) => check_index(options),
+            Relation::Index(table, index) => {
+                check_index(index.method.name(), options)?;
+                self.put_index_options(table, index, changed(&index.options, options))
+            }
             other => Err(optionless(other, "SET")),
         }
     }
@@ -292,9 +307,25 @@ impl Ddl {
                 new.options = without(&table.options, options);
                 self.change.put_table(new).map(|_| ())
             }
-            Relation::Index(..) => Ok(()),
+            Relation::Index(table, index) => {
+                self.put_index_options(table, index, without(&index.options, options))
+            }
             other => Err(optionless(other, "RESET")),
         }
+    }
+
+    fn put_index_options(
+        &mut self,
+        table: &TableDesc,
+        index: &IndexDesc,
+        options: Vec<String>,
+    ) -> Result<(), SqlError> {
+        let mut new = table.clone();
+        new.replace_index(IndexDesc {
+            options,
+            ..index.clone()
+        });
+        self.change.put_table(new).map(drop)
     }
 
     /// Warns if the current nodes cannot satisfy a table's placement rule; suitable nodes may join later.

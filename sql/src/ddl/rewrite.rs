@@ -58,8 +58,12 @@ impl Ddl {
             }
             exec::insert_in_batches(&new, rows, &context).await?;
         }
-        // The inserts do not check deferrable indexes for duplicates; a backfill does.
-        for index in new.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
+        // The inserts do not check deferrable keys and exclusion constraints; a backfill does.
+        for index in new
+            .indexes
+            .iter()
+            .filter(|i| i.deferral.is_deferrable() || i.is_exclusion())
+        {
             exec::backfill_index(&new, index, &context).await?;
         }
         self.change.drop_storage(old.storage)

@@ -57,6 +57,7 @@ pub(super) fn changes_only_temporary(
         | SchemaChange::SchemaOwner(..)
         | SchemaChange::Database(..)
         | SchemaChange::Refresh(_)
+        | SchemaChange::Reindex(_)
         | SchemaChange::Undrop(_)
         | SchemaChange::Comment(_) => false,
     }

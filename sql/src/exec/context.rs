@@ -56,10 +56,11 @@ pub struct ExecContext {
 
 impl ExecContext {
     /// Enables `changes_to_check` for a statement that writes `table`, if it has constraints to check
-    /// afterwards and `session_replication_role` is not `replica`. The statement must end with
+    /// afterwards; `session_replication_role = replica` leaves only exclusion constraints. The statement must end with
     /// [`super::integrity::run_actions_and_checks`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
-        let is_checked = table.has_checks_after_write() && !self.eval.is_replica();
+        let is_checked = table.has_checks_after_write() && !self.eval.is_replica()
+            || table.indexes.iter().any(|index| index.is_exclusion());
         self.changes_to_check = is_checked.then(Arc::default);
     }
 

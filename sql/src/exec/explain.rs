@@ -11,7 +11,7 @@ use crate::bind::tree::{BoundStatement, ColId, Expr, SetOp, SortKey};
 use crate::error::SqlError;
 use crate::exec::point::PointPlan;
 use crate::plan::build;
-use crate::plan::node::{Access, JoinType, KeyAccess, Op, Plan};
+use crate::plan::node::{Access, InvertedAccess, JoinType, KeyAccess, Op, Plan};
 use crate::plan::prune::children;
 use crate::result::Outcome;
 use crate::types::registry::registry;
@@ -235,6 +235,26 @@ impl Printer<'_> {
             .join(", ")
     }
 
+    fn search(&mut self, depth: usize, table: &str, access: &InvertedAccess, rows: f64) {
+        let mut indexes: Vec<&str> = access
+            .search
+            .leaves()
+            .iter()
+            .map(|leaf| &*leaf.index.name)
+            .collect();
+        indexes.sort_unstable();
+        indexes.dedup();
+        let text = format!(
+            "Inverted Index Scan using {} on {table}",
+            indexes.join(", ")
+        );
+        self.line(depth, text, Some(rows));
+        self.note(
+            depth,
+            format!("Index Cond: {}", self.conditions(&access.conditions)),
+        );
+    }
+
     /// Prints a scan by key. `primary` is the name of the primary key index that stores the rows, if any.
     fn access(
         &mut self,
@@ -288,6 +308,7 @@ impl Printer<'_> {
                     Access::Full | Access::Part(_) => {
                         self.line(depth, format!("Seq Scan on {name}"), rows)
                     }
+                    Access::Inverted(access) => self.search(depth, &name, access, plan.rows),
                     Access::Key(access) => {
                         let primary = primary.map(|i| i.name.as_str());
                         self.access(depth, &name, access, primary, plan.rows);

@@ -26,6 +26,7 @@ pub mod query;
 pub mod reader;
 pub mod remote;
 pub mod rows;
+mod search;
 pub mod spill;
 pub mod vector;
 pub mod write;

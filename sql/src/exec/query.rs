@@ -55,6 +55,7 @@ pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool
                 .row_estimate(scan.table.storage)
                 .is_none_or(|n| n > SMALL_TABLE_ROWS_MAX),
             Access::Key(access) => !access.unique && plan.rows > SMALL_TABLE_ROWS_MAX,
+            Access::Inverted(_) => plan.rows > SMALL_TABLE_ROWS_MAX,
             Access::Part(_) => true,
         },
         Op::ExchangeInput(_) => true,

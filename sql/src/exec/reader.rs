@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 
 use pontoon_kv::{Key, KvBatch, Scan, ScanOptions, Span, Txn, Value};
 
+use super::search;
 use crate::error::SqlError;
 use crate::memory_limit;
 use crate::plan::access::Keys;
 use crate::table::key;
+use crate::types::terms::TermQuery;
 
 /// Maximum keys of one batched get.
 const GET_BATCH: usize = 1_024;
@@ -54,6 +56,8 @@ pub struct RowReader {
     storage: u32,
     /// The keys are index entries, whose values point to rows.
     through_index: bool,
+    /// A search that has yet to supply `rows` or `spans`.
+    search: Option<TermQuery<Span>>,
     /// Keys of index entries that are still to be read.
     entries: VecDeque<Key>,
     /// Keys of rows that are still to be read; they come before `entries` and `spans`.
@@ -76,9 +80,10 @@ impl RowReader {
         through_index: bool,
         options: ScanOptions,
     ) -> Self {
-        let (mut points, mut spans) = match keys {
-            Keys::Points(points) => (VecDeque::from(points), VecDeque::new()),
-            Keys::Spans(spans) => (VecDeque::new(), VecDeque::from(spans)),
+        let (mut points, mut spans, search) = match keys {
+            Keys::Points(points) => (VecDeque::from(points), VecDeque::new(), None),
+            Keys::Spans(spans) => (VecDeque::new(), VecDeque::from(spans), None),
+            Keys::Search(query) => (VecDeque::new(), VecDeque::new(), Some(query)),
         };
         if options.reverse {
             points.make_contiguous().reverse();
@@ -92,6 +97,7 @@ impl RowReader {
             txn,
             storage,
             through_index,
+            search,
             entries,
             rows,
             rows_per_get: FIRST_GET_ROWS,
@@ -109,6 +115,14 @@ impl RowReader {
 
     /// The next rows, `None` at the end. A block may be empty.
     pub async fn next(&mut self) -> Result<Option<Block>, SqlError> {
+        if let Some(query) = self.search.take() {
+            match Box::pin(search::candidates(&self.txn, self.storage, &query)).await? {
+                Some(rows) => self.rows = rows.into(),
+                None => self
+                    .spans
+                    .push_back(key::index_span(self.storage, key::PRIMARY)),
+            }
+        }
         loop {
             if !self.rows.is_empty() {
                 return self.next_by_keys().await.map(Some);

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Parse, ParseError, Parser};
 use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
 use super::user_type;
-use super::{database, dml, extension, object, storage, table, utility};
+use super::{database, dml, extension, index, object, storage, table, utility};
 
 /// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
 const POSTGRES_ROLE_ATTRIBUTES: [&str; 7] = [
@@ -63,7 +63,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "revoke" => Ok(skip_unsupported(p, "REVOKE")),
         "do" => Ok(skip_unsupported(p, "DO")),
         "call" => Ok(skip_unsupported(p, "CALL")),
-        "reindex" => Ok(skip_unsupported(p, "REINDEX")),
+        "reindex" => index::reindex(p),
         "cluster" => Ok(skip_unsupported(p, "CLUSTER")),
         "refresh" => object::refresh(p),
         "reassign" => Ok(skip_unsupported(p, "REASSIGN OWNED")),
@@ -270,7 +270,7 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     p.advance();
     let statement = match word.as_str() {
-        "index" if !temporary && !unlogged => table::create_index(p, unique),
+        "index" if !temporary && !unlogged => index::create(p, unique),
         _ if unique => {
             p.back();
             p.unexpected()

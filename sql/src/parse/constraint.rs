@@ -7,7 +7,6 @@ use super::cursor::{Parse, Parser};
 use super::expr::expr;
 use super::statement::{Constraint, ConstraintKind, ForeignKeyDef};
 use super::storage::index_options;
-use super::table::refuse;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Deferral, ReferentialAction};
 
@@ -217,6 +216,7 @@ fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, D
         ConstraintKind::Unique { .. } | ConstraintKind::UsingIndex { .. } if not_valid => {
             ("UNIQUE", "NOT VALID")
         }
+        ConstraintKind::Exclude(_) if not_valid => ("EXCLUDE", "NOT VALID"),
         _ => return Ok((not_valid, deferral)),
     };
     let message = format!("{what} constraints cannot be marked {mark}");
@@ -253,8 +253,8 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
         let columns = p.column_list()?;
         p.expect_words(&["references"])?;
         references(p, columns)?
-    } else if p.at(&["exclude"]) {
-        return refuse(p, "EXCLUDE");
+    } else if p.eat(&["exclude"]) {
+        ConstraintKind::Exclude(Box::new(super::index::exclusion(p)?))
     } else {
         return p.unexpected();
     };

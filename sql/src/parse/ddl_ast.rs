@@ -156,6 +156,8 @@ pub enum ConstraintKind {
     },
     /// FOREIGN KEY.
     ForeignKey(Box<ForeignKeyDef>),
+    /// EXCLUDE.
+    Exclude(Box<IndexDefinition>),
 }
 
 /// REFRESH MATERIALIZED VIEW.
@@ -366,8 +368,6 @@ pub enum Triggers {
 /// CREATE INDEX.
 #[derive(Debug, Clone)]
 pub struct CreateIndex {
-    /// UNIQUE.
-    pub unique: bool,
     /// CONCURRENTLY.
     pub concurrently: bool,
     /// IF NOT EXISTS.
@@ -376,6 +376,17 @@ pub struct CreateIndex {
     pub name: Option<Ident>,
     /// On which table.
     pub table: Name,
+    /// The index.
+    pub definition: IndexDefinition,
+}
+
+/// An index, as CREATE INDEX or an exclusion constraint defines it.
+#[derive(Debug, Clone)]
+pub struct IndexDefinition {
+    /// UNIQUE.
+    pub unique: bool,
+    /// For an exclusion constraint, the operator after WITH of each key.
+    pub exclusion: Vec<String>,
     /// USING ("btree").
     pub method: Option<String>,
     /// Key columns or expressions.

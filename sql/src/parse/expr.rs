@@ -241,38 +241,41 @@ fn quantified(p: &mut Parser<'_>, left: &Expr, name: &str, position: usize) -> P
 }
 
 /// `OPERATOR(schema.op)`
-fn operator_name(p: &mut Parser<'_>) -> Parse<String> {
+pub(super) fn operator_name(p: &mut Parser<'_>) -> Parse<String> {
     p.expect_words(&["operator"])?;
-    p.parens(|p| {
-        let mut schema = None;
-        while matches!(p.ahead(1), Token::Period) {
-            schema = Some(p.label()?.value);
-            p.advance();
+    p.parens(any_operator)
+}
+
+/// `op` or `schema.op`
+pub(super) fn any_operator(p: &mut Parser<'_>) -> Parse<String> {
+    let mut schema = None;
+    while matches!(p.ahead(1), Token::Period) {
+        schema = Some(p.label()?.value);
+        p.advance();
+    }
+    let token = p.next_token();
+    let name = match token.token {
+        Token::Neq => "<>".to_owned(),
+        t @ (Token::CustomBinaryOperator(_)
+        | Token::Eq
+        | Token::Lt
+        | Token::Gt
+        | Token::LtEq
+        | Token::GtEq
+        | Token::Plus
+        | Token::Minus
+        | Token::Mul
+        | Token::Div
+        | Token::Mod
+        | Token::Caret) => t.to_string(),
+        _ => {
+            p.back();
+            return p.unexpected();
         }
-        let token = p.next_token();
-        let name = match token.token {
-            Token::Neq => "<>".to_owned(),
-            t @ (Token::CustomBinaryOperator(_)
-            | Token::Eq
-            | Token::Lt
-            | Token::Gt
-            | Token::LtEq
-            | Token::GtEq
-            | Token::Plus
-            | Token::Minus
-            | Token::Mul
-            | Token::Div
-            | Token::Mod
-            | Token::Caret) => t.to_string(),
-            _ => {
-                p.back();
-                return p.unexpected();
-            }
-        };
-        Ok(match schema {
-            Some(s) if s != "pg_catalog" => format!("{s}.{name}"),
-            _ => name,
-        })
+    };
+    Ok(match schema {
+        Some(s) if s != "pg_catalog" => format!("{s}.{name}"),
+        _ => name,
     })
 }
 

@@ -20,6 +20,7 @@ mod dml;
 mod expr;
 pub mod extension;
 mod from;
+pub mod index;
 pub(crate) mod keywords;
 pub(crate) mod lexer;
 pub(crate) mod normal;

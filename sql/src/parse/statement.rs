@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins, With};
 
 use super::extension::{AlterExtension, CreateExtension};
+use super::index::{Reindex, ReindexScope};
 use super::user_type::AlterType;
 use crate::error::SqlError;
 
@@ -210,6 +211,8 @@ pub enum SchemaChange {
     AlterTable(Box<AlterTable>),
     /// CREATE INDEX.
     CreateIndex(Box<CreateIndex>),
+    /// REINDEX.
+    Reindex(Reindex),
     /// CREATE SEQUENCE.
     CreateSequence(Box<CreateSequence>),
     /// ALTER SEQUENCE.
@@ -248,6 +251,20 @@ pub enum SchemaChange {
 }
 
 impl SchemaChange {
+    /// The name of the command, if PostgreSQL refuses it in a transaction block.
+    pub(crate) fn refused_in_block(&self) -> Option<&'static str> {
+        let Self::Reindex(reindex) = self else {
+            return None;
+        };
+        match reindex.scope {
+            _ if reindex.concurrently => Some("REINDEX CONCURRENTLY"),
+            ReindexScope::Schema => Some("REINDEX SCHEMA"),
+            ReindexScope::Database => Some("REINDEX DATABASE"),
+            ReindexScope::System => Some("REINDEX SYSTEM"),
+            ReindexScope::Index | ReindexScope::Table => None,
+        }
+    }
+
     /// The name of the command, for messages.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn name(&self) -> &'static str {
@@ -269,6 +286,7 @@ impl SchemaChange {
             },
             Self::AlterTable(_) => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
+            Self::Reindex(_) => "REINDEX",
             Self::CreateSequence(_) => "CREATE SEQUENCE",
             Self::AlterSequence(_) => "ALTER SEQUENCE",
             Self::CreateView(_) => "CREATE VIEW",

@@ -1,20 +1,19 @@
-//! Parses CREATE TABLE, ALTER TABLE, CREATE INDEX, and top-level queries, which may be SELECT INTO.
+//! Parses CREATE TABLE, ALTER TABLE and top-level queries, which may be SELECT INTO.
 
-use sqlparser::ast::{DataType, Expr, Ident, ObjectNamePart};
+use sqlparser::ast::{DataType, Ident, ObjectNamePart};
 use sqlparser::tokenizer::Token;
 
-use super::constraint::{self, eat_nulls_not_distinct, include, table_constraint};
+use super::constraint::{self, table_constraint};
 use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr};
 use super::object::{sequence_options, with_data};
-use super::primary::primary;
 use super::query::{query, with_clause};
 use super::statement::{
-    AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateIndex, CreateTable, CreateTableAs,
-    IdentityDef, IndexElement, LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitPoints,
-    Statement, TableElement, Triggers,
+    AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateTable, CreateTableAs, IdentityDef,
+    LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement, TableElement,
+    Triggers,
 };
-use super::storage::{as_temporary, index_options, on_commit, parenthesized, storage_options};
+use super::storage::{as_temporary, on_commit, parenthesized, storage_options};
 use super::type_name::type_name;
 use crate::error::{SqlError, SqlState};
 
@@ -280,92 +279,6 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
     p.expect_words(&["stored"])?;
     out.generated = Some(e);
     Ok(())
-}
-
-/// Parses the rest of CREATE INDEX.
-pub(super) fn create_index(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
-    let concurrently = p.eat(&["concurrently"]);
-    let if_not_exists = p.eat(&["if", "not", "exists"]);
-    let name = if p.at(&["on"]) {
-        None
-    } else {
-        Some(p.column_id()?)
-    };
-    p.expect_words(&["on"])?;
-    p.eat(&["only"]);
-    let table = p.qualified()?;
-    let method = if p.eat(&["using"]) {
-        Some(p.column_id()?.value)
-    } else {
-        None
-    };
-    let columns = p.parens(|p| p.commas(index_element))?;
-    let include = include(p)?;
-    let nulls_not_distinct = eat_nulls_not_distinct(p);
-    let options = index_options(p)?;
-    if p.at(&["tablespace"]) {
-        return refuse(p, "TABLESPACE");
-    }
-    let filter = if p.eat(&["where"]) {
-        Some(expr(p)?)
-    } else {
-        None
-    };
-    Ok(Statement::Ddl(SchemaChange::CreateIndex(Box::new(
-        CreateIndex {
-            unique,
-            concurrently,
-            if_not_exists,
-            name,
-            table,
-            method,
-            columns,
-            include,
-            nulls_not_distinct,
-            options,
-            filter,
-        },
-    ))))
-}
-
-fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
-    let e = match p.peek().token {
-        Token::LParen => p.parens(expr)?,
-        // A function call, perhaps qualified or with special syntax.
-        _ if matches!(p.ahead(1), Token::LParen | Token::Period) => primary(p)?,
-        _ => Expr::Identifier(p.column_id()?),
-    };
-    let e = if p.eat(&["collate"]) {
-        Expr::Collate {
-            expr: Box::new(e),
-            collation: p.qualified()?,
-        }
-    } else {
-        e
-    };
-    let class = match p.word() {
-        Some("asc" | "desc" | "nulls") | None => None,
-        Some(_) => Some(p.qualified()?),
-    };
-    let descending = if p.eat(&["desc"]) {
-        true
-    } else {
-        p.eat(&["asc"]);
-        false
-    };
-    let nulls_first = if p.eat(&["nulls", "first"]) {
-        Some(true)
-    } else if p.eat(&["nulls", "last"]) {
-        Some(false)
-    } else {
-        None
-    };
-    Ok(IndexElement {
-        expr: e,
-        class,
-        descending,
-        nulls_first,
-    })
 }
 
 /// Parses the rest of ALTER TABLE | VIEW | MATERIALIZED VIEW | INDEX.

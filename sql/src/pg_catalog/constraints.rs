@@ -7,7 +7,9 @@ use super::extension::{self, PG_EXTENSION};
 use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
-use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, IndexKind, TableDesc};
+use crate::catalog::desc::{
+    CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
+};
 use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
 use crate::catalog::named_relations::named_in;
 use crate::catalog::type_scope::types_in;
@@ -37,6 +39,7 @@ pub(super) fn key_attnums(table: &TableDesc, index: &IndexDesc) -> Vec<i16> {
     attnums(table, index.columns.iter().map(|c| c.column))
 }
 
+#[derive(Default)]
 struct Constraint<'a> {
     oid: Oid,
     name: &'a str,
@@ -50,6 +53,8 @@ struct Constraint<'a> {
     deferral: Deferral,
     /// A foreign key, with its parent: the referenced table.
     reference: Option<(&'a ForeignKeyDesc, &'a TableDesc)>,
+    /// The operators of an exclusion constraint.
+    exclusion: &'a [Oid],
 }
 
 /// The foreign keys of a table, each with the table that it references.
@@ -135,16 +140,25 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
         operators(|parent, _| (parent, parent)),
         operators(|_, child| (child, child)),
         delete_sets.map_or(NULL, |sets| int2s(attnums(table, sets.clone()))),
-        NULL,
+        match c.exclusion {
+            [] => NULL,
+            all => array(Oid::OID, all.iter().copied().map(Datum::Oid).collect()),
+        },
         text_or_null(c.expr),
     ]
 }
 
 /// The indexes that back constraints, each with the constraint's OID.
+fn index_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid)> {
+    table
+        .indexes
+        .iter()
+        .filter_map(|i| Some((i.as_ref(), i.constraint?)))
+}
+
+/// Those of primary and unique keys.
 pub(super) fn key_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid)> {
-    let is_key = |k| matches!(k, IndexKind::Primary | IndexKind::UniqueConstraint);
-    let indexes = table.indexes.iter().filter(move |i| is_key(i.kind));
-    indexes.filter_map(|i| i.constraint.map(|oid| (i.as_ref(), oid)))
+    index_constraints(table).filter(|(index, _)| index.is_unique())
 }
 
 pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -156,32 +170,33 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 oid: check.oid,
                 name: &check.name,
                 kind: "c",
-                index: Oid::INVALID,
+
                 columns,
                 expr: Some(&check.expr),
                 valid: !check.not_valid,
-                deferral: Deferral::Never,
-                reference: None,
+                ..Constraint::default()
             };
             rows.push(constraint_row(table, c));
         }
-        for (index, oid) in key_constraints(table) {
-            let kind = if index.kind == IndexKind::Primary {
-                "p"
-            } else {
-                "u"
+        for (index, oid) in index_constraints(table) {
+            let kind = match index.kind {
+                IndexKind::Primary => "p",
+                IndexKind::Plain => "x",
+                _ => "u",
             };
-            let columns = key_attnums(table, index);
+            let attnum = |key: &IndexColumn| table.columns.get(key.column).map_or(0, |c| c.attnum);
+            let columns = index.columns.iter().map(attnum).collect();
             let c = Constraint {
                 oid,
                 name: &index.name,
                 kind,
                 index: index.oid,
                 columns,
-                expr: None,
+
                 valid: true,
                 deferral: index.deferral,
-                reference: None,
+                exclusion: &index.exclusion,
+                ..Constraint::default()
             };
             rows.push(constraint_row(table, c));
         }
@@ -192,10 +207,11 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 kind: "f",
                 index: key.parent_index,
                 columns: attnums(table, key.columns.clone()),
-                expr: None,
+
                 valid: !key.not_valid,
                 deferral: key.deferral,
                 reference: Some((key, parent)),
+                ..Constraint::default()
             };
             rows.push(constraint_row(table, c));
         }
@@ -369,7 +385,7 @@ fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
             }
         }
     }
-    let keys = key_constraints(table).map(|(index, oid)| (oid, key_attnums(table, index)));
+    let keys = index_constraints(table).map(|(index, oid)| (oid, key_attnums(table, index)));
     let checks = table.checks.iter().map(|check| {
         (
             check.oid,

@@ -77,8 +77,14 @@ fn index_key(
     cx: &dyn EvalContext,
 ) -> String {
     let mut text = key.text(table, is_pretty, cx);
-    if let Some(class) = key.class.and_then(super::objects::opclass_name) {
-        text.push_str(&format!(" {class}"));
+    if let Some(class) = key.explicit_class(table) {
+        text.push(' ');
+        text.extend(
+            cx.types()
+                .member_qualifier(class.oid)
+                .map(|schema| quoted(schema) + "."),
+        );
+        text.push_str(class.name);
     }
     if key.descending {
         text.push_str(" DESC");
@@ -103,6 +109,54 @@ fn include_clause(table: &TableDesc, index: &IndexDesc) -> String {
     format!(" INCLUDE ({})", names.join(", "))
 }
 
+/// The storage parameters of an index.
+fn with_clause(index: &IndexDesc) -> String {
+    let options = index
+        .options
+        .iter()
+        .filter_map(|option| option.split_once('='));
+    let options = options.map(|(name, value)| match quoted(value) == value {
+        true => format!("{name}={value}"),
+        false => format!("{name}='{value}'"),
+    });
+    match index.options.is_empty() {
+        true => String::new(),
+        false => format!(" WITH ({})", Vec::from_iter(options).join(", ")),
+    }
+}
+
+fn exclusion_constraint(
+    table: &TableDesc,
+    index: &IndexDesc,
+    is_pretty: bool,
+    cx: &dyn EvalContext,
+) -> String {
+    let keys = index
+        .columns
+        .iter()
+        .zip(index.exclusion_operators())
+        .map(|(key, operator)| {
+            let (key, name) = (index_key(table, key, is_pretty, cx), operator.name);
+            match cx.types().member_qualifier(operator.oid) {
+                Some(schema) => format!("{key} WITH OPERATOR({}.{name})", quoted(schema)),
+                None => format!("{key} WITH {name}"),
+            }
+        });
+    let mut text = format!(
+        "EXCLUDE USING {} ({})",
+        index.method.name(),
+        Vec::from_iter(keys).join(", ")
+    );
+    text.extend([include_clause(table, index), with_clause(index)]);
+    text.extend(
+        index
+            .predicate
+            .iter()
+            .map(|p| format!(" WHERE ({})", p.shown(is_pretty, cx))),
+    );
+    text + deferral_text(index.deferral)
+}
+
 /// CREATE INDEX. `name` is the table's name as it is to be printed.
 pub(super) fn index_definition(
     (table, index): (&TableDesc, &IndexDesc),
@@ -120,10 +174,11 @@ pub(super) fn index_definition(
         format!(" WHERE {}", p.shown(is_pretty, cx))
     });
     format!(
-        "CREATE {}INDEX {} ON {} USING btree ({}){}{}{predicate}",
+        "CREATE {}INDEX {} ON {} USING {} ({}){}{}{}{predicate}",
         if index.is_unique() { "UNIQUE " } else { "" },
         quoted(&index.name),
         name,
+        index.method.name(),
         keys.join(", "),
         include_clause(table, index),
         if index.nulls_not_distinct {
@@ -131,11 +186,20 @@ pub(super) fn index_definition(
         } else {
             ""
         },
+        with_clause(index),
     )
 }
 
 /// The constraint that an index enforces.
-pub(super) fn key_constraint(table: &TableDesc, index: &IndexDesc) -> String {
+pub(super) fn key_constraint(
+    table: &TableDesc,
+    index: &IndexDesc,
+    is_pretty: bool,
+    cx: &dyn EvalContext,
+) -> String {
+    if index.is_exclusion() {
+        return exclusion_constraint(table, index, is_pretty, cx);
+    }
     let keys: Vec<String> = index
         .columns
         .iter()

@@ -1,6 +1,7 @@
 //! PostgreSQL's catalog information functions: definitions (`pg_get_*`), comments, sizes and other properties
 //! of objects.
 
+use super::access_methods::{ACCESS_METHODS, PG_AM};
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
 use super::definitions::{
     check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
@@ -189,7 +190,7 @@ fn constraintdef(
         let key = || x.indexes.iter().find(|i| i.constraint == Some(oid));
         check
             .map(|c| check_constraint(c, is_pretty, cx))
-            .or_else(|| key().map(|i| key_constraint(x, i)))
+            .or_else(|| key().map(|i| key_constraint(x, i, is_pretty, cx)))
     })
 }
 
@@ -251,11 +252,11 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         let mut comments = s.tables.values().flat_map(|x| &x.constraint_comments);
         comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
     };
-    // The rows of pg_am, whose own OID is 2601.
-    let access_method = || match oid.0 {
-        2 => Some("heap table access method".to_owned()),
-        403 => Some("b-tree index access method".to_owned()),
-        _ => None,
+    let access_method = || {
+        let (.., comment) = ACCESS_METHODS
+            .into_iter()
+            .find(|method| method.0 == oid.0)?;
+        Some(comment.to_owned())
     };
     of(PG_CLASS)
         .then(relation)
@@ -269,7 +270,7 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
                 .1
                 .comment
         })
-        .or_else(|| of(2601).then(access_method).flatten())
+        .or_else(|| of(PG_AM).then(access_method).flatten())
 }
 
 fn type_text(ty: Oid) -> String {

@@ -3,6 +3,7 @@
 //! pg_dump omits the members of extensions. Those of `pontoon` are the schema pontoon_internal, its views and
 //! its functions.
 
+use super::access_methods::{PG_OPCLASS, PG_OPFAMILY};
 use super::constraints::PG_NAMESPACE;
 use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
@@ -12,6 +13,7 @@ use crate::catalog::desc::{CatalogSnapshot, PONTOON_INTERNAL};
 use crate::catalog::extension::{ExtensionDesc, PONTOON_EXTENSION, all_extensions};
 use crate::error::SqlError;
 use crate::types::extension::Extension;
+use crate::types::opclass::OperatorClass;
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid};
 
@@ -81,6 +83,11 @@ pub(super) fn members(s: &CatalogSnapshot) -> impl Iterator<Item = (u32, Oid, Oi
     let built_in = registry()
         .extension_types()
         .map(|ty| (PG_TYPE, ty.oid))
+        .chain(
+            OperatorClass::all()
+                .iter()
+                .flat_map(|class| [(PG_OPCLASS, class.oid), (PG_OPFAMILY, class.family)]),
+        )
         .chain(
             registry()
                 .functions()

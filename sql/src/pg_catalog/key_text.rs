@@ -229,7 +229,10 @@ fn columns(table: &TableDesc, index: u32) -> Vec<KeyColumn> {
         };
         return key.map_while(column).collect();
     }
-    let found = table.indexes.iter().find(|found| found.id == index);
+    let found = table
+        .indexes
+        .iter()
+        .find(|found| found.id == index && !found.is_inverted());
     let key = found.into_iter().flat_map(|found| &found.columns);
     key.map_while(|column| {
         Some(KeyColumn {
@@ -334,8 +337,7 @@ mod tests {
                 include: Vec::new(),
                 comment: None,
                 deferral: Default::default(),
-                predicate: None,
-                bound: crate::catalog::index::BoundCache::default(),
+                ..IndexDesc::default()
             })],
             next_index: 3,
             checks: Vec::new(),

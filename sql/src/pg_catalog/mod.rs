@@ -15,6 +15,7 @@
 //! * `row`: builds catalog rows.
 //! * `session_views`: pg_settings, pg_stat_database and pg_timezone_names. `lock_mode`: `pg_locks.mode`.
 
+mod access_methods;
 mod activity;
 mod cluster;
 mod constraints;
@@ -40,5 +41,4 @@ pub use describe::describe;
 pub use key_text::NamedSpan;
 pub(crate) use key_text::name_spans;
 pub(crate) use locks::lock_mode;
-pub(crate) use objects::{opclass, opclass_name};
 pub use tables::{TABLES, find};

@@ -2,8 +2,8 @@
 //! pg_index, pg_sequence, pg_rewrite), and the system views over them, such as pg_tables and
 //! pg_stat_user_tables.
 
+use super::access_methods::default_opclass;
 use super::definitions::{default_text, index_definition, qualified, view_definition};
-use super::objects::default_opclass;
 use super::registered::{collation_of, storage_of, type_facts};
 use super::roles::role_name;
 use super::row::*;
@@ -51,7 +51,7 @@ struct Class<'a> {
     name: &'a str,
     schema: Oid,
     owner: Oid,
-    /// `relam`: 2 is heap, 403 is btree, 0 is none.
+    /// `relam`: 2 is heap, 0 is none.
     access_method: u32,
     has_index: bool,
     kind: &'a str,
@@ -160,7 +160,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 name: &index.name,
                 schema: table.schema,
                 owner: table.owner,
-                access_method: 403,
+                access_method: index.method.oid().0,
                 has_index: false,
                 kind: "i",
                 columns: index.columns.len() + index.include.len(),
@@ -168,7 +168,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 has_rules: false,
                 has_triggers: false,
                 is_populated: true,
-                options: &[],
+                options: &index.options,
             }));
         }
     }
@@ -432,7 +432,7 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         Datum::Bool(index.is_unique()),
         Datum::Bool(index.nulls_not_distinct),
         Datum::Bool(index.kind == IndexKind::Primary),
-        Datum::Bool(false),
+        Datum::Bool(index.is_exclusion()),
         Datum::Bool(!index.deferral.is_deferrable()),
         Datum::Bool(false),
         Datum::Bool(true),

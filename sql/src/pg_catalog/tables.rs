@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use super::row::Row;
 use super::{
-    activity, cluster, constraints, extension, information_schema, locks, objects, registered,
-    relations, roles, session_views, sizes, statements,
+    access_methods, activity, cluster, constraints, extension, information_schema, locks, objects,
+    registered, relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::virtual_tables::{CatalogRowsFn, VirtualRowSource, VirtualTable};
@@ -145,11 +145,12 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_available_extension_versions" => extension::pg_available_extension_versions,
         "pg_init_privs" => objects::pg_init_privs,
         "pg_tablespace" => objects::pg_tablespace,
-        "pg_am" => objects::pg_am,
+        "pg_am" => access_methods::pg_am,
         "pg_collation" => objects::pg_collation,
         "pg_language" => objects::pg_language,
-        "pg_opclass" => objects::pg_opclass,
-        "pg_opfamily" => objects::pg_opfamily,
+        "pg_opclass" => access_methods::pg_opclass,
+        "pg_opfamily" => access_methods::pg_opfamily,
+        "pg_range" => access_methods::pg_range,
         "pg_authid" => roles::pg_authid,
         "pg_roles" => roles::pg_roles,
         "pg_user" => roles::pg_user,

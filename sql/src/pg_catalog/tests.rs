@@ -80,8 +80,7 @@ fn sample() -> CatalogSnapshot {
             include: Vec::new(),
             comment: None,
             deferral: Default::default(),
-            predicate: None,
-            bound: crate::catalog::index::BoundCache::default(),
+            ..IndexDesc::default()
         })
     };
     let table = TableDesc {

@@ -21,6 +21,7 @@ use crate::error::SqlError;
 use crate::eval::{Row, eval};
 use crate::table::key;
 use crate::types::registry::{Comparison, EvalContext};
+use crate::types::terms::TermQuery;
 use crate::types::{Datum, Oid};
 
 use super::free;
@@ -33,12 +34,22 @@ pub const UNKNOWN_ROWS: f64 = 1_000.0;
 const COMBINATIONS_MAX: usize = 4_096;
 /// The guessed share of a table's rows that a partial index has.
 const PARTIAL_INDEX_SHARE: f64 = 0.1;
+/// The guessed share of a table's rows that a search of inverted indexes finds: more than an equality, and less
+/// than a range of keys.
+const SEARCH_SHARE: f64 = 0.03;
 
 /// The constraint that a condition puts on one column. A bound's flag is true if it is inclusive.
 enum ColumnConstraint {
     Term(KeyTerm),
     Low(Expr, bool),
     High(Expr, bool),
+}
+
+/// Whether an expression can be evaluated once, before a scan.
+pub(super) fn is_constant_in_scan(e: &Expr, scan_columns: &BTreeMap<ColId, usize>) -> bool {
+    !e.has_subquery()
+        && !free::is_volatile(e)
+        && !e.columns().iter().any(|id| scan_columns.contains_key(id))
 }
 
 /// The key that a condition constrains, and how, if an index on it can enforce the condition. `key_of` gives
@@ -52,11 +63,7 @@ fn recognise(
         let e = strip_binary_casts(e);
         key_of(e).map(|key| (key, e.ty().oid))
     };
-    let constant = |e: &Expr| {
-        !e.has_subquery()
-            && !free::is_volatile(e)
-            && !e.columns().iter().any(|id| scan_columns.contains_key(id))
-    };
+    let constant = |e: &Expr| is_constant_in_scan(e, scan_columns);
     match condition {
         Expr::Call {
             args,
@@ -125,7 +132,7 @@ fn recognise(
 }
 
 /// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `computed` has the
-/// table's partial and expression indexes, and `scan_columns` the descriptor position of each column;
+/// table's indexes that are not simple, and `scan_columns` the descriptor position of each column;
 /// `table_rows` is an estimate. Also returns the estimated rows before the remaining conditions apply.
 pub fn choose(
     table: &Arc<TableDesc>,
@@ -143,38 +150,37 @@ pub fn choose(
         .map(|c| recognise(c, scan_columns, &position_of))
         .collect();
     let secondary = table.indexes.iter().filter(|i| !key::is_primary(i));
-    let plain = secondary.filter(|i| !i.is_partial_or_has_expressions());
+    let plain = secondary.filter(|i| i.is_simple());
     let plain = plain.map(|index| candidate(Some(index), &index.positions(), &bounds, table_rows));
     let primary = candidate(None, &table.storage_key, &bounds, table_rows);
-    let computed = computed_candidates(table, computed, scan_columns, conditions, table_rows);
+    let others = computed_candidates(table, computed, scan_columns, conditions, table_rows);
     let mut best: Option<(f64, f64, Candidate)> = None;
-    for candidate in primary.into_iter().chain(plain.flatten()).chain(computed) {
+    for candidate in primary.into_iter().chain(plain.flatten()).chain(others) {
         let reads_per_row = if candidate.index.is_some() { 2.0 } else { 1.0 };
         let cost = candidate.rows * reads_per_row;
         if best.as_ref().is_none_or(|(c, ..)| cost < *c) {
             best = Some((cost, candidate.rows, candidate));
         }
     }
+    let found_rows = (table_rows * SEARCH_SHARE).max(1.0);
+    if best
+        .as_ref()
+        .is_none_or(|(cost, ..)| *cost > 2.0 * found_rows)
+        && let Some(access) = super::inverted::choose(table, computed, scan_columns, conditions)
+    {
+        return (Access::Inverted(access), found_rows);
+    }
     let Some((_, rows, candidate)) = best.filter(|(cost, ..)| *cost < table_rows.max(4.0)) else {
         return (Access::Full, table_rows);
     };
-    let mut kept = Vec::with_capacity(conditions.len());
-    let mut consumed = Vec::new();
-    for (i, condition) in conditions.drain(..).enumerate() {
-        if candidate.consumed.contains(&i) {
-            &mut consumed
-        } else {
-            &mut kept
-        }
-        .push(condition);
-    }
-    *conditions = kept;
+    let mut are_consumed = (0..).map(|at| candidate.consumed.contains(&at));
+    let consumed = conditions.extract_if(.., |_| are_consumed.next() == Some(true));
     let access = KeyAccess {
         index: candidate.index,
         equal: candidate.equal,
         range: candidate.range,
         unique: candidate.unique,
-        conditions: consumed,
+        conditions: consumed.collect(),
     };
     (Access::Key(access), rows)
 }
@@ -206,7 +212,10 @@ fn computed_candidates(
     }
     let conditions: Vec<Expr> = conditions.iter().cloned().map(normalized).collect();
     let through = |bound: &Arc<BoundIndex>| {
-        let index = table.indexes.iter().find(|index| index.oid == bound.oid)?;
+        let index = table
+            .indexes
+            .iter()
+            .find(|index| index.oid == bound.oid && !index.is_inverted())?;
         let BoundIndex {
             keys, predicate, ..
         } = bound.over(scan_columns)?;
@@ -314,6 +323,8 @@ pub enum Keys {
     Points(Vec<Key>),
     /// All keys in these spans, in order and without overlap.
     Spans(Vec<Span>),
+    /// The rows that a search of these spans of inverted indexes finds.
+    Search(TermQuery<Span>),
 }
 
 /// The result of converting a value to the type of a key column, which may be a narrower integer.

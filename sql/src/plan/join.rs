@@ -420,4 +420,5 @@ fn is_lookup(plan: &Plan) -> bool {
     };
     // Without conditions it reads the whole of a partial index.
     matches!(&scan.access, Access::Key(key) if !key.conditions.is_empty())
+        || matches!(scan.access, Access::Inverted(_))
 }

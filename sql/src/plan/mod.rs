@@ -12,6 +12,7 @@ pub mod build;
 mod disjunction;
 mod empty;
 pub mod free;
+pub(crate) mod inverted;
 mod join;
 pub mod node;
 pub mod order;

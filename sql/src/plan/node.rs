@@ -10,6 +10,7 @@ use crate::bind::tree::{AggCall, Column, Expr, RowLock, SetOp, SortKey, WindowCa
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::types::registry::Function;
+use crate::types::terms::{QueryFn, TermQuery};
 
 /// An operator with its inputs.
 #[derive(Debug)]
@@ -231,15 +232,17 @@ pub enum Access {
     Full,
     /// Some keys of the primary storage (the rows, keyed by primary key or row id) or of a secondary index.
     Key(KeyAccess),
+    /// The rows that a search of inverted indexes finds.
+    Inverted(InvertedAccess),
     /// One plan fragment's share of a full or key scan.
     Part(SpanPart),
 }
 
 impl TableScan {
-    /// Whether it reads secondary index entries and looks up their rows.
+    /// Whether its keys are entries of a secondary b-tree, whose rows it looks up.
     pub fn through_index(&self) -> bool {
         match &self.access {
-            Access::Full => false,
+            Access::Full | Access::Inverted(_) => false,
             Access::Key(access) => access.index.is_some(),
             Access::Part(part) => part.through_index,
         }
@@ -294,4 +297,26 @@ pub struct KeyRange {
     pub low: Vec<(Expr, bool)>,
     /// Upper bounds.
     pub high: Vec<(Expr, bool)>,
+}
+
+/// A search of inverted indexes.
+#[derive(Clone, Debug)]
+pub struct InvertedAccess {
+    /// The searches of single keys, combined as the conditions are.
+    pub search: TermQuery<TermSearch>,
+    /// The conditions that it serves, for EXPLAIN. The scan's filter has them too.
+    pub conditions: Vec<Expr>,
+}
+
+/// The search for one condition `key operator operand`.
+#[derive(Clone, Debug)]
+pub struct TermSearch {
+    /// The inverted index.
+    pub index: Arc<IndexDesc>,
+    /// The number of the key in it, from 0.
+    pub key: u8,
+    /// The operator's query for terms.
+    pub query: QueryFn,
+    /// It does not reference columns of the scan.
+    pub operand: Expr,
 }

@@ -106,6 +106,7 @@ fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
 fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<Vec<Ordered>> {
     let (index, fixed): (Option<&Arc<IndexDesc>>, usize) = match &scan.access {
         Access::Full => (None, 0),
+        Access::Inverted(_) => return None,
         Access::Part(part) if part.through_index => return None,
         Access::Part(_) => (None, 0),
         Access::Key(access) => {

@@ -127,6 +127,9 @@ impl Session {
         if is_read_only {
             return Err(read_only_error(name));
         }
+        if let Some(command) = statement.refused_in_block() {
+            self.require_no_block(command)?;
+        }
         if let SchemaChange::Database(database, command) = statement {
             self.prepare_database_command(database, command, name)
                 .boxed()

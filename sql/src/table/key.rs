@@ -165,7 +165,7 @@ pub fn is_primary(index: &IndexDesc) -> bool {
 
 /// The key values of a row in a secondary index.
 pub struct IndexedRow<'a> {
-    index: &'a IndexDesc,
+    pub(super) index: &'a IndexDesc,
     source: Source<'a>,
 }
 
@@ -219,7 +219,26 @@ impl<'a> IndexedRow<'a> {
         index_start(table, self.index, self.values())
     }
 
-    /// The entry of the row with this key.
+    /// Calls `f` for each entry of the row with this key.
+    pub fn for_each_entry(
+        &self,
+        table: &TableDesc,
+        row_key: &[u8],
+        mut f: impl FnMut(Key, Value) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        if !self.index.is_inverted() {
+            return self
+                .entry(table, row_key)
+                .and_then(|(key, value)| f(key, value));
+        }
+        let value = Bytes::copy_from_slice(row_key.get(PREFIX_LEN..).unwrap_or_default());
+        let entries = self.inverted_entries(table, &value)?;
+        entries
+            .into_iter()
+            .try_for_each(|key| f(key, value.clone()))
+    }
+
+    /// The entry in a b-tree of the row with this key.
     pub fn entry(&self, table: &TableDesc, row_key: &[u8]) -> Result<(Key, Value), SqlError> {
         let mut key = self.prefix(table)?;
         let row_key_suffix = row_key.get(PREFIX_LEN..).unwrap_or_default();

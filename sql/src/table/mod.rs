@@ -12,6 +12,7 @@
 pub mod columns;
 #[cfg(test)]
 mod encoding_tests;
+pub(crate) mod inverted;
 pub mod key;
 pub mod layout;
 mod stored;

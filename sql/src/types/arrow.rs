@@ -17,7 +17,7 @@ use super::column_builder::{BytesBuilder, TextBuilder};
 use super::datum::{Datum, Interval};
 use super::numeric::Numeric;
 use super::oid::Oid;
-use super::other::{OtherValue, TypeOps};
+use super::other::{OtherValue, is_other};
 use super::representation::Representation;
 use crate::error::SqlError;
 use crate::{interrupt, memory_limit};
@@ -133,7 +133,7 @@ fn binary(bytes: &[u8], ty: Oid) -> Datum {
         Oid::NUMERIC => Numeric::from_bytes(bytes).map_or(Datum::Null, Datum::Numeric),
         Oid::BYTEA => Datum::Bytea(Bytes::copy_from_slice(bytes)),
         Oid::RECORD => read_record(&mut &*bytes).unwrap_or_default(),
-        _ if ty.is_enum() || TypeOps::of(ty).is_some() => OtherValue::datum(ty, bytes),
+        _ if is_other(ty) => OtherValue::datum(ty, bytes),
         _ => ArrayValue::from_bytes(bytes).map_or(Datum::Null, |a| Datum::Array(Arc::new(a))),
     }
 }

@@ -14,6 +14,7 @@ use super::io;
 use super::numeric::Numeric;
 use super::oid::{Oid, PgType};
 use super::other::TypeOps;
+use super::range::RangeType;
 use super::registry::{EvalContext, registry};
 use super::user::UserTypes;
 use crate::error::{SqlError, SqlState};
@@ -153,6 +154,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
             super::enumeration::input(label.as_str().unwrap_or_default(), other, cx.types())?
         }
         other if let Some(ops) = TypeOps::of(other) => (ops.receive)(bytes)?,
+        other if let Some(types) = RangeType::of(other) => types.receive(bytes, other, cx)?,
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array(bytes, info.element, cx)?,
             _ => {
@@ -297,7 +299,7 @@ pub(super) fn timestamp(micros: i64) -> i64 {
     }
 }
 
-fn send_with_length(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
+pub(super) fn send_with_length(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
     if value.is_null() {
         out.extend_from_slice(&(-1i32).to_be_bytes());
         return;

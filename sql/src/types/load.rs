@@ -11,7 +11,7 @@ use super::registry::{
     Cast, CastContext, CastMethod, Comparison, Function, FunctionBody, Operator, ScalarFn, SetBody,
     TypeInfo, VectorFn, Volatility,
 };
-use super::{aggregate, functions, json, text, vector};
+use super::{aggregate, functions, json, range, text, vector};
 
 /// The types, functions, operators and casts, with lookup by name and OID.
 pub struct Registry {
@@ -23,6 +23,7 @@ pub struct Registry {
     by_name: ByName<Function>,
     by_oid: HashMap<Oid, &'static Function>,
     operators: Vec<&'static Operator>,
+    operators_by_oid: HashMap<Oid, &'static Operator>,
     operators_by_name: ByName<Operator>,
     casts: Vec<&'static Cast>,
     casts_by_types: HashMap<(Oid, Oid), &'static Cast>,
@@ -143,6 +144,10 @@ impl Registry {
             .get(name)
             .map_or(&[], Vec::as_slice)
     }
+    /// Looks up an operator by OID.
+    pub(crate) fn operator(&self, oid: Oid) -> Option<&'static Operator> {
+        self.operators_by_oid.get(&oid).copied()
+    }
     /// The cast between two types.
     pub fn cast(&self, source: Oid, target: Oid) -> Option<&'static Cast> {
         self.casts_by_types.get(&(source, target)).copied()
@@ -260,6 +265,7 @@ fn load() -> Registry {
         by_name: ByName::new(&functions, |f| (f.oid, f.name)),
         functions,
         by_oid,
+        operators_by_oid: operators.iter().map(|o| (o.oid, *o)).collect(),
         operators_by_name: ByName::new(&operators, |o| (o.oid, o.name)),
         operators,
         casts_by_types: casts.iter().map(|c| ((c.source, c.target), *c)).collect(),
@@ -308,6 +314,7 @@ impl Bodies {
         let sets = functions::sets()
             .into_iter()
             .chain(text::sets())
+            .chain(range::SET_FUNCTIONS.iter().copied())
             .chain(json::SET_FUNCTIONS.iter().copied());
         Self {
             comparisons: comparison_functions(),
@@ -318,7 +325,7 @@ impl Bodies {
     }
 
     /// The body of a function that is neither an aggregate nor a window function.
-    fn find(&self, oid: Oid, source: &str, args: &[Oid]) -> Option<FunctionBody> {
+    fn find(&self, oid: Oid, source: &str, args: &[Oid], result: Oid) -> Option<FunctionBody> {
         let comparison = self
             .comparisons
             .get(&oid)
@@ -333,7 +340,9 @@ impl Bodies {
         if let Some((body, columns)) = set.or_else(|| functions::cluster(source)) {
             return Some(FunctionBody::Set { body, columns });
         }
-        let eval = comparison.or_else(|| self.scalars.get(source).copied());
+        let eval = comparison
+            .or_else(|| self.scalars.get(source).copied())
+            .or_else(|| range::scalar(source, result));
         Some(FunctionBody::Scalar {
             eval: eval.or_else(|| functions::by_name_pattern(source))?,
             vector: self.vectors.get(source).copied(),
@@ -370,9 +379,11 @@ fn load_functions() -> Vec<&'static Function> {
         }
         let args: &'static [Oid] = Box::leak(args.into_boxed_slice());
         let body = match kind {
-            "a" => aggregate::body(name, args).map(FunctionBody::Aggregate),
+            "a" => aggregate::body(name, args)
+                .or_else(|| range::aggregate(name))
+                .map(FunctionBody::Aggregate),
             "w" => functions::window(source).map(|native| FunctionBody::Window { native }),
-            _ => bodies.find(oid, source, args),
+            _ => bodies.find(oid, source, args, number(result)),
         };
         let Some(body) = body else {
             continue;

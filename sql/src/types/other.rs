@@ -1,4 +1,5 @@
-//! Types without a [`Datum`] variant of their own, such as inet and enums. A value is a type OID and bytes.
+//! Types without a [`Datum`] variant of their own, such as inet, ranges and enums. A value is a type OID and
+//! bytes.
 //!
 //! A built-in type of this kind needs only its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
 //! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` work on the bytes alone.
@@ -21,7 +22,8 @@ use super::datum::Datum;
 use super::enumeration;
 use super::extension;
 use super::oid::Oid;
-use super::registry::{CastMethod, registry};
+use super::range::{RangeSet, RangeType};
+use super::registry::{CastMethod, EvalContext, registry};
 use super::user::UserTypes;
 use crate::error::SqlError;
 
@@ -54,7 +56,7 @@ pub(crate) struct TypeOps {
 }
 
 impl TypeOps {
-    /// `None` for an enum, and for a type with its own [`Datum`] variant.
+    /// `None` for an enum or a range, and for a type with its own [`Datum`] variant.
     pub(crate) fn of(ty: Oid) -> Option<&'static Self> {
         TYPES.iter().copied().find(|ops| ops.oid == ty)
     }
@@ -69,6 +71,11 @@ impl TypeOps {
     }
 }
 
+/// Whether the values of a type are [`OtherValue`]s.
+pub(super) fn is_other(ty: Oid) -> bool {
+    ty.is_enum() || TypeOps::of(ty).is_some() || RangeType::of(ty).is_some()
+}
+
 /// The text format of a type whose bytes are its text.
 pub(super) fn utf8(bytes: &[u8]) -> Option<String> {
     str::from_utf8(bytes).ok().map(str::to_owned)
@@ -76,7 +83,7 @@ pub(super) fn utf8(bytes: &[u8]) -> Option<String> {
 
 /// Whether the values of a type have a spelling, which comparisons ignore.
 pub(super) fn has_spelling(ty: Oid) -> bool {
-    ty == extension::citext::CITEXT.oid
+    ty == extension::citext::CITEXT.oid || RangeType::of(ty).is_some()
 }
 
 /// The compared bytes and the spelling of a value that has one.
@@ -90,7 +97,7 @@ pub(super) fn scalars() -> impl Iterator<Item = Scalar> {
     TYPES.iter().flat_map(|ops| ops.functions).copied()
 }
 
-/// A value of an enum, or of a type that [`TypeOps`] describes.
+/// A value of an enum, of a range type, or of a type that [`TypeOps`] describes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OtherValue {
     ty: Oid,
@@ -114,7 +121,10 @@ impl OtherValue {
 
     /// A value from stored bytes; `None` if they are malformed.
     pub(crate) fn stored(ty: Oid, bytes: &[u8]) -> Option<Datum> {
-        let is_valid = ty.is_enum() || (TypeOps::of(ty)?.send)(bytes).is_some();
+        let is_valid = match RangeType::of(ty) {
+            Some(_) => RangeSet::decode(bytes).is_some(),
+            None => ty.is_enum() || (TypeOps::of(ty)?.send)(bytes).is_some(),
+        };
         is_valid.then(|| Self::datum(ty, bytes))
     }
 
@@ -135,10 +145,13 @@ impl OtherValue {
     }
 
     /// Appends the text format.
-    pub(super) fn output(&self, types: &dyn UserTypes, out: &mut String) {
+    pub(super) fn output(&self, cx: &dyn EvalContext, out: &mut String) {
         match TypeOps::of(self.ty) {
             Some(ops) => out.extend((ops.output)(&self.bytes)),
-            None => out.push_str(self.label(types)),
+            None if let Some((types, set)) = self.range() => {
+                out.push_str(&types.output(&set, self.ty, cx))
+            }
+            None => out.push_str(self.label(cx.types())),
         }
     }
 
@@ -146,8 +159,13 @@ impl OtherValue {
     pub(super) fn send(&self, types: &dyn UserTypes, out: &mut Vec<u8>) {
         match TypeOps::of(self.ty) {
             Some(ops) => out.extend((ops.send)(&self.bytes).unwrap_or_default()),
+            None if let Some((types, set)) = self.range() => types.send(&set, self.ty, out),
             None => out.extend_from_slice(self.label(types).as_bytes()),
         }
+    }
+
+    fn range(&self) -> Option<(RangeType, RangeSet)> {
+        Some((RangeType::of(self.ty)?, RangeSet::decode(&self.bytes)?))
     }
 
     /// The label of an enum value, or `???` if its type is dropped: a `WITH HOLD` cursor or another session's

@@ -4,7 +4,7 @@
 use arrow::datatypes::{DataType, TimeUnit};
 
 use super::oid::Oid;
-use super::other::TypeOps;
+use super::other::is_other;
 use super::registry::registry;
 
 /// How the values of a type are held.
@@ -50,7 +50,7 @@ pub enum Representation {
     Array,
     /// record, which no table column can have
     Record,
-    /// An enum, or a type that [`TypeOps`] describes.
+    /// An enum, a range, or a type that [`super::TypeOps`] describes.
     Other(Oid),
 }
 
@@ -101,7 +101,7 @@ impl Representation {
             | Oid::TSVECTOR
             | Oid::TSQUERY => Self::Text,
             Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY => Self::Array,
-            _ if ty.is_enum() || TypeOps::of(ty).is_some() => Self::Other(ty),
+            _ if is_other(ty) => Self::Other(ty),
             _ if registry().element_of(ty).is_some() => Self::Array,
             _ => return None,
         })

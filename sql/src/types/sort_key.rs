@@ -33,7 +33,8 @@ pub fn append(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
     }
 }
 
-fn append_value(value: &Datum, out: &mut Vec<u8>) {
+/// [`append`] for a value that is not JSON held as text.
+pub(super) fn append_value(value: &Datum, out: &mut Vec<u8>) {
     match value {
         Datum::Null => out.push(0xFF),
         Datum::Bool(v) => out.push(u8::from(*v)),

@@ -436,8 +436,7 @@ impl Fixture {
                 include: Vec::new(),
                 comment: None,
                 deferral: Default::default(),
-                predicate: None,
-                bound: crate::catalog::index::BoundCache::default(),
+                ..IndexDesc::default()
             }));
         }
         self.catalog.tables.insert(oid, Arc::new(desc));

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::link::Link;
 use super::parents;
-use crate::catalog::desc::{IndexKind, TableDesc};
+use crate::catalog::desc::{IndexDesc, IndexKind, TableDesc};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
 use crate::exec::write::{RowChange, values_at};
@@ -30,6 +30,7 @@ pub(super) enum Cause {
     ParentUpdated,
     ChildWritten,
     UniqueKeyWritten,
+    ExclusionKeyWritten,
 }
 
 /// What events are grouped by: the constraint to check and the kind of change.
@@ -43,13 +44,24 @@ pub(super) struct Subject {
     pub(super) written_table: Oid,
 }
 
+impl Subject {
+    fn of_index(cause: Cause, table: &TableDesc, index: &IndexDesc) -> Self {
+        Self {
+            cause,
+            constraint: index.constraint.unwrap_or_default(),
+            table: table.oid,
+            written_table: table.oid,
+        }
+    }
+}
+
 /// The change of one row.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     /// The constraint's columns: old values for a parent, new values otherwise.
     pub(super) values: Vec<Datum>,
-    /// For an updated parent, the new values of the referenced columns. For a child, the values of the key
-    /// under which its row is stored. Otherwise empty.
+    /// For an updated parent, the new values of the referenced columns. For a child and for an exclusion
+    /// constraint, the values of the key under which the row is stored. Otherwise empty.
     pub(super) related_key: Vec<Datum>,
 }
 
@@ -105,6 +117,10 @@ impl Events {
         changes: &[RowChange],
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
+        self.note_exclusions(table, changes)?;
+        if cx.eval.is_replica() {
+            return Ok(());
+        }
         self.note_parents(table, changes, cx)?;
         self.note_unique_keys(table, changes)?;
         for foreign_key in table
@@ -171,16 +187,16 @@ impl Events {
     }
 
     fn note_unique_keys(&self, table: &TableDesc, changes: &[RowChange]) -> Result<(), SqlError> {
-        for index in table.indexes.iter().filter(|i| i.deferral.is_deferrable()) {
-            let subject = Subject {
-                cause: match index.kind {
-                    IndexKind::Primary => Cause::PrimaryKeyWritten,
-                    _ => Cause::UniqueKeyWritten,
-                },
-                constraint: index.constraint.unwrap_or_default(),
-                table: table.oid,
-                written_table: table.oid,
+        for index in table
+            .indexes
+            .iter()
+            .filter(|i| i.is_unique() && i.deferral.is_deferrable())
+        {
+            let cause = match index.kind {
+                IndexKind::Primary => Cause::PrimaryKeyWritten,
+                _ => Cause::UniqueKeyWritten,
             };
+            let subject = Subject::of_index(cause, table, index);
             if !table.is_constraint_enabled(subject.constraint) {
                 continue;
             }
@@ -188,6 +204,17 @@ impl Events {
             let rows = touching(table, &positions, changes).filter_map(|c| c.new.as_ref());
             for row in rows.filter(|row| key::IndexedRow::of_columns(index, row).must_be_unique()) {
                 self.push(subject, values_at(row, &positions), Vec::new())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn note_exclusions(&self, table: &TableDesc, changes: &[RowChange]) -> Result<(), SqlError> {
+        for index in table.indexes.iter().filter(|index| index.is_exclusion()) {
+            let subject = Subject::of_index(Cause::ExclusionKeyWritten, table, index);
+            let changed = changes.iter().filter(|change| change.affects(table, index));
+            for row in changed.filter_map(|change| change.new.as_ref()) {
+                self.push(subject, Vec::new(), values_at(row, &table.storage_key))?;
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ use pontoon_kv::ConflictReason;
 
 use super::children::{self, action_of};
 use super::events::{Cause, Event, Subject};
+use super::exclusion::Exclusion;
 use super::link::Link;
 use super::{parents, unique};
 use crate::error::SqlError;
@@ -73,6 +74,11 @@ async fn handle(
         };
         if may_defer && cx.deferred.defers(constraint, deferral) {
             cx.deferred.postpone(subject, deferral, events);
+        } else if let Some(index) = index.filter(|index| index.is_exclusion()) {
+            Exclusion::new(table, index, cx)
+                .check_written(&events)
+                .boxed()
+                .await?;
         } else if let Some(index) = index {
             unique::check(table, index, &events, cx).boxed().await?;
         } else if let Some(foreign_key) = foreign_key {

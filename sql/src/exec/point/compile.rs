@@ -32,7 +32,7 @@ struct Shape<'a> {
     table: &'a Arc<crate::catalog::desc::TableDesc>,
     /// The scan's columns, each with its position in the table's descriptor.
     columns: &'a [(usize, Column)],
-    /// The table's partial and expression indexes.
+    /// The table's partial, expression and inverted indexes.
     indexes: &'a [Arc<BoundIndex>],
     conditions: Vec<Expr>,
     /// The definition of each projected column over the scan's columns.

@@ -208,7 +208,7 @@ impl PointRead {
         let (eval, params) = (cx.eval.as_ref(), &cx.params);
         match resolve(&self.table, &self.access, &NoRow, eval, params)? {
             Keys::Points(keys) => Ok(keys),
-            Keys::Spans(_) => Err(SqlError::internal("a point read with spans")),
+            Keys::Spans(_) | Keys::Search(_) => Err(SqlError::internal("a point read with spans")),
         }
     }
 

@@ -202,7 +202,7 @@ impl<'p> Draft<'p> {
                         Access::Key(access) => {
                             access.index.as_ref().map(|index| index.name.clone())
                         }
-                        Access::Full | Access::Part(_) => None,
+                        Access::Full | Access::Part(_) | Access::Inverted(_) => None,
                     },
                     covers_table: matches!(scan.access, Access::Full),
                 })?;

@@ -14,7 +14,7 @@ pub struct Deep<'a, T>(BoxFuture<'a, T>);
 
 impl<'a, T> Deep<'a, T> {
     /// Wraps a step of a recursion.
-    pub(super) fn new(step: impl Future<Output = T> + Send + 'a) -> Self {
+    pub(in crate::exec) fn new(step: impl Future<Output = T> + Send + 'a) -> Self {
         Self(step.boxed())
     }
 }

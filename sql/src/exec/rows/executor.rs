@@ -10,12 +10,13 @@ use pontoon_kv::{ScanOptions, Span};
 
 use crate::bind::tree::{Expr, SubqueryId};
 use crate::error::{SqlError, SqlState};
-use crate::eval::{NoRow, eval};
+use crate::eval::{NoRow, Row, eval};
 use crate::exec::context::ExecContext;
 use crate::exec::reader::RowReader;
 use crate::exec::remote::ExchangeInput;
 use crate::memory_limit;
 use crate::plan::access::{Keys, resolve};
+use crate::plan::inverted;
 use crate::plan::node::{Access, Op, Plan, TableScan};
 use crate::scheduling;
 use crate::table::key;
@@ -473,16 +474,17 @@ pub fn keys_of(
     scan: &TableScan,
     env: Option<&Env<'_>>,
 ) -> Result<Keys, SqlError> {
+    let (outer, eval) = (env.map_or(&NoRow as &dyn Row, |env| env), cx.eval.as_ref());
     match &scan.access {
         Access::Full => {
             let span: Span = key::index_span(scan.table.storage, key::PRIMARY);
             Ok(Keys::Spans(vec![span]))
         }
         Access::Part(part) => Ok(Keys::Spans(part.spans.to_vec())),
-        Access::Key(access) => match env {
-            Some(env) => resolve(&scan.table, access, env, cx.eval.as_ref(), &cx.params),
-            None => resolve(&scan.table, access, &NoRow, cx.eval.as_ref(), &cx.params),
-        },
+        Access::Key(access) => resolve(&scan.table, access, outer, eval, &cx.params),
+        Access::Inverted(access) => {
+            inverted::resolve(&scan.table, access, outer, eval, &cx.params).map(Keys::Search)
+        }
     }
 }
 

@@ -53,8 +53,7 @@ pub(crate) fn index(id: u32, name: &str, columns: &[usize], kind: IndexKind) -> 
         include: Vec::new(),
         comment: None,
         deferral: Default::default(),
-        predicate: None,
-        bound: crate::catalog::index::BoundCache::default(),
+        ..IndexDesc::default()
     })
 }
 

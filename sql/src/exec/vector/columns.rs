@@ -106,7 +106,7 @@ impl ColumnReader {
         let reads_all = match &scan.access {
             Access::Full => true,
             Access::Part(part) => part.is_full_scan,
-            Access::Key(_) => false,
+            Access::Key(_) | Access::Inverted(_) => false,
         };
         let fills_cache = reads_all
             && cx.node_resources.row_estimate(storage).is_none_or(|rows| {

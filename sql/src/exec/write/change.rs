@@ -15,16 +15,25 @@ use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
 use crate::table::{Layout, key};
 use crate::types::registry::EvalContext;
-use crate::types::{Datum, PgType, io};
+use crate::types::{Datum, PgType, are_identical, io};
 
 /// Row and index keys per batch, for writes that can be split.
 const BATCH_KEYS: usize = 1 << 16;
+/// The entries of a row in an inverted index, as assumed for the size of a batch.
+const TERMS_PER_ROW: usize = 32;
 /// Heap bytes assumed per key and value, to reserve memory before they are encoded.
 const SHORT_KEY_BYTES: usize = 64;
 
 /// How many rows of a table [`apply`] should be given at a time.
 pub fn rows_per_batch(table: &TableDesc) -> usize {
-    BATCH_KEYS.div_ceil(1 + table.indexes.len())
+    let entries = |index: &Arc<IndexDesc>| {
+        if index.is_inverted() {
+            TERMS_PER_ROW
+        } else {
+            1
+        }
+    };
+    BATCH_KEYS.div_ceil(1 + table.indexes.iter().map(entries).sum::<usize>())
 }
 
 /// A row before and after a write, by descriptor position. With neither set it is a no-op.
@@ -34,6 +43,28 @@ pub struct RowChange {
     pub old: Option<Vec<Datum>>,
     /// The new row; `None` for a delete.
     pub new: Option<Vec<Datum>>,
+}
+
+impl RowChange {
+    /// Whether the row's entries in a secondary index have to be computed. Those of an inverted index are
+    /// costly enough to compare the values first.
+    fn may_affect(&self, table: &TableDesc, index: &IndexDesc) -> bool {
+        !key::is_primary(index) && (!index.is_inverted() || self.affects(table, index))
+    }
+
+    /// False for an update that keeps the row's key and all columns that the index depends on.
+    pub(crate) fn affects(&self, table: &TableDesc, index: &IndexDesc) -> bool {
+        let (Some(old), Some(new)) = (&self.old, &self.new) else {
+            return true;
+        };
+        old.iter()
+            .zip(new)
+            .enumerate()
+            .any(|(position, (old, new))| {
+                (index.depends_on(position) || table.storage_key.contains(&position))
+                    && !are_identical(old, new)
+            })
+    }
 }
 
 /// Locks keys for a write that removes none of them, subject to `lock_timeout`. Fails with [`rerun`] if
@@ -75,7 +106,7 @@ struct KeyChanges<'a> {
     /// The keys of the old rows.
     rows: Vec<Key>,
     /// Keys to delete unless `added` has them too. An old index entry maps to its value, so that an unchanged
-    /// one is not rewritten; an old row maps to `None`.
+    /// one is not rewritten; an old row and an entry of an exclusion constraint map to `None`.
     removed: HashMap<Key, Option<Value>>,
     added: Vec<Added<'a>>,
     /// A row is deleted, or a key changes that a foreign key could reference. The locks are then FOR UPDATE
@@ -104,10 +135,10 @@ impl<'a> KeyChanges<'a> {
             steps.steps(1 + table.indexes.len())?;
             let first_added = keys.added.len();
             if let Some(new) = &change.new {
-                keys.add(table, &layout, new, cx)?;
+                keys.add(table, &layout, new, change, cx)?;
             }
             if let Some(old) = &change.old {
-                keys.remove(table, old, first_added, cx)?;
+                keys.remove(table, old, change, first_added, cx)?;
             }
         }
         Ok(keys)
@@ -118,6 +149,7 @@ impl<'a> KeyChanges<'a> {
         table: &'a TableDesc,
         layout: &Layout,
         row: &'a [Datum],
+        change: &RowChange,
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
         let row_key = key::row_key(table, row)?;
@@ -130,15 +162,21 @@ impl<'a> KeyChanges<'a> {
             value,
             unique: primary.map(|index| (&**index, row)),
         });
-        for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
+        for index in table
+            .indexes
+            .iter()
+            .filter(|index| change.may_affect(table, index))
+        {
             let Some(indexed) = indexed_row(table, index, row, cx)? else {
                 continue;
             };
-            let (key, value) = indexed.entry(table, &row_key)?;
-            key::check_length(table, Some(index), &key)?;
-            memory_limit::track_allocation(key.len())?;
             let unique = indexed.omits_row_key().then_some((&**index, row));
-            self.added.push(Added { key, value, unique });
+            indexed.for_each_entry(table, &row_key, |key, value| {
+                key::check_length(table, Some(index), &key)?;
+                memory_limit::track_allocation(key.len())?;
+                self.added.push(Added { key, value, unique });
+                Ok(())
+            })?;
         }
         Ok(())
     }
@@ -148,6 +186,7 @@ impl<'a> KeyChanges<'a> {
         &mut self,
         table: &TableDesc,
         row: &[Datum],
+        change: &RowChange,
         first_added: usize,
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
@@ -155,15 +194,22 @@ impl<'a> KeyChanges<'a> {
         let is_kept = |key: &Key| successors.iter().any(|added| added.key == *key);
         let row_key = key::row_key(table, row)?;
         self.removes_keys |= !is_kept(&row_key);
-        for index in table.indexes.iter().filter(|index| !key::is_primary(index)) {
+        for index in table
+            .indexes
+            .iter()
+            .filter(|index| change.may_affect(table, index))
+        {
             let Some(indexed) = indexed_row(table, index, row, cx)? else {
                 continue;
             };
-            let (entry, value) = indexed.entry(table, &row_key)?;
-            self.removes_keys |= index.is_unique_not_deferrable()
-                && !index.is_partial_or_has_expressions()
-                && !is_kept(&entry);
-            self.removed.insert(entry, Some(value));
+            indexed.for_each_entry(table, &row_key, |entry, value| {
+                self.removes_keys |= index.is_unique_not_deferrable()
+                    && !index.is_partial_or_has_expressions()
+                    && !is_kept(&entry);
+                self.removed
+                    .insert(entry, (!index.is_exclusion()).then_some(value));
+                Ok(())
+            })?;
         }
         self.rows.push(row_key.clone());
         self.removed.insert(row_key, None);
@@ -262,7 +308,7 @@ pub(crate) fn values_text(
 }
 
 /// Formats the values of an index's keys for an error detail.
-pub(super) fn index_values_text(
+pub(crate) fn index_values_text(
     table: &TableDesc,
     index: &IndexDesc,
     values: &[Datum],

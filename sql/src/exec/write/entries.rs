@@ -10,7 +10,7 @@ use crate::table::key::IndexedRow;
 use crate::types::Datum;
 
 /// `row` as `index` sees it; `None` if a partial index has no entry for it.
-pub(super) fn indexed_row<'a>(
+pub(crate) fn indexed_row<'a>(
     table: &TableDesc,
     index: &'a IndexDesc,
     row: &'a [Datum],

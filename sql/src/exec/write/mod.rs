@@ -22,9 +22,10 @@ mod storage;
 mod update;
 
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
-pub(crate) use change::{duplicate_key_error, values_at, values_text};
+pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
 pub(crate) use constraint::ByPosition;
 pub use constraint::{bind_checks, check_row};
+pub(crate) use entries::indexed_row;
 pub use insert::{insert, insert_all};
 pub use returning::{Returned, outcome};
 pub use storage::{backfill_index, delete_storage, insert_in_batches, insert_rows};

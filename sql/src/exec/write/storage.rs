@@ -9,6 +9,7 @@ use crate::bind::index::BoundIndex;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
+use crate::exec::integrity::Exclusion;
 use crate::exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use crate::table::key;
 use crate::types::Datum;
@@ -75,7 +76,7 @@ pub async fn backfill_index(
         key::index_span(table.storage, key::PRIMARY),
         ScanOptions::default(),
     );
-    let mut seen = HashSet::new();
+    let (mut seen, exclusion) = (HashSet::new(), Exclusion::new(table, index, cx));
     while let Some(batch) = scan.next_batch().await? {
         cx.eval.check_cancelled()?;
         for (row_key, value) in batch.iter() {
@@ -83,8 +84,10 @@ pub async fn backfill_index(
             let Some(indexed) = indexed_row(table, index, &row, cx)? else {
                 continue;
             };
-            let (entry, value) = indexed.entry(table, row_key)?;
-            key::check_length(table, Some(index), &entry)?;
+            if indexed.can_conflict() {
+                let values: Vec<Datum> = indexed.values().cloned().collect();
+                Box::pin(exclusion.check_existing(row_key, &values)).await?;
+            }
             if indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?) {
                 let values: Vec<Datum> = indexed.values().cloned().collect();
                 let text = index_values_text(table, index, &values, cx.eval.as_ref());
@@ -95,9 +98,12 @@ pub async fn backfill_index(
                 .with_detail(format!("{text} is duplicated."))
                 .with_constraint(&table.schema_name, &table.name, &index.name));
             }
-            cx.txn.put(entry, value)?;
+            indexed.for_each_entry(table, row_key, |entry, value| {
+                key::check_length(table, Some(index), &entry)?;
+                Ok(cx.txn.put(entry, value)?)
+            })?;
+            cx.txn.spill_if_full().await?;
         }
-        cx.txn.spill_if_full().await?;
     }
     Ok(())
 }

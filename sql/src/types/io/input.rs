@@ -7,7 +7,7 @@ use crate::types::enumeration;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{TypeOps, array_io, datetime, json, regclass, search};
+use crate::types::{RangeType, TypeOps, array_io, datetime, json, regclass, search};
 
 /// The value of a text; `22P02`, `22007`, `22003` ... with PostgreSQL's wording.
 pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
@@ -71,6 +71,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::VOID => Datum::void(),
         other if other.is_enum() => enumeration::input(text, other, cx.types())?,
         other if let Some(ops) = TypeOps::of(other) => (ops.input)(text)?,
+        other if let Some(types) = RangeType::of(other) => types.input(text, other, cx)?,
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array_io::parse(text, &info, ty.typmod, cx)?,
             Some(info) if info.kind == 'p' => {

@@ -46,7 +46,7 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
         Datum::Timestamptz(v) => datetime::write_timestamptz(*v, cx.time_zone(), out),
         Datum::Interval(v) => datetime::write_interval(*v, out),
         Datum::Uuid(v) => write_uuid(v, out),
-        Datum::Other(v) => v.output(cx.types(), out),
+        Datum::Other(v) => v.output(cx, out),
         Datum::Array(v) => {
             if matches!(ty.oid, Oid::INT2VECTOR | Oid::OIDVECTOR) {
                 array_io::write_vector(v, cx, out);

@@ -85,7 +85,7 @@ fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
         }
         Datum::Interval(v) => datetime::write_interval(*v, &mut out),
         Datum::Uuid(v) => io::write_uuid(v, &mut out),
-        Datum::Other(v) => v.output(cx.types(), &mut out),
+        Datum::Other(v) => v.output(cx, &mut out),
         Datum::Null | Datum::Array(_) | Datum::Record(_) => {}
     }
     out

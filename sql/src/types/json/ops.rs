@@ -163,7 +163,7 @@ fn contained(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(jsonb_arg(a, 1)?.contains(&jsonb_arg(a, 0)?)?))
 }
 /// The keys of an object, the strings among the elements of an array, or a string.
-fn key_set(value: &Json) -> HashSet<&str> {
+pub(in crate::types) fn key_set(value: &Json) -> HashSet<&str> {
     match value {
         Json::Object(pairs) => pairs.iter().map(|(key, _)| key.as_str()).collect(),
         Json::Array(items) => items.iter().filter_map(string_of).collect(),

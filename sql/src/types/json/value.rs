@@ -246,7 +246,7 @@ impl Json {
 
     /// Appends the sort key of a top-level value. The first byte gives PostgreSQL's order at that level:
     /// empty array < scalar < any other array or object.
-    pub(super) fn append_key(&self, out: &mut Vec<u8>) {
+    pub(in crate::types) fn append_key(&self, out: &mut Vec<u8>) {
         match self {
             Self::Array(items) if items.is_empty() => out.push(1),
             scalar if scalar.is_scalar() => {

@@ -1,11 +1,12 @@
-//! `@@`: whether a document satisfies a query.
+//! `@@`: whether a document satisfies a query, and which lexemes it must have for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::query::{Connective, QueryTree, Term};
+use super::query::{Connective, QueryTree, Term, TextQuery};
 use super::vector::Vector;
 use crate::error::SqlError;
 use crate::interrupt;
+use crate::types::terms::TermQuery;
 
 impl Term {
     /// `weights` has a bit for each accepted weight; 0 accepts all.
@@ -70,4 +71,24 @@ impl Vector {
             Connective::Or => (&left | &right, left_width.max(right_width)),
         })
     }
+}
+
+impl QueryTree {
+    fn required_lexemes(&self) -> TermQuery {
+        match self {
+            Self::Term(term) if term.is_prefix => TermQuery::prefix(&*term.lexeme),
+            Self::Term(term) => TermQuery::term(&*term.lexeme),
+            Self::Not(_) => TermQuery::all([]),
+            Self::Pair(Connective::Or, a, b) => {
+                TermQuery::any([a.required_lexemes(), b.required_lexemes()])
+            }
+            Self::Pair(_, a, b) => TermQuery::all([a.required_lexemes(), b.required_lexemes()]),
+        }
+    }
+}
+
+/// The search of an inverted index for the documents that may satisfy a `tsquery`.
+pub(in crate::types) fn term_query(text: &str) -> Result<TermQuery, SqlError> {
+    let tree = TextQuery::parse(text, None)?.tree;
+    Ok(TermQuery::any(tree.map(|tree| tree.required_lexemes())))
 }

@@ -1,9 +1,9 @@
 //! Text search: `tsvector`, `tsquery`, and the configurations `simple` and `english`.
 //!
 //! Values of both types are held as their canonical text, so equal ones have equal bytes. They have no
-//! order, and no index serves `@@`.
+//! order.
 //!
-//! `check_ordered` rejects sorting or indexing them. `Vector` is a parsed `tsvector`; `SCALARS` lists the
+//! `check_ordered` rejects sorts and b-trees of them. `Vector` is a parsed `tsvector`; `SCALARS` lists the
 //! implementations of the scalar SQL functions.
 
 mod configuration;
@@ -17,4 +17,5 @@ mod vector;
 pub(super) use configuration::Configuration;
 pub(crate) use functions::check_ordered;
 pub(super) use functions::{SCALARS, parse_query, send};
+pub(super) use matching::term_query;
 pub(super) use vector::Vector;

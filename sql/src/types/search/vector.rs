@@ -95,6 +95,10 @@ impl Vector {
         Ok(())
     }
 
+    pub(in crate::types) fn into_lexemes(self) -> impl Iterator<Item = String> {
+        self.lexemes.into_keys()
+    }
+
     /// Its canonical text.
     pub(crate) fn value(&self) -> Datum {
         let entries = self.lexemes.iter().map(|(lexeme, positions)| {

@@ -1,0 +1,172 @@
+//! Resolves the access method of a new index, the operator classes of its keys, and the operators of an
+//! exclusion constraint.
+
+use super::execute::Ddl;
+use super::options;
+use crate::bind::{BindContext, Binder};
+use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::catalog::names;
+use crate::engine::node::virtual_table;
+use crate::error::{SqlError, SqlState};
+use crate::parse::statement::{IndexDefinition, Name};
+use crate::types::opclass::{IndexMethod, OperatorClass};
+use crate::types::{Oid, PgType, UserTypes, format_type};
+
+/// Maximum number of keys of an inverted index, as in PostgreSQL.
+const INVERTED_KEYS_MAX: usize = 32;
+
+/// Refuses what the access method of a new index lacks. A b-tree replaces `hash` and `brin`.
+pub(super) fn method_of(index: &IndexDefinition) -> Result<IndexMethod, SqlError> {
+    let name = index.method.as_deref().unwrap_or("btree");
+    let method = match name {
+        "btree" | "hash" | "brin" => IndexMethod::Btree,
+        "gin" => IndexMethod::Gin,
+        "gist" => IndexMethod::Gist,
+        "spgist" => {
+            return Err(
+                SqlError::unsupported("index access method \"spgist\"").with_hint("Use \"gist\".")
+            );
+        }
+        _ => {
+            let message = format!("access method \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+    };
+    let keys = &index.columns;
+    let lacking = [
+        (index.unique, "unique indexes"),
+        (
+            name != "gist" && !index.include.is_empty(),
+            "included columns",
+        ),
+        (name == "hash" && keys.len() > 1, "multicolumn indexes"),
+        (
+            matches!(name, "gin" | "brin") && !index.exclusion.is_empty(),
+            "exclusion constraints",
+        ),
+        (keys.iter().any(|key| key.descending), "ASC/DESC options"),
+        (
+            keys.iter().any(|key| key.nulls_first.is_some()),
+            "NULLS FIRST/LAST options",
+        ),
+    ];
+    if let Some((_, what)) = lacking
+        .iter()
+        .find(|(is_used, _)| *is_used && name != "btree")
+    {
+        let message = format!("access method \"{name}\" does not support {what}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if method != IndexMethod::Btree && keys.len() > INVERTED_KEYS_MAX {
+        let message = format!("cannot use more than {INVERTED_KEYS_MAX} columns in an index");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    if name == "brin" && keys.iter().any(|key| key.class.is_some()) {
+        return Err(SqlError::unsupported("an operator class of a brin index"));
+    }
+    options::check_index(name, &index.options)?;
+    Ok(method)
+}
+
+impl Ddl {
+    pub(super) fn class_named(
+        &self,
+        method: IndexMethod,
+        name: &Name,
+    ) -> Result<&'static OperatorClass, SqlError> {
+        let (schema, bare) = names::split(self.catalog(), name)?;
+        let mut classes = OperatorClass::all()
+            .iter()
+            .filter(|class| class.method == method && class.name == bare);
+        classes
+            .find(|class| self.finds_built_in(class.oid, schema.as_deref()))
+            .ok_or_else(|| {
+                let (name, method) = (names::parts(name).join("."), method.name());
+                let message = format!(
+                    "operator class \"{name}\" does not exist for access method \"{method}\""
+                );
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+            })
+    }
+
+    /// The operator class to store for a key of type `ty`: the `named` one, or else the default.
+    pub(super) fn key_class(
+        &self,
+        method: IndexMethod,
+        ty: Oid,
+        named: Option<&'static OperatorClass>,
+    ) -> Result<Option<Oid>, SqlError> {
+        let is_installed =
+            |class: &&OperatorClass| self.catalog().schema_of_built_in(class.oid).is_some();
+        let default = OperatorClass::default_for(method, ty).filter(is_installed);
+        let type_name = format_type(PgType::new(ty), self);
+        if let Some(OperatorClass { name, .. }) = named.filter(|class| !class.accepts(ty)) {
+            let message =
+                format!("operator class \"{name}\" does not accept data type {type_name}");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let [named, default] = [named, default].map(|class| class.map(|class| class.oid));
+        if method == IndexMethod::Btree {
+            crate::types::search::check_ordered(ty)?;
+            // Other types of pg_catalog without a class, such as `xid`, have an order here.
+            if default.is_some() || ty != Oid::JSON && ty.extension().is_none() {
+                return Ok(named.filter(|_| named != default));
+            }
+        }
+        named.or(default).map(Some).ok_or_else(|| {
+            let method = method.name();
+            let message = format!("data type {type_name} has no default operator class for access method \"{method}\"");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+                "You must specify an operator class for the index or define a default operator class \
+                 for the data type.",
+            )
+        })
+    }
+
+    /// Resolves the operators of an exclusion constraint, one name for each key of its index.
+    pub(super) fn exclusion_operators(
+        &mut self,
+        table: &TableDesc,
+        index: &IndexDesc,
+        names: &[String],
+    ) -> Result<Vec<Oid>, SqlError> {
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        let catalog = self.change.snapshot_so_far();
+        let eval = self.runner.eval(&catalog);
+        let binder = Binder::new(&BindContext {
+            catalog: &catalog,
+            search_path: self.search_path(),
+            params: &[],
+            eval: eval.as_ref(),
+            virtual_table,
+        });
+        let mut operators = Vec::with_capacity(names.len());
+        for (key, name) in index.columns.iter().zip(names) {
+            let operator =
+                binder.type_operator(name, key.ty(table).map_or(Oid::INVALID, |ty| ty.oid), 0)?;
+            let (problem, detail) = match operator.name {
+                name if name == "="
+                    || index.is_inverted() && matches!(name, "<>" | "&&" | "-|-") =>
+                {
+                    operators.push(operator.oid);
+                    continue;
+                }
+                name if operator.commutator != Some(name) => (
+                    "commutative",
+                    "Only commutative operators can be used in exclusion constraints.",
+                ),
+                _ => (
+                    "a member of the operator family",
+                    "The exclusion operator must be related to the index operator class for the constraint.",
+                ),
+            };
+            let [left, right] =
+                [operator.left, operator.right].map(|ty| format_type(PgType::new(ty), self));
+            let message = format!("operator {name}({left},{right}) is not {problem}");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail));
+        }
+        Ok(operators)
+    }
+}

@@ -1,0 +1,82 @@
+//! REINDEX: builds an index again under a new id, and has the old entries deleted after the commit. The index
+//! that stores a table's rows has no entries to rebuild.
+
+use std::sync::Arc;
+
+use super::execute::Ddl;
+use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
+use crate::catalog::names;
+use crate::error::{SqlError, SqlState};
+use crate::parse::index::{Reindex, ReindexScope};
+use crate::table::key::is_primary;
+use crate::types::Oid;
+
+impl Ddl {
+    pub(super) async fn reindex(&mut self, reindex: &Reindex) -> Result<(), SqlError> {
+        for oid in self.indexes_in_scope(reindex)? {
+            let Some(Relation::Index(table, old)) = self.catalog().relation(oid) else {
+                continue;
+            };
+            self.check_nothing_deferred(&table, "REINDEX")?;
+            if !is_primary(&old) {
+                let mut new = TableDesc::clone(&table);
+                let index = IndexDesc {
+                    id: new.take_index_id(),
+                    ..IndexDesc::clone(&old)
+                };
+                self.backfill(&table, &index).await?;
+                new.replace_index(index);
+                self.change.put_table(new)?;
+                self.change.drop_index_storage(table.storage, old.id)?;
+            }
+            if reindex.is_verbose {
+                self.notice(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("index \"{}\" was reindexed", old.name),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn indexes_in_scope(
+        &self,
+        Reindex { scope, name, .. }: &Reindex,
+    ) -> Result<Vec<Oid>, SqlError> {
+        let (text, all) = (
+            names::parts(name).join("."),
+            self.catalog().tables.values().cloned(),
+        );
+        let tables: Vec<Arc<TableDesc>> = match scope {
+            ReindexScope::Index => {
+                return match self
+                    .find(name)?
+                    .ok_or_else(|| self.missing("relation", name))?
+                {
+                    Relation::Index(_, index) => Ok(vec![index.oid]),
+                    other => Err(SqlError::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        format!("\"{}\" is not an index", other.name()),
+                    )),
+                };
+            }
+            ReindexScope::Table => vec![self.table(name)?],
+            ReindexScope::Schema => {
+                let schema = self.schema(&text)?.oid;
+                all.filter(|table| table.schema == schema).collect()
+            }
+            _ if text != self.catalog().database_name() => {
+                let message = "can only reindex the currently open database";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            ReindexScope::Database => all.collect(),
+            // The system catalogs are computed, and have no indexes.
+            ReindexScope::System => Vec::new(),
+        };
+        Ok(tables
+            .iter()
+            .flat_map(|table| &table.indexes)
+            .map(|index| index.oid)
+            .collect())
+    }
+}

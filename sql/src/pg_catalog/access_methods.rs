@@ -1,0 +1,101 @@
+//! pg_am, pg_opclass, pg_opfamily and pg_range.
+
+use super::row::*;
+use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG};
+use crate::error::SqlError;
+use crate::types::opclass::{IndexMethod, OperatorClass};
+use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid, RANGE_TYPES};
+
+pub(super) const PG_AM: u32 = 2601;
+pub(super) const PG_OPCLASS: u32 = 2616;
+pub(super) const PG_OPFAMILY: u32 = 2753;
+
+/// OID, name, handler, `amtype` and comment of each access method.
+pub(super) const ACCESS_METHODS: [(u32, &str, u32, &str, &str); 4] = [
+    (2, "heap", 3, "t", "heap table access method"),
+    (403, "btree", 330, "i", "b-tree index access method"),
+    (783, "gist", 332, "i", "GiST index access method"),
+    (2742, "gin", 333, "i", "GIN index access method"),
+];
+
+/// oid, name: the b-tree operator families of pg_catalog.
+const OPFAMILY_TSV: &str = include_str!("opfamily.tsv");
+
+type Rows = Result<Vec<Row>, SqlError>;
+
+/// The b-tree operator class that an index on a column of that type uses.
+pub(super) fn default_opclass(ty: Oid) -> Oid {
+    OperatorClass::default_for(IndexMethod::Btree, ty).map_or(Oid::INVALID, |class| class.oid)
+}
+
+pub(super) fn pg_am(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = ACCESS_METHODS.map(|(oid, name, handler, kind, _)| {
+        vec![
+            fixed_oid(oid),
+            Datum::text(name),
+            fixed_oid(handler),
+            Datum::text(kind),
+        ]
+    });
+    Ok(rows.into())
+}
+
+/// The columns that pg_opclass and pg_opfamily share.
+fn named_row(oid: Oid, method: IndexMethod, name: &str, schema: Oid) -> Row {
+    vec![
+        Datum::Oid(oid),
+        Datum::Oid(method.oid()),
+        Datum::text(name),
+        Datum::Oid(schema),
+        fixed_oid(10),
+    ]
+}
+
+fn installed_classes(s: &CatalogSnapshot) -> impl Iterator<Item = (&'static OperatorClass, Row)> {
+    let classes = OperatorClass::all().iter();
+    classes.filter_map(|c| {
+        Some((
+            c,
+            named_row(c.oid, c.method, c.name, s.schema_of_built_in(c.oid)?),
+        ))
+    })
+}
+
+pub(super) fn pg_opclass(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = installed_classes(s).map(|(c, mut row)| {
+        row.extend([
+            Datum::Oid(c.family),
+            Datum::Oid(c.input),
+            Datum::Bool(c.is_default),
+            Datum::Oid(c.stored_type),
+        ]);
+        row
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn pg_opfamily(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let b_trees = OPFAMILY_TSV.lines().filter_map(|line| {
+        let (oid, name) = line.split_once('\t')?;
+        Some(named_row(
+            Oid(oid.parse().ok()?),
+            IndexMethod::Btree,
+            name,
+            PG_CATALOG,
+        ))
+    });
+    let others =
+        installed_classes(s).filter_map(|(class, row)| (class.family == class.oid).then_some(row));
+    Ok(b_trees.chain(others).collect())
+}
+
+pub(super) fn pg_range(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = RANGE_TYPES.map(|ty| {
+        let (class, none) = (default_opclass(ty.subtype), Oid::INVALID);
+        [ty.range, ty.subtype, ty.multirange, none, class, none, none]
+            .map(Datum::Oid)
+            .into()
+    });
+    Ok(rows.into())
+}

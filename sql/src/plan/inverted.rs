@@ -1,0 +1,147 @@
+//! Access through inverted indexes. Conditions of the form `key operator value`, also under AND and OR, become
+//! one search, which may use several indexes. It finds a superset of the rows, so it consumes no condition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pontoon_kv::Span;
+
+use super::access::is_constant_in_scan;
+use super::node::{InvertedAccess, TermSearch};
+use crate::bind::comparable::strip_binary_casts;
+use crate::bind::implication::implies;
+use crate::bind::index::{BoundIndex, normalized};
+use crate::bind::same::same;
+use crate::bind::tree::{ColId, Expr};
+use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::error::SqlError;
+use crate::eval::{Row, eval};
+use crate::interrupt::catch_interrupt;
+use crate::parse::depth::with_stack;
+use crate::table::inverted::{key_prefix, span};
+use crate::types::registry::{EvalContext, Operator, registry};
+use crate::types::terms::{TermKind, TermQuery};
+use crate::types::{Datum, Oid};
+
+/// A key of an inverted index that has entries for all rows of the scan.
+struct SearchableKey<'a> {
+    index: &'a Arc<IndexDesc>,
+    number: u8,
+    kind: TermKind,
+    expr: Expr,
+}
+
+impl SearchableKey<'_> {
+    /// The search for `left operator right`, if one side is this key.
+    fn search(&self, operator: &Operator, [left, right]: &[Expr; 2]) -> Option<TermSearch> {
+        let is_key = |side| same(strip_binary_casts(&self.expr), strip_binary_casts(side));
+        let (name, operand) = match is_key(left) {
+            true => (operator.name, right),
+            false => (operator.commutator.filter(|_| is_key(right))?, left),
+        };
+        let is_of_class = match self.kind {
+            TermKind::Value => operator.comparison.is_some(),
+            // The operators of arrays have the same names, and another meaning for empty arrays.
+            TermKind::Paths => operator.left != Oid::ANYARRAY,
+            _ => true,
+        };
+        Some(TermSearch {
+            query: self.kind.query(name).filter(|_| is_of_class)?,
+            index: Arc::clone(self.index),
+            key: self.number,
+            operand: operand.clone(),
+        })
+    }
+}
+
+fn search(
+    condition: &Expr,
+    keys: &[SearchableKey<'_>],
+    scan_columns: &BTreeMap<ColId, usize>,
+) -> Option<TermQuery<TermSearch>> {
+    let part = |part| with_stack(|| search(part, keys, scan_columns));
+    match condition {
+        Expr::And(parts) => {
+            let parts: Vec<_> = parts.iter().filter_map(part).collect();
+            (!parts.is_empty()).then(|| TermQuery::all(parts))
+        }
+        Expr::Or(parts) => parts
+            .iter()
+            .map(part)
+            .collect::<Option<Vec<_>>>()
+            .map(TermQuery::any),
+        Expr::Call { function, args, .. } => {
+            let operands = args.as_slice().try_into().ok()?;
+            // ltree's operators with `^` have the same functions, and exist to avoid indexes.
+            let operator = registry()
+                .operators()
+                .find(|o| o.function == *function && !o.name.starts_with('^'))?;
+            let mut searches = keys.iter().filter_map(|key| key.search(operator, operands));
+            searches
+                .find(|found| is_constant_in_scan(&found.operand, scan_columns))
+                .map(TermQuery::Leaf)
+        }
+        _ => None,
+    }
+}
+
+/// The search that the inverted indexes among `bound` offer for a scan's conditions.
+pub(super) fn choose(
+    table: &TableDesc,
+    bound: &[Arc<BoundIndex>],
+    scan_columns: &BTreeMap<ColId, usize>,
+    conditions: &[Expr],
+) -> Option<InvertedAccess> {
+    let mut indexes = table
+        .indexes
+        .iter()
+        .filter(|index| index.is_inverted())
+        .peekable();
+    indexes.peek()?;
+    let conditions: Vec<Expr> = conditions.iter().cloned().map(normalized).collect();
+    let mut keys = Vec::new();
+    for index in indexes {
+        let bound = bound.iter().find(|bound| bound.oid == index.oid);
+        if let Some(bound) = bound.and_then(|bound| bound.over(scan_columns))
+            && bound
+                .predicate
+                .iter()
+                .all(|predicate| implies(&conditions, predicate))
+        {
+            for ((number, key), expr) in (0..).zip(&index.columns).zip(bound.keys) {
+                keys.push(SearchableKey {
+                    index,
+                    number,
+                    kind: key.term_kind(),
+                    expr,
+                });
+            }
+        }
+    }
+    let searched = conditions
+        .into_iter()
+        .filter_map(|c| Some((search(&c, &keys, scan_columns)?, c)));
+    let (searches, conditions): (Vec<_>, _) = searched.unzip();
+    (!searches.is_empty()).then(|| InvertedAccess {
+        search: TermQuery::all(searches),
+        conditions,
+    })
+}
+
+/// Computes the spans of entries to search. `row` supplies the values of outer references.
+pub(crate) fn resolve(
+    table: &TableDesc,
+    access: &InvertedAccess,
+    row: &dyn Row,
+    cx: &dyn EvalContext,
+    params: &[Datum],
+) -> Result<TermQuery<Span>, SqlError> {
+    access.search.expand(&|search| {
+        let query = match eval(&search.operand, row, cx, params)? {
+            Datum::Null => TermQuery::any([]),
+            operand => catch_interrupt(|| (search.query)(&operand, cx))??,
+        };
+        let prefix = key_prefix(table, &search.index, search.key);
+        query.expand(&|terms| Ok(TermQuery::Leaf(span(&prefix, terms))))
+    })
+}
