@@ -67,11 +67,6 @@ impl Binder<'_> {
             }
             None => None,
         };
-        if set.iter().any(|(_, e)| e.has_subquery())
-            || filter.as_ref().is_some_and(Expr::has_subquery)
-        {
-            return Err(SqlError::unsupported("a subquery in ON CONFLICT DO UPDATE"));
-        }
         let generated = self.generated_values(t, &existing)?;
         Ok(OnConflict {
             arbiters,

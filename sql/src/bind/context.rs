@@ -51,7 +51,7 @@ pub struct Binder<'a> {
     pub(crate) cx: BindContext<'a>,
     next_column: u32,
     next_subquery: u32,
-    pub(crate) next_cte: u32,
+    next_cte: u32,
     /// Types of the parameters as far as known.
     pub(crate) params: Vec<Option<Oid>>,
     /// Common table expressions in scope, innermost last.
@@ -141,22 +141,11 @@ impl<'a> Binder<'a> {
 
     /// Binds a query or DML statement. Other statements do not go through the binder.
     pub fn statement(&mut self, statement: &Statement) -> Result<BoundStatement, SqlError> {
+        if let Statement::Query(query) = statement {
+            return self.query(query).map(BoundStatement::Query);
+        }
         crate::parse::depth::with_stack(|| {
-            let mut bound = match statement {
-                Statement::Query(q) => BoundStatement::Query(self.top_query(q)?),
-                Statement::Insert(i) => BoundStatement::Insert(self.insert(i)?),
-                Statement::Update(u) => BoundStatement::Update(self.update(u)?),
-                Statement::Delete(d) => BoundStatement::Delete(self.delete(d)?),
-                _ => return Err(SqlError::internal("not a statement for the binder")),
-            };
-            let rel = match &mut bound {
-                BoundStatement::Query(q) => &mut q.rel,
-                BoundStatement::Insert(i) => &mut i.source,
-                BoundStatement::Update(u) => &mut u.source,
-                BoundStatement::Delete(d) => &mut d.source,
-            };
-            super::size::check_depth(rel)?;
-            self.add_reserved_columns(rel);
+            let mut bound = self.write_statement(statement)?;
             if self.fold {
                 super::fold::statement(&mut bound);
             }
@@ -295,6 +284,12 @@ impl<'a> Binder<'a> {
             name: name.into(),
             ty,
         }
+    }
+
+    /// Allocates a CTE id.
+    pub(super) fn new_cte(&mut self) -> u32 {
+        self.next_cte += 1;
+        self.next_cte - 1
     }
 
     /// Allocates a subquery id.

@@ -1,5 +1,6 @@
 //! WITH: common table expressions, plain and recursive.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use sqlparser::ast::{
@@ -10,13 +11,14 @@ use super::coerce::Context;
 use super::context::Binder;
 use super::names::{Level, NamedColumn};
 use super::query::{BoundSubquery, with_exact_columns};
-use super::tree::{Column, Expr, Rel};
+use super::tree::{Column, Expr, OutputColumn, Rel};
 use super::walk::{every_rel_mut, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::types::{Oid, PgType, format_type};
 
 /// A common table expression in scope.
+#[derive(Default)]
 pub(crate) struct CteEntry {
     name: String,
     id: u32,
@@ -32,28 +34,29 @@ pub(crate) struct CteEntry {
     recursive: Option<(Rel, bool)>,
     /// The CTE is declared AS MATERIALIZED, so it is never inlined.
     materialized: bool,
+    /// It is a data-modifying statement, which has no `query`, and `columns` only with RETURNING.
+    is_write: bool,
 }
 
 /// The names and types of a WITH query's columns.
 fn named_columns(
     alias: &TableAlias,
-    bound: &BoundSubquery,
+    columns: &[Column],
 ) -> Result<Vec<(Arc<str>, PgType)>, SqlError> {
     let (name, names) = (&alias.name, &alias.columns);
-    if names.len() > bound.columns.len() {
+    if names.len() > columns.len() {
         return Err(SqlError::new(
             SqlState::INVALID_COLUMN_REFERENCE,
             format!(
                 "WITH query \"{}\" has {} columns available but {} columns specified",
                 name.value,
-                bound.columns.len(),
+                columns.len(),
                 names.len()
             ),
         )
         .at(char_position(name.span.start)));
     }
-    Ok(bound
-        .columns
+    Ok(columns
         .iter()
         .enumerate()
         .map(|(i, c)| match names.get(i) {
@@ -79,6 +82,10 @@ impl Binder<'_> {
         entry.uses += 1;
         let id = entry.id;
         let Some(columns) = entry.columns.clone() else {
+            if entry.is_write {
+                let message = format!("WITH query \"{name}\" does not have a RETURNING clause");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position));
+            }
             return Err(SqlError::new(
                 SqlState::INVALID_RECURSION,
                 format!(
@@ -118,19 +125,8 @@ impl Binder<'_> {
             return Ok(0);
         };
         self.count_chain(cte_tables.len())?;
+        check_distinct_names(cte_tables.iter().map(|cte| &cte.alias))?;
         for (i, cte) in cte_tables.iter().enumerate() {
-            let name = &cte.alias.name.value;
-            if cte_tables
-                .iter()
-                .take(i)
-                .any(|c| c.alias.name.value == *name)
-            {
-                return Err(SqlError::new(
-                    SqlState::DUPLICATE_ALIAS,
-                    format!("WITH query name \"{name}\" specified more than once"),
-                )
-                .at(char_position(cte.alias.name.span.start)));
-            }
             if let Err(e) = self.bind_cte(cte, *recursive, parent) {
                 let len = self.ctes.len().saturating_sub(i);
                 self.ctes.truncate(len);
@@ -140,7 +136,41 @@ impl Binder<'_> {
         Ok(cte_tables.len())
     }
 
-    fn bind_cte(
+    /// Puts a data-modifying statement in scope. `returning` describes its result.
+    pub(super) fn enter_write(
+        &mut self,
+        id: u32,
+        alias: &TableAlias,
+        returning: Option<&Arc<[OutputColumn]>>,
+    ) -> Result<(), SqlError> {
+        let named = returning.map(|output| {
+            let columns = output
+                .iter()
+                .map(|c| self.new_column(Arc::clone(&c.name), c.ty));
+            named_columns(alias, &columns.collect::<Vec<_>>())
+        });
+        self.ctes.push(CteEntry {
+            name: alias.name.value.clone(),
+            id,
+            columns: named.transpose()?,
+            is_write: true,
+            ..CteEntry::default()
+        });
+        Ok(())
+    }
+
+    /// The id of the last CTE in scope, and a reference to it; `None` if it is a write.
+    pub(super) fn innermost_with_query(&mut self) -> Option<(u32, Rel)> {
+        let entry = self.ctes.last().filter(|entry| !entry.is_write)?;
+        let (cte, columns) = (entry.id, entry.columns.clone()?);
+        let columns = columns
+            .into_iter()
+            .map(|(name, ty)| self.new_column(name, ty))
+            .collect();
+        Some((cte, Rel::CteRef { cte, columns }))
+    }
+
+    pub(super) fn bind_cte(
         &mut self,
         cte: &Cte,
         recursive: bool,
@@ -159,17 +189,12 @@ impl Binder<'_> {
             columns: _,
             at: _,
         } = alias;
-        let id = self.next_cte;
-        self.next_cte += 1;
+
         let entry = CteEntry {
             name: name.value.clone(),
-            id,
-            columns: None,
-            uses: 0,
-            query: None,
-            query_columns: Vec::new(),
-            recursive: None,
+            id: self.new_cte(),
             materialized: matches!(materialized, Some(CteAsMaterialized::Materialized)),
+            ..CteEntry::default()
         };
         if recursive && let Some((left, right, all)) = recursive_parts(query) {
             self.ctes.push(entry);
@@ -180,7 +205,7 @@ impl Binder<'_> {
             // A self-reference without UNION is an error, not a table of that name.
             self.ctes.push(entry);
             let bound = self.bind_query(query, parent, true)?;
-            let columns = named_columns(alias, &bound)?;
+            let columns = named_columns(alias, &bound.columns)?;
             if let Some(e) = self.ctes.last_mut() {
                 e.columns = Some(columns);
                 e.query_columns.clone_from(&bound.columns);
@@ -189,7 +214,7 @@ impl Binder<'_> {
             return Ok(());
         }
         let bound = self.bind_query(query, parent, true)?;
-        let columns = named_columns(alias, &bound)?;
+        let columns = named_columns(alias, &bound.columns)?;
         self.ctes.push(CteEntry {
             columns: Some(columns),
             query_columns: bound.columns.clone(),
@@ -209,7 +234,7 @@ impl Binder<'_> {
     ) -> Result<(), SqlError> {
         let mut first = self.bind_set_operand(left, parent)?;
         // A recursive reference sees an untyped literal as text.
-        let mut columns = named_columns(alias, &first)?;
+        let mut columns = named_columns(alias, &first.columns)?;
         for (_, ty) in columns.iter_mut().filter(|(_, ty)| ty.oid == Oid::UNKNOWN) {
             *ty = PgType::new(Oid::TEXT);
         }
@@ -413,8 +438,25 @@ impl Binder<'_> {
     }
 }
 
+pub(super) fn check_distinct_names<'a>(
+    aliases: impl Iterator<Item = &'a TableAlias>,
+) -> Result<(), SqlError> {
+    let mut seen = HashSet::new();
+    let Some(name) = aliases
+        .map(|alias| &alias.name)
+        .find(|name| !seen.insert(&name.value))
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "WITH query name \"{}\" specified more than once",
+        name.value
+    );
+    Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(char_position(name.span.start)))
+}
+
 /// How often a tree reads a CTE.
-fn uses_of(id: u32, rel: &mut Rel) -> usize {
+pub(super) fn uses_of(id: u32, rel: &mut Rel) -> usize {
     let mut uses = 0;
     every_rel_mut(rel, &mut |r| {
         uses += usize::from(matches!(r, Rel::CteRef { cte, .. } if *cte == id));

@@ -16,6 +16,10 @@ use crate::types::{Datum, Oid, PgType};
 pub(crate) fn statement(bound: &mut BoundStatement) {
     match bound {
         BoundStatement::Query(q) => rel(&mut q.rel),
+        BoundStatement::Steps(all) => all
+            .steps
+            .iter_mut()
+            .for_each(|step| statement(&mut step.statement)),
         BoundStatement::Insert(i) => {
             rel(&mut i.source);
             if let Some(update) = i.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {

@@ -1,9 +1,10 @@
 //! INSERT: builds rows with a value for each live (not dropped) column from VALUES or a query, filling in
 //! defaults.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
-use sqlparser::ast::{Expr as Ast, Query, SetExpr};
+use sqlparser::ast::{Expr as Ast, Ident, Query, SetExpr};
 
 use super::coerce::Assignee;
 use super::context::Binder;
@@ -17,10 +18,65 @@ use crate::parse::lexer::char_position;
 use crate::parse::statement::{Insert, Overriding};
 use crate::types::{Datum, Oid, PgType};
 
+/// The columns that an INSERT supplies values for.
+pub(super) struct Targets {
+    /// Their positions in the table.
+    positions: Vec<usize>,
+    /// The statement lists them.
+    are_listed: bool,
+    overriding: Option<Overriding>,
+}
+
+impl Targets {
+    pub(super) fn new(
+        table: &TableDesc,
+        names: &[Ident],
+        overriding: Option<Overriding>,
+    ) -> Result<Self, SqlError> {
+        let mut positions = Vec::with_capacity(names.len());
+        for name in names {
+            let position = column_position(table, name)?;
+            if positions.contains(&position) {
+                let message = format!("column \"{}\" specified more than once", name.value);
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message)
+                    .at(char_position(name.span.start)));
+            }
+            positions.push(position);
+        }
+        if names.is_empty() {
+            positions.extend(table.live_columns().map(|(position, _)| position));
+        }
+        Ok(Self {
+            positions,
+            are_listed: !names.is_empty(),
+            overriding,
+        })
+    }
+
+    /// The one of `values` that is meant for a column of the table.
+    fn value_for<'v, T>(&self, position: usize, values: &'v [T]) -> Option<&'v T> {
+        values.get(
+            self.positions
+                .iter()
+                .position(|target| *target == position)?,
+        )
+    }
+
+    fn check_width(&self, values: usize, at: usize) -> Result<(), SqlError> {
+        let message = match values.cmp(&self.positions.len()) {
+            Ordering::Greater => "INSERT has more expressions than target columns",
+            Ordering::Less if self.are_listed => "INSERT has more target columns than expressions",
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at))
+    }
+}
+
 impl Binder<'_> {
+    /// Binds INSERT. The caller has put its WITH queries in scope.
     pub(crate) fn insert(&mut self, i: &Insert) -> Result<BoundInsert, SqlError> {
         let Insert {
-            with,
+            with: _,
             table,
             alias,
             columns,
@@ -30,224 +86,182 @@ impl Binder<'_> {
             returning,
         } = i;
         let t = self.writable(table, "INSERT into")?;
-        let ctes = self.enter_with(with.as_ref(), None)?;
-        let mut targets = Vec::with_capacity(columns.len());
-        for name in columns {
-            let position = column_position(&t, name)?;
-            if targets.contains(&position) {
-                return Err(SqlError::new(
-                    SqlState::DUPLICATE_COLUMN,
-                    format!("column \"{}\" specified more than once", name.value),
-                )
-                .at(char_position(name.span.start)));
-            }
-            targets.push(position);
-        }
-        let explicit = !columns.is_empty();
-        if !explicit {
-            targets = t.live_columns().map(|(i, _)| i).collect();
-        }
-        let (source, columns) =
-            self.insert_source(&t, source.as_deref(), targets, explicit, *overriding)?;
-        let source = self.leave_with(ctes, source)?;
-        let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
-        let on_conflict = match on_conflict {
-            Some(c) => Some(self.on_conflict(&t, alias, &columns, c)?),
-            None => None,
+        let targets = Targets::new(&t, columns, *overriding)?;
+        let rows = match source.as_deref().map(|query| (query, plain_values(query))) {
+            None => self.insert_values(&t, &[&[]], &targets)?,
+            Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets)?,
+            Some((query, None)) => self.insert_query(&t, query, &targets)?,
         };
-        let row = scope_entry(&t, alias, &columns);
-        let returning = self.returning(returning, Namespace::of_table(row))?;
+        let mut insert = self.insert_rows(Arc::clone(&t), rows)?;
+        let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
+        if let Some(clause) = on_conflict {
+            insert.on_conflict = Some(self.on_conflict(&t, alias, &insert.columns, clause)?);
+        }
+        let row = scope_entry(&t, alias, &insert.columns);
+        insert.returning = self.returning(returning, Namespace::of_table(row))?;
+        Ok(insert)
+    }
+
+    /// An insert of `values` for each row of `input`, whose names are in `level`.
+    pub(super) fn insert_for_each(
+        &mut self,
+        table: Arc<TableDesc>,
+        targets: &Targets,
+        values: &[Ast],
+        input: Rel,
+        level: &Level<'_>,
+    ) -> Result<BoundInsert, SqlError> {
+        let values = self.insert_row(&table, values, targets, level)?;
+        let exprs = values.into_iter().zip(self.new_row(&table)).collect();
+        self.insert_rows(
+            table,
+            Rel::Project {
+                input: Box::new(input),
+                exprs,
+            },
+        )
+    }
+
+    /// A new column for each live column of the table.
+    fn new_row(&mut self, table: &TableDesc) -> Vec<Column> {
+        table
+            .live_columns()
+            .map(|(_, c)| self.new_column(c.name.as_str(), c.ty))
+            .collect()
+    }
+
+    /// An insert of rows that have a value for each live column. It computes the generated ones.
+    fn insert_rows(
+        &mut self,
+        table: Arc<TableDesc>,
+        mut source: Rel,
+    ) -> Result<BoundInsert, SqlError> {
+        let positions = table.live_columns().map(|(position, _)| position);
+        let mut columns: Vec<_> = positions.zip(source.output()).collect();
+        let mut generated = self
+            .generated_values(&table, &columns)?
+            .into_iter()
+            .peekable();
+        if generated.peek().is_some() {
+            let mut exprs = Vec::with_capacity(columns.len());
+            for (position, column) in &mut columns {
+                let mut value = Expr::Column(column.id, column.ty);
+                if let Some((_, computed)) = generated.next_if(|(next, _)| next == position) {
+                    (value, column.id) = (computed, self.new_id());
+                }
+                exprs.push((value, column.clone()));
+            }
+            source = Rel::Project {
+                input: Box::new(source),
+                exprs,
+            };
+        }
         Ok(BoundInsert {
-            table: t,
+            table,
             source,
             columns,
-            on_conflict,
-            returning,
+            on_conflict: None,
+            returning: None,
         })
     }
 
-    /// Rows with a value for each live column, and their columns, each with its position in `t`. `source` is
-    /// `None` for DEFAULT VALUES. `targets` are the positions of the columns that `source` supplies;
-    /// `explicit` is whether the statement lists them.
-    fn insert_source(
+    fn insert_values(
         &mut self,
-        t: &Arc<TableDesc>,
-        source: Option<&Query>,
-        targets: Vec<usize>,
-        explicit: bool,
-        overriding: Option<Overriding>,
-    ) -> Result<(Rel, Vec<(usize, Column)>), SqlError> {
-        let live: Vec<usize> = t.live_columns().map(|(i, _)| i).collect();
-        let mut out = Vec::with_capacity(live.len());
-        for i in &live {
-            let c = column(t, *i)?;
-            out.push((*i, self.new_column(c.name.as_str(), c.ty)));
-        }
-        let rows = match source {
-            None => Some(vec![Default::default()]),
-            Some(q) => plain_values(q),
-        };
-        let rel = match (rows, source) {
-            (Some(rows), _) => {
-                let mut bound_rows = Vec::with_capacity(rows.len());
-                let width = rows.first().map_or(0, |r| r.len());
-                for row in rows {
-                    if row.len() != width {
-                        return Err(SqlError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "VALUES lists must all be the same length",
-                        )
-                        .at(row.first().map_or(0, position_of)));
-                    }
-                    bound_rows.push(self.insert_row(
-                        t,
-                        row,
-                        &targets,
-                        explicit && source.is_some(),
-                        overriding,
-                        &live,
-                    )?);
-                }
-                let columns = out.iter().map(|(_, c)| c.clone()).collect();
-                Rel::Values {
-                    rows: bound_rows,
-                    columns,
-                }
+        t: &TableDesc,
+        rows: &[&[Ast]],
+        targets: &Targets,
+    ) -> Result<Rel, SqlError> {
+        let (columns, level) = (self.new_row(t), Level::new(Namespace::default(), None));
+        let mut bound = Vec::with_capacity(rows.len());
+        for row in rows {
+            if rows.first().is_some_and(|first| first.len() != row.len()) {
+                let message = "VALUES lists must all be the same length";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                    .at(row.first().map_or(0, position_of)));
             }
-            (None, Some(q)) => self.insert_query(t, q, &targets, explicit, overriding, &out)?,
-            (None, None) => Rel::Unit,
-        };
-        let generated: Vec<(usize, String, PgType)> = out
-            .iter()
-            .filter_map(|(i, _)| {
-                let c = t.columns.get(*i)?;
-                c.generated.clone().map(|g| (*i, g, c.ty))
-            })
-            .collect();
-        if generated.is_empty() {
-            return Ok((rel, out));
+            bound.push(self.insert_row(t, row, targets, &level)?);
         }
-        let mut exprs = Vec::with_capacity(out.len());
-        let mut columns = Vec::with_capacity(out.len());
-        for (i, c) in &out {
-            match generated.iter().find(|g| g.0 == *i) {
-                Some((_, text, ty)) => {
-                    let e = self.generated(t, text, *ty, &out)?;
-                    let new = self.new_column(Arc::clone(&c.name), *ty);
-                    columns.push((*i, new.clone()));
-                    exprs.push((e, new));
-                }
-                None => {
-                    columns.push((*i, c.clone()));
-                    exprs.push((Expr::Column(c.id, c.ty), c.clone()));
-                }
-            }
-        }
-        Ok((
-            Rel::Project {
-                input: Box::new(rel),
-                exprs,
-            },
+        Ok(Rel::Values {
+            rows: bound,
             columns,
-        ))
+        })
     }
 
-    /// One row of VALUES as values of all live columns. Generated columns are computed later, from these.
+    /// One row of VALUES as values of all live columns.
     fn insert_row(
         &mut self,
         t: &TableDesc,
         row: &[Ast],
-        targets: &[usize],
-        explicit: bool,
-        overriding: Option<Overriding>,
-        live: &[usize],
+        targets: &Targets,
+        level: &Level<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
-        check_width(
+        targets.check_width(
             row.len(),
-            targets.len(),
-            explicit,
-            row.get(targets.len()).map_or(0, position_of),
+            row.get(targets.positions.len()).map_or(0, position_of),
         )?;
-        let level = Level::new(Namespace::default(), None);
         level.clause.set(Clause::Plain("VALUES"));
-        let mut out = Vec::with_capacity(live.len());
-        for i in live {
-            let c = column(t, *i)?;
-            let given = targets.iter().position(|p| p == i).and_then(|p| row.get(p));
-            let value = match given {
-                Some(e) if is_default(e) => self.default_of(t, *i)?,
-                Some(e) => {
-                    let at = position_of(e);
-                    let bound = self.expr(e, &level)?;
-                    if c.generated.is_some() {
-                        return Err(generated_always(c).at(at));
-                    }
-                    match (c.identity, overriding) {
-                        (Some(_), Some(Overriding::User)) => self.default_of(t, *i)?,
-                        (Some(Identity::Always), None) => return Err(generated_always(c).at(at)),
-                        _ => self.coerce_assign(bound, c.ty, at, Assignee::Column(&c.name))?,
-                    }
-                }
-                None if c.generated.is_some() => Expr::Const(Datum::Null, c.ty),
-                None => self.default_of(t, *i)?,
+        let mut values = Vec::with_capacity(t.columns.len());
+        for (position, _) in t.live_columns() {
+            let given = match targets.value_for(position, row).filter(|e| !is_default(e)) {
+                Some(e) => Some((self.expr(e, level)?, position_of(e))),
+                None => None,
             };
-            out.push(value);
+            values.push(self.inserted_value(t, position, given, targets)?);
         }
-        Ok(out)
+        Ok(values)
     }
 
-    /// Projects the rows of `q` to `out`: the live columns, each with its position in `t`.
+    /// Projects the rows of a query to the live columns.
     fn insert_query(
         &mut self,
         t: &TableDesc,
-        q: &Query,
-        targets: &[usize],
-        explicit: bool,
-        overriding: Option<Overriding>,
-        out: &[(usize, Column)],
+        query: &Query,
+        targets: &Targets,
     ) -> Result<Rel, SqlError> {
-        let mut bound = self.bind_query(q, None, false)?;
-        check_width(bound.columns.len(), targets.len(), explicit, 0)?;
-        let mut exprs = Vec::with_capacity(out.len());
-        for (n, p) in targets.iter().enumerate() {
-            let c = column(t, *p)?;
+        let row = self.new_row(t);
+        let mut bound = self.bind_query(query, None, false)?;
+        targets.check_width(bound.columns.len(), 0)?;
+        for (n, target) in t.columns_at(&targets.positions).enumerate() {
             if bound
                 .columns
                 .get(n)
-                .is_some_and(|b| b.ty.oid == Oid::UNKNOWN)
+                .is_some_and(|c| c.ty.oid == Oid::UNKNOWN)
             {
-                self.coerce_output(&mut bound, n, PgType::new(c.ty.oid), 0)?;
+                self.coerce_output(&mut bound, n, PgType::new(target.ty.oid), 0)?;
             }
         }
-        for (i, new) in out {
-            let c = column(t, *i)?;
+        let mut exprs = Vec::with_capacity(row.len());
+        for ((position, _), new) in t.live_columns().zip(row) {
             let given = targets
-                .iter()
-                .position(|p| p == i)
-                .and_then(|p| bound.columns.get(p).cloned());
-            let value = match given {
-                Some(from) => {
-                    if c.generated.is_some() {
-                        return Err(generated_always(c));
-                    }
-                    match (c.identity, overriding) {
-                        (Some(_), Some(Overriding::User)) => self.default_of(t, *i)?,
-                        (Some(Identity::Always), None) => return Err(generated_always(c)),
-                        _ => {
-                            let e = Expr::Column(from.id, from.ty);
-                            self.coerce_assign(e, c.ty, 0, Assignee::Column(&c.name))?
-                        }
-                    }
-                }
-                None if c.generated.is_some() => Expr::Const(Datum::Null, c.ty),
-                None => self.default_of(t, *i)?,
-            };
-            exprs.push((value, new.clone()));
+                .value_for(position, &bound.columns)
+                .map(|c| (Expr::Column(c.id, c.ty), 0));
+            exprs.push((self.inserted_value(t, position, given, targets)?, new));
         }
         Ok(Rel::Project {
             input: Box::new(bound.rel),
             exprs,
         })
+    }
+
+    /// The value of a column: the `given` one, which comes with its position in the text, or the default. A
+    /// generated column gets NULL, for [`Self::insert_rows`] to replace.
+    fn inserted_value(
+        &mut self,
+        t: &TableDesc,
+        position: usize,
+        given: Option<(Expr, usize)>,
+        targets: &Targets,
+    ) -> Result<Expr, SqlError> {
+        let c = column(t, position)?;
+        match (given, c.identity, targets.overriding) {
+            (None, ..) if c.generated.is_some() => Ok(Expr::Const(Datum::Null, c.ty)),
+            (Some((_, at)), ..) if c.generated.is_some() => Err(generated_always(c).at(at)),
+            (None, ..) | (_, Some(_), Some(Overriding::User)) => self.default_of(t, position),
+            (Some((_, at)), Some(Identity::Always), None) => Err(generated_always(c).at(at)),
+            (Some((value, at)), ..) => {
+                self.coerce_assign(value, c.ty, at, Assignee::Column(&c.name))
+            }
+        }
     }
 }
 
@@ -281,21 +295,4 @@ fn plain_values(q: &Query) -> Option<Vec<&[Ast]>> {
         (SetExpr::Values(v), true) => Some(v.rows.iter().map(|r| r.content.as_slice()).collect()),
         _ => None,
     }
-}
-
-fn check_width(given: usize, targets: usize, explicit: bool, at: usize) -> Result<(), SqlError> {
-    if given > targets {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "INSERT has more expressions than target columns",
-        )
-        .at(at));
-    }
-    if given < targets && explicit {
-        return Err(SqlError::new(
-            SqlState::SYNTAX_ERROR,
-            "INSERT has more target columns than expressions",
-        ));
-    }
-    Ok(())
 }

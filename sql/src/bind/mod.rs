@@ -2,6 +2,7 @@
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
 //! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
+//! * `steps`: statements that run as several, such as MERGE.
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
@@ -32,6 +33,7 @@ pub(crate) mod index;
 mod insert;
 mod json_row;
 mod lock;
+mod merge;
 mod names;
 pub(crate) mod output_name;
 mod query;
@@ -40,6 +42,8 @@ pub(crate) mod same;
 mod select;
 mod size;
 mod split_points;
+mod statement;
+pub mod steps;
 pub(crate) mod stored;
 mod subquery;
 mod table_oid;
@@ -55,6 +59,7 @@ pub(crate) use call::check_collation;
 pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
+pub(crate) use merge::MERGE;
 pub use split_points::KeyColumn;
 pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;

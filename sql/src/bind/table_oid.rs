@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::context::Binder;
 use super::names::NamedColumn;
 use super::tree::{ColId, Column, Expr, Rel};
 use super::walk::every_rel_mut;
@@ -105,5 +106,23 @@ impl TableOids {
             }
             false
         });
+    }
+}
+
+impl Binder<'_> {
+    /// The output that `rel` will have with the `tableoid` columns that are referenced so far.
+    pub(super) fn output_with_table_oids(&self, rel: &Rel) -> Vec<Column> {
+        let mut columns = rel.output();
+        for reserved in self
+            .table_oids
+            .0
+            .iter()
+            .filter(|r| r.used.load(Ordering::Relaxed))
+        {
+            if columns.iter().any(|column| column.id == reserved.first) {
+                columns.push(reserved.column.clone());
+            }
+        }
+        columns
     }
 }

@@ -533,7 +533,7 @@ pub struct RowLock {
 /// RETURNING: expressions over the input columns and the written row.
 #[derive(Clone, Debug)]
 pub struct Returning {
-    /// Expressions (subqueries are not allowed).
+    /// Expressions without subqueries.
     pub exprs: Vec<Expr>,
     /// Their description for the client.
     pub output: Arc<[OutputColumn]>,
@@ -620,6 +620,8 @@ pub enum BoundStatement {
     Update(BoundUpdate),
     /// DELETE.
     Delete(BoundDelete),
+    /// A statement that runs as several of the above.
+    Steps(super::steps::BoundSteps),
 }
 
 impl Expr {

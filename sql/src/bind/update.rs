@@ -19,6 +19,17 @@ use crate::parse::lexer::char_position;
 use crate::parse::statement::{Delete, SetClause, Update};
 use crate::types::Datum;
 
+impl Namespace {
+    /// Prepares the names for clauses that see only a projection of their relation: hides `tableoid`, and keeps the
+    /// match markers of outer joins.
+    pub(super) fn restrict_to_output(&mut self) {
+        for table in &mut self.tables {
+            table.table_oid = None;
+            table.match_marker.iter().for_each(MatchMarker::mark_used);
+        }
+    }
+}
+
 impl Binder<'_> {
     /// Binds SET: each assigned column's position in `t.columns`, and its new value.
     pub(super) fn assignments(
@@ -126,9 +137,10 @@ impl Binder<'_> {
         Ok(out)
     }
 
+    /// Binds UPDATE. The caller has put its WITH queries in scope.
     pub(crate) fn update(&mut self, u: &Update) -> Result<BoundUpdate, SqlError> {
         let Update {
-            with,
+            with: _,
             table,
             alias,
             set,
@@ -137,7 +149,6 @@ impl Binder<'_> {
             returning,
         } = u;
         let t = self.writable(table, "UPDATE of")?;
-        let ctes = self.enter_with(with.as_ref(), None)?;
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
         let (scan, old) = self.target_scan(&t);
         let target = scope_entry(&t, alias, &old);
@@ -146,14 +157,9 @@ impl Binder<'_> {
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
-            // RETURNING sees only the source's output: hide `tableoid`, keep outer joins' match markers.
-            for table in &mut others.tables {
-                table.table_oid = None;
-                table.match_marker.iter().for_each(MatchMarker::mark_used);
-            }
+            others.restrict_to_output();
         }
         let level = Level::new(ns, None);
-        level.clause.set(Clause::Plain("UPDATE"));
         // SET is bound last, to match PostgreSQL's order of errors.
         rel = self.filtered(rel, filter.as_ref(), &level)?;
         let returning_row: Vec<(usize, Column)> = t
@@ -163,7 +169,24 @@ impl Binder<'_> {
         let mut ns = Namespace::of_table(scope_entry(&t, alias, &returning_row));
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
-        let values = self.assignments(&t, set, &level)?;
+        Ok(BoundUpdate {
+            returning,
+            returning_row,
+            ..self.update_rows(t, rel, old, set, &level)?
+        })
+    }
+
+    /// An update of the rows that `rel` has in its columns `old`.
+    pub(super) fn update_rows(
+        &mut self,
+        t: Arc<TableDesc>,
+        rel: Rel,
+        old: Vec<(usize, Column)>,
+        set: &[SetClause],
+        level: &Level<'_>,
+    ) -> Result<BoundUpdate, SqlError> {
+        level.clause.set(Clause::Plain("UPDATE"));
+        let values = self.assignments(&t, set, level)?;
         let mut new = Vec::with_capacity(values.len());
         let mut source = self.with_new_values(&t, rel, values, &mut new)?;
         // Generated columns read the results of SET, so that a volatile value is computed once.
@@ -174,14 +197,13 @@ impl Binder<'_> {
         if !generated.is_empty() {
             source = self.with_new_values(&t, source, generated, &mut new)?;
         }
-        let source = self.leave_with(ctes, source)?;
         Ok(BoundUpdate {
             table: t,
             source,
             old,
             set: new,
-            returning,
-            returning_row,
+            returning: None,
+            returning_row: Vec::new(),
         })
     }
 
@@ -246,7 +268,7 @@ impl Binder<'_> {
 
     /// A scan of all columns that are not dropped, including the row id of a table without a primary key.
     /// Also returns these columns with their positions in `t.columns`.
-    fn target_scan(&mut self, t: &Arc<TableDesc>) -> (Rel, Vec<(usize, Column)>) {
+    pub(super) fn target_scan(&mut self, t: &Arc<TableDesc>) -> (Rel, Vec<(usize, Column)>) {
         let (rel, _) = self.scan(t, true);
         let old = match &rel {
             Rel::Scan { columns, .. } => columns.clone(),
@@ -255,9 +277,10 @@ impl Binder<'_> {
         (rel, old)
     }
 
+    /// Binds DELETE. The caller has put its WITH queries in scope.
     pub(crate) fn delete(&mut self, d: &Delete) -> Result<BoundDelete, SqlError> {
         let Delete {
-            with,
+            with: _,
             table,
             alias,
             using,
@@ -265,7 +288,6 @@ impl Binder<'_> {
             returning,
         } = d;
         let t = self.writable(table, "DELETE from")?;
-        let ctes = self.enter_with(with.as_ref(), None)?;
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
         let (scan, old) = self.target_scan(&t);
         let mut rel = scan;
@@ -274,8 +296,7 @@ impl Binder<'_> {
             (rel, _) = self.joined_with(rel, &mut ns, using)?;
         }
         let level = Level::new(ns, None);
-        rel = self.filtered(rel, filter.as_ref(), &level)?;
-        let source = self.leave_with(ctes, rel)?;
+        let source = self.filtered(rel, filter.as_ref(), &level)?;
         let returning = self.returning(returning, level.ns)?;
         Ok(BoundDelete {
             table: t,

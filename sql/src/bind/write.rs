@@ -198,9 +198,6 @@ impl Binder<'_> {
         let mut exprs = Vec::with_capacity(items.len());
         let mut output = Vec::with_capacity(items.len());
         for item in items {
-            if item.expr.has_subquery() {
-                return Err(SqlError::unsupported("a subquery in RETURNING").at(item.position));
-            }
             output.push(OutputColumn {
                 name: item.name,
                 ty: item.expr.ty(),

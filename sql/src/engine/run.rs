@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use pontoon_kv::{IsolationLevel, Key, LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
-use crate::bind::tree::{BoundStatement, OutputColumn};
+use crate::bind::tree::OutputColumn;
 use crate::bind::{BindContext, Binder, ViewText};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rows::RowKind;
@@ -96,6 +96,7 @@ impl Runner {
             fragment_stats: None,
             deferred: Arc::clone(&self.shared.deferred),
             changes_to_check: None,
+            step: None,
         }
     }
 
@@ -228,12 +229,7 @@ pub(crate) struct BoundExecutable {
 
 /// The result columns of a bound statement; `None` for a write without RETURNING.
 pub(crate) fn output_of(bound: &Executable) -> Option<Arc<[OutputColumn]>> {
-    match &bound.statement {
-        BoundStatement::Query(q) => Some(Arc::clone(&q.output)),
-        BoundStatement::Insert(i) => i.returning.as_ref().map(|r| Arc::clone(&r.output)),
-        BoundStatement::Update(u) => u.returning.as_ref().map(|r| Arc::clone(&r.output)),
-        BoundStatement::Delete(d) => d.returning.as_ref().map(|r| Arc::clone(&r.output)),
-    }
+    bound.statement.output().cloned()
 }
 
 /// Converts a batch, which may be columnar, to rows of datums.

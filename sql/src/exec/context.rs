@@ -52,6 +52,8 @@ pub struct ExecContext {
     /// Row changes that foreign keys and deferrable unique keys check at the end of the statement; `None` if
     /// there are no such checks.
     pub changes_to_check: Option<Arc<Events>>,
+    /// Set while a statement runs as several steps.
+    pub step: Option<super::steps::CurrentStep>,
 }
 
 impl ExecContext {

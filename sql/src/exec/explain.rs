@@ -66,27 +66,11 @@ pub async fn explain(
     };
     let (statement, started) = (&executable.statement, Instant::now());
     let point = executable.point().filter(|_| cx.fast_path);
-    let (verb, table, rel, wanted) = match statement {
-        BoundStatement::Query(q) => (None, None, &q.rel, q.columns.clone()),
-        BoundStatement::Insert(i) => {
-            let wanted = i.columns.iter().map(|(_, c)| c.clone()).collect();
-            (Some("Insert"), Some(&i.table), &i.source, wanted)
-        }
-        BoundStatement::Update(u) => (Some("Update"), Some(&u.table), &u.source, u.source.output()),
-        BoundStatement::Delete(d) => (Some("Delete"), Some(&d.table), &d.source, d.source.output()),
-    };
-    let plan = build::plan(rel, &wanted, &|storage| {
-        cx.node_resources.row_estimate(storage)
-    })?;
+    let plan = out.statement(statement, 0)?;
     let planning_ms = started.elapsed().as_secs_f64() * 1_000.0;
-    out.collect_names(&plan);
-    let mut depth = 0;
-    if let (Some(verb), Some(table)) = (verb, table) {
-        out.lines.push(format!("{verb} on {}", table.name));
-        depth = 1;
+    if let Some(plan) = &plan {
+        out.engine(point, plan);
     }
-    out.plan(&plan, depth);
-    out.engine(point, &plan);
     let mut lines = out.lines;
     lines.extend(settings);
     if options.summary {
@@ -97,8 +81,10 @@ pub async fn explain(
         analyze(executable, &cx, options, &mut lines).await?;
     }
     if let Some(fragment_stats) = &cx.fragment_stats {
-        if !options.analyze {
-            assign_fragments(&Executor::new(cx.clone()), &plan)?;
+        if !options.analyze
+            && let Some(plan) = &plan
+        {
+            assign_fragments(&Executor::new(cx.clone()), plan)?;
         }
         lines.extend(explain_dist::lines(&DistReport::of(
             &cx,
@@ -155,6 +141,48 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
+    /// Plans and prints a statement. Returns the plan unless there are several steps.
+    fn statement(
+        &mut self,
+        statement: &BoundStatement,
+        mut depth: usize,
+    ) -> Result<Option<Plan>, SqlError> {
+        let verb = match statement {
+            BoundStatement::Query(_) => "",
+            BoundStatement::Insert(_) => "Insert",
+            BoundStatement::Update(_) => "Update",
+            BoundStatement::Delete(_) => "Delete",
+            BoundStatement::Steps(all) => {
+                for (number, step) in (1..).zip(&all.steps) {
+                    let cte = step
+                        .cte
+                        .map(|cte| format!(": CTE {cte}"))
+                        .unwrap_or_default();
+                    self.lines.push(format!("Step {number}{cte}"));
+                    self.statement(&step.statement, 1)?;
+                }
+                return Ok(None);
+            }
+        };
+        let Some((rel, wanted)) = statement.source() else {
+            return Ok(None);
+        };
+        let plan = build::plan(rel, &wanted, &|storage| {
+            self.cx.node_resources.row_estimate(storage)
+        })?;
+        self.collect_names(&plan);
+        if let Some(table) = statement.target_table() {
+            self.lines.push(format!(
+                "{}{verb} on {}",
+                "  ->  ".repeat(depth),
+                table.name
+            ));
+            depth += 1;
+        }
+        self.plan(&plan, depth);
+        Ok(Some(plan))
+    }
+
     fn collect_names(&mut self, plan: &Plan) {
         for column in &plan.columns {
             self.names

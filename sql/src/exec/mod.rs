@@ -28,9 +28,12 @@ pub mod remote;
 pub mod rows;
 mod search;
 pub mod spill;
+pub mod steps;
 pub mod vector;
 pub mod write;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use pontoon_kv::PrefetchRow;
 
 use crate::bind::tree::BoundStatement;
@@ -64,14 +67,27 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
         }
         return Ok(outcome);
     }
-    let outcome = match &executable.statement {
-        BoundStatement::Query(query) => return query::run(query, executable, cx).await,
-        BoundStatement::Insert(insert) => write::insert(insert, executable, cx.clone()).await?,
-        BoundStatement::Update(update) => write::update(update, executable, cx.clone()).await?,
-        BoundStatement::Delete(delete) => write::delete(delete, executable, cx.clone()).await?,
-    };
+    let statement = &executable.statement;
+    if let BoundStatement::Query(query) = statement {
+        return query::run(query, executable, cx).await;
+    }
+    let returned = run_to_end(executable, &mut cx).await?;
     integrity::run_actions_and_checks(&cx).await?;
-    Ok(outcome)
+    Ok(returned.into_outcome(statement.output(), statement.tag()))
+}
+
+/// Plans and runs a statement, and collects its rows.
+fn run_to_end<'a>(
+    executable: &'a Executable,
+    cx: &'a mut ExecContext,
+) -> BoxFuture<'a, Result<write::Returned, SqlError>> {
+    match &executable.statement {
+        BoundStatement::Query(query) => query::run_to_end(query, executable, cx).boxed(),
+        BoundStatement::Insert(insert) => write::insert(insert, executable, cx).boxed(),
+        BoundStatement::Update(update) => write::update(update, executable, cx).boxed(),
+        BoundStatement::Delete(delete) => write::delete(delete, executable, cx).boxed(),
+        BoundStatement::Steps(all) => steps::run(all, cx).boxed(),
+    }
 }
 
 /// The rows that a statement will read by key and possibly lock; `None` if unknown before execution.

@@ -44,12 +44,7 @@ impl From<BoundStatement> for Executable {
 impl Executable {
     /// The table that it writes; `None` for a query.
     pub fn target_table(&self) -> Option<&TableDesc> {
-        match &self.statement {
-            BoundStatement::Query(_) => None,
-            BoundStatement::Insert(insert) => Some(&insert.table),
-            BoundStatement::Update(update) => Some(&update.table),
-            BoundStatement::Delete(delete) => Some(&delete.table),
-        }
+        self.statement.target_table()
     }
 
     /// The statement compiled to direct key access, which bypasses the planner; `None` if it needs a plan.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use super::write::Returned;
 use crate::bind::tree::{BoundQuery, Column, Expr};
 use crate::error::SqlError;
 use crate::plan::node::{Access, Op, Plan};
@@ -146,6 +147,23 @@ pub async fn run(
         columns,
         source: Box::new(Materialised::new(rows)),
         tag,
+    })
+}
+
+/// Runs a query and collects its rows.
+pub(super) async fn run_to_end(
+    query: &BoundQuery,
+    executable: &Executable,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
+    let source = StatementSource {
+        rel: &query.rel,
+        needed_columns: query.columns.clone(),
+    };
+    let rows = collect(executable.plan(&source, cx)?, &query.columns, cx).await?;
+    Ok(Returned {
+        count: rows.len(),
+        rows,
     })
 }
 

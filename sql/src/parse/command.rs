@@ -6,6 +6,7 @@ use sqlparser::tokenizer::Token;
 use super::cursor::{Parse, ParseError, Parser};
 use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
 use super::user_type;
+use super::with::top_statement;
 use super::{database, dml, extension, index, object, storage, table, utility};
 
 /// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
@@ -30,7 +31,7 @@ pub(super) fn skip_unsupported(p: &mut Parser<'_>, what: &'static str) -> Statem
 /// Parses one statement.
 pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if matches!(p.peek().token, Token::LParen) {
-        return table::top_query(p);
+        return top_statement(p);
     }
     let Some(word) = p.word().map(str::to_owned) else {
         return p.unexpected();
@@ -39,7 +40,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
         return Ok(done);
     }
     match word.as_str() {
-        "select" | "values" | "with" | "table" => table::top_query(p),
+        "select" | "values" | "with" | "table" | "merge" => top_statement(p),
         "insert" => dml::insert(p, None),
         "update" => dml::update(p, None),
         "delete" => dml::delete(p, None),
@@ -58,7 +59,6 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
             p.advance();
             utility::declare(p)
         }
-        "merge" => Ok(skip_unsupported(p, "MERGE")),
         "grant" => Ok(skip_unsupported(p, "GRANT")),
         "revoke" => Ok(skip_unsupported(p, "REVOKE")),
         "do" => Ok(skip_unsupported(p, "DO")),
@@ -84,6 +84,8 @@ fn explain(p: &mut Parser<'_>) -> Parse<Statement> {
         | Statement::Insert(_)
         | Statement::Update(_)
         | Statement::Delete(_)
+        | Statement::Merge(_)
+        | Statement::WithWrites(_)
         | Statement::Ddl(SchemaChange::CreateTableAs(_))
         | Statement::Declare(_)
         | Statement::Execute(_)

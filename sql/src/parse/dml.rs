@@ -14,7 +14,7 @@ use super::statement::{
 use crate::error::SqlError;
 
 /// Parses an optional alias of the target table. Without AS, a word in `clause_keywords` is not an alias.
-fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
+pub(super) fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
     if p.eat(&["as"]) {
         return Ok(Some(p.column_id()?));
     }
@@ -58,22 +58,7 @@ pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
     } else {
         None
     };
-    let mut columns = Vec::new();
-    if matches!(p.peek().token, Token::LParen) && !super::query::paren_is_query(p) {
-        columns = p.parens(|p| p.commas(target_column))?;
-    }
-    let overriding = if p.eat(&["overriding"]) {
-        let which = if p.eat(&["system"]) {
-            Overriding::System
-        } else {
-            p.expect_words(&["user"])?;
-            Overriding::User
-        };
-        p.expect_words(&["value"])?;
-        Some(which)
-    } else {
-        None
-    };
+    let (columns, overriding) = insert_targets(p)?;
     let source = if columns.is_empty() && overriding.is_none() && p.eat(&["default", "values"]) {
         None
     } else {
@@ -95,6 +80,27 @@ pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         on_conflict,
         returning,
     })))
+}
+
+/// Parses the optional column list and OVERRIDING of INSERT.
+pub(super) fn insert_targets(p: &mut Parser<'_>) -> Parse<(Vec<Ident>, Option<Overriding>)> {
+    let mut columns = Vec::new();
+    if matches!(p.peek().token, Token::LParen) && !super::query::paren_is_query(p) {
+        columns = p.parens(|p| p.commas(target_column))?;
+    }
+    let overriding = if p.eat(&["overriding"]) {
+        let which = if p.eat(&["system"]) {
+            Overriding::System
+        } else {
+            p.expect_words(&["user"])?;
+            Overriding::User
+        };
+        p.expect_words(&["value"])?;
+        Some(which)
+    } else {
+        None
+    };
+    Ok((columns, overriding))
 }
 
 fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
@@ -147,7 +153,7 @@ fn conflict(p: &mut Parser<'_>) -> Parse<OnConflict> {
     })
 }
 
-fn set_clause(p: &mut Parser<'_>) -> Parse<SetClause> {
+pub(super) fn set_clause(p: &mut Parser<'_>) -> Parse<SetClause> {
     if matches!(p.peek().token, Token::LParen) {
         let columns = p.parens(|p| p.commas(target_column))?;
         if !p.eat_token(&Token::Eq) {

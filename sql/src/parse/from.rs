@@ -43,7 +43,7 @@ pub(super) fn table_list(p: &mut Parser<'_>) -> Parse<Vec<TableWithJoins>> {
     p.commas(joined)
 }
 
-fn joined(p: &mut Parser<'_>) -> Parse<TableWithJoins> {
+pub(super) fn joined(p: &mut Parser<'_>) -> Parse<TableWithJoins> {
     with_stack(|| {
         let relation = factor(p)?;
         let mut joins = Vec::new();

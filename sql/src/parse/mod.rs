@@ -23,6 +23,7 @@ mod from;
 pub mod index;
 pub(crate) mod keywords;
 pub(crate) mod lexer;
+pub(crate) mod merge;
 pub(crate) mod normal;
 mod object;
 mod past;
@@ -36,6 +37,7 @@ mod table;
 mod type_name;
 pub mod user_type;
 mod utility;
+pub(crate) mod with;
 
 pub(crate) use split::natural_joins;
 pub use split::{expression, parse_query, split};

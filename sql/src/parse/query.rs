@@ -3,12 +3,12 @@
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    AccessExpr, Cte, CteAsMaterialized, Distinct, Expr, Fetch, GroupByExpr, Ident, LimitClause,
-    LockClause, LockType, NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName,
-    ObjectNamePart, Offset, OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens,
-    Query, Select, SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions,
-    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
+    AccessExpr, Distinct, Expr, Fetch, GroupByExpr, Ident, LimitClause, LockClause, LockType,
+    NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName, ObjectNamePart, Offset,
+    OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens, Query, Select,
+    SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
+    SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions, WindowFrame,
+    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
 };
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -16,6 +16,7 @@ use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
 use super::from::table_list;
+use super::with::with_clause;
 use super::{keywords, type_name};
 use crate::error::SqlError;
 
@@ -112,71 +113,6 @@ pub(super) fn query(p: &mut Parser<'_>) -> Parse<Box<Query>> {
     with_stack(|| {
         let with = with_clause(p)?;
         query_after_with(p, with)
-    })
-}
-
-/// Parses an optional WITH clause.
-pub(super) fn with_clause(p: &mut Parser<'_>) -> Parse<Option<With>> {
-    if !p.at(&["with"]) {
-        return Ok(None);
-    }
-    let with_token = AttachedToken(p.next_token());
-    let recursive = p.eat(&["recursive"]);
-    let cte_tables = p.commas(cte)?;
-    Ok(Some(With {
-        with_token,
-        recursive,
-        cte_tables,
-    }))
-}
-
-fn cte(p: &mut Parser<'_>) -> Parse<Cte> {
-    let name = p.column_id()?;
-    let columns = match p.peek().token {
-        Token::LParen => p.column_list()?,
-        _ => Vec::new(),
-    };
-    p.expect_words(&["as"])?;
-    let materialized = if p.eat(&["materialized"]) {
-        Some(CteAsMaterialized::Materialized)
-    } else if p.eat(&["not", "materialized"]) {
-        Some(CteAsMaterialized::NotMaterialized)
-    } else {
-        None
-    };
-    let query = p.parens(|p| match p.word() {
-        Some("insert" | "update" | "delete") => {
-            Err(SqlError::unsupported("a data-modifying statement in WITH")
-                .at(p.position())
-                .into())
-        }
-        _ => query(p),
-    })?;
-    if matches!(p.word(), Some("search" | "cycle")) {
-        return Err(
-            SqlError::unsupported("SEARCH and CYCLE of recursive queries")
-                .at(p.position())
-                .into(),
-        );
-    }
-    let columns = columns
-        .into_iter()
-        .map(|name| TableAliasColumnDef {
-            name,
-            data_type: None,
-        })
-        .collect();
-    Ok(Cte {
-        alias: TableAlias {
-            explicit: true,
-            name,
-            columns,
-            at: None,
-        },
-        query,
-        from: None,
-        materialized,
-        closing_paren_token: AttachedToken::empty(),
     })
 }
 

@@ -7,7 +7,9 @@ use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins,
 
 use super::extension::{AlterExtension, CreateExtension};
 use super::index::{Reindex, ReindexScope};
+use super::merge::Merge;
 use super::user_type::AlterType;
+use super::with::WithWrites;
 use crate::error::SqlError;
 
 pub use super::ddl_ast::*;
@@ -59,6 +61,10 @@ pub enum Statement {
     Update(Box<Update>),
     /// DELETE.
     Delete(Box<Delete>),
+    /// MERGE.
+    Merge(Box<Merge>),
+    /// One of the above with a data-modifying statement in WITH.
+    WithWrites(Box<WithWrites>),
     /// A statement that changes the catalog.
     Ddl(SchemaChange),
     /// ALTER TABLE | INDEX ... SPLIT AT, UNSPLIT AT or UNSPLIT ALL: adds or removes range split points.
@@ -158,9 +164,12 @@ impl Statement {
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn class(&self) -> StatementClass {
         match self {
-            Self::Query(..) | Self::Insert(..) | Self::Update(..) | Self::Delete(..) => {
-                StatementClass::Bindable
-            }
+            Self::Query(..)
+            | Self::Insert(..)
+            | Self::Update(..)
+            | Self::Delete(..)
+            | Self::Merge(..)
+            | Self::WithWrites(..) => StatementClass::Bindable,
             Self::Commit { .. } | Self::Rollback { .. } | Self::RollbackTo(..) => {
                 StatementClass::EndsBlock
             }

@@ -1,4 +1,4 @@
-//! Parses CREATE TABLE, ALTER TABLE and top-level queries, which may be SELECT INTO.
+//! Parses CREATE TABLE, ALTER TABLE and SELECT INTO.
 
 use sqlparser::ast::{DataType, Ident, ObjectNamePart};
 use sqlparser::tokenizer::Token;
@@ -7,7 +7,7 @@ use super::constraint::{self, table_constraint};
 use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr};
 use super::object::{sequence_options, with_data};
-use super::query::{query, with_clause};
+use super::query::query;
 use super::statement::{
     AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateTable, CreateTableAs, IdentityDef,
     LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement, TableElement,
@@ -562,17 +562,5 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
         as_temporary(create)
     } else {
         Ok(create)
-    }
-}
-
-/// Parses a query, SELECT INTO, INSERT, UPDATE or DELETE, with its optional WITH clause.
-pub(super) fn top_query(p: &mut Parser<'_>) -> Parse<Statement> {
-    let with = with_clause(p)?;
-    match p.word() {
-        Some("insert") => super::dml::insert(p, with),
-        Some("update") => super::dml::update(p, with),
-        Some("delete") => super::dml::delete(p, with),
-        Some("merge") => Ok(super::command::skip_unsupported(p, "MERGE")),
-        _ => select_into(super::query::query_after_with(p, with)?),
     }
 }

@@ -375,7 +375,7 @@ pub(super) fn copy(p: &mut Parser<'_>) -> Parse<Statement> {
         options.push(("format".to_owned(), CopyOption::Text("binary".to_owned())));
     }
     let subject = if matches!(p.peek().token, Token::LParen) {
-        let statement = p.parens(super::table::top_query)?;
+        let statement = p.parens(super::with::top_statement)?;
         CopySubject::Query(Box::new(statement))
     } else {
         let name = p.qualified()?;

@@ -103,6 +103,8 @@ impl Session {
             Statement::Insert(_)
             | Statement::Update(_)
             | Statement::Delete(_)
+            | Statement::Merge(_)
+            | Statement::WithWrites(_)
             | Statement::Ddl(SchemaChange::Truncate(_)) => LoggedStatements::Mod,
             Statement::Copy(copy) if copy.from => LoggedStatements::Mod,
             Statement::Explain(explain)

@@ -640,9 +640,7 @@ pub(super) fn check_read_only(bound: &exec::Executable) -> Result<(), SqlError> 
         BoundStatement::Query(query) if query.takes_locks => "SELECT FOR UPDATE",
         BoundStatement::Query(_) => return Ok(()),
         _ if bound.target_table().is_some_and(|t| t.schema == TEMPORARY) => return Ok(()),
-        BoundStatement::Insert(_) => "INSERT",
-        BoundStatement::Update(_) => "UPDATE",
-        BoundStatement::Delete(_) => "DELETE",
+        write => write.command(),
     };
     Err(read_only_error(command))
 }

@@ -53,7 +53,9 @@ impl Session {
             Statement::Query(..)
             | Statement::Insert(..)
             | Statement::Update(..)
-            | Statement::Delete(..) => self.run_bound(&work, params, is_whole_txn).await,
+            | Statement::Delete(..)
+            | Statement::Merge(..)
+            | Statement::WithWrites(..) => self.run_bound(&work, params, is_whole_txn).await,
             Statement::Ddl(change) => self.change_schema(change, is_whole_txn).await,
             Statement::Empty => Ok(Outcome::Empty),
             Statement::Begin(modes, tag) => {

@@ -24,6 +24,7 @@ pub fn compile(statement: &BoundStatement) -> Option<PointPlan> {
         BoundStatement::Insert(insert) => values(insert),
         BoundStatement::Update(update) => update_by_key(update),
         BoundStatement::Delete(delete) => delete_by_key(delete),
+        BoundStatement::Steps(_) => None,
     }
 }
 

@@ -73,7 +73,14 @@ impl Executor {
         Self::at_depth(self.cx.clone(), Vec::new(), self.depth + 1)
     }
 
-    fn at_depth(cx: ExecContext, exchange_inputs: Vec<ExchangeInput>, depth: usize) -> Arc<Self> {
+    fn at_depth(
+        mut cx: ExecContext,
+        exchange_inputs: Vec<ExchangeInput>,
+        depth: usize,
+    ) -> Arc<Self> {
+        if let Some(step) = &cx.step {
+            cx.txn = step.state.reader.clone();
+        }
         Arc::new(Self {
             cx,
             exchange_inputs,
@@ -313,6 +320,7 @@ impl Executor {
             }
             Op::CteRef { cte, positions } => {
                 let rows = self.ctes.lock().get(cte).map(|c| Arc::clone(&c.rows));
+                let rows = rows.or_else(|| self.cx.step.as_ref()?.state.result(*cte));
                 let rows = rows.ok_or_else(|| SqlError::internal("a CTE was not computed"))?;
                 memory_limit::collect_rows(rows.iter().map(|row| columns_at(row, positions)))
             }

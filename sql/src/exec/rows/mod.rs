@@ -33,6 +33,7 @@ pub use env::{Env, Slots};
 pub use executor::{Executor, keys_of};
 pub use order::{append_group_key, sort_rows};
 pub use row_filter::RowFilter;
+pub(super) use subquery::Subqueries;
 
 /// One row of values.
 pub type Values = Vec<crate::types::Datum>;

@@ -40,7 +40,7 @@ const CACHED_RESULTS_MAX: usize = 10_000;
 const VECTORIZED_DEPTH_MAX: usize = 3;
 
 /// Results of subqueries for one row, by subquery id.
-pub(super) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
+pub(crate) type Results = Vec<(SubqueryId, Arc<SubqueryRows>)>;
 
 /// A planned subquery.
 pub(super) struct SubPlan {
@@ -357,21 +357,21 @@ fn gathered(query: &Subquery, rows: Vec<Values>) -> Result<SubqueryRows, SqlErro
 }
 
 /// The expressions of an operator that have subqueries.
-pub(super) struct Subqueries<'a>(Vec<&'a Expr>);
+pub(crate) struct Subqueries<'a>(Vec<&'a Expr>);
 
 impl<'a> Subqueries<'a> {
     /// Selects the expressions that contain subqueries.
-    pub(super) fn of(exprs: impl IntoIterator<Item = &'a Expr>) -> Self {
+    pub(crate) fn of(exprs: impl IntoIterator<Item = &'a Expr>) -> Self {
         Self(exprs.into_iter().filter(|e| e.has_subquery()).collect())
     }
 
     /// Whether there is none.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Runs the subqueries needed for a row.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         executor: &Executor,
         env: &Env<'_>,

@@ -141,6 +141,7 @@ impl Database {
             deferred: Arc::default(),
             // Row changes that foreign keys and deferrable unique keys check; `execute` sets it if needed.
             changes_to_check: None,
+            step: None,
         }
     }
 

@@ -132,6 +132,9 @@ impl<'a> BatchedWrite<'a> {
         table: &Arc<TableDesc>,
         changes: &[RowChange],
     ) -> Result<(), SqlError> {
+        if let Some(step) = &self.cx.step {
+            step.state.note_written(table, changes)?;
+        }
         let applied = if self.is_stale {
             let rows = changes
                 .iter()

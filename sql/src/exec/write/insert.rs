@@ -1,19 +1,19 @@
 //! INSERT and ON CONFLICT.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt;
 use pontoon_kv::{Key, Value};
 
-use crate::bind::tree::{BoundInsert, ConflictUpdate, OnConflict};
+use crate::bind::tree::{BoundInsert, Column, ConflictUpdate, Expr, OnConflict};
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
-use crate::eval::{eval, holds};
+use crate::eval::eval;
 use crate::exec::context::ExecContext;
 use crate::exec::prepared::{Executable, StatementSource};
-use crate::exec::rows::{Env, Slots};
+use crate::exec::rows::{Env, Executor, Slots, Subqueries};
 use crate::interrupt::InterruptCounter;
-use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 
@@ -21,35 +21,33 @@ use super::batches::BatchedWrite;
 use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
 use super::entries::indexed_row;
-use super::returning::{Returned, outcome};
+use super::returning::Returned;
 use super::row_id::RowIds;
 
 /// Runs INSERT.
 pub async fn insert(
     insert: &BoundInsert,
     executable: &Executable,
-    cx: ExecContext,
-) -> Result<Outcome, SqlError> {
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
     let wanted: Vec<_> = insert.columns.iter().map(|(_, c)| c.clone()).collect();
     let source = StatementSource {
         rel: &insert.source,
         needed_columns: wanted.clone(),
     };
-    let plan = executable.plan(&source, &cx)?;
+    let plan = executable.plan(&source, cx)?;
     let in_one_batch = insert.on_conflict.is_some();
-    let mut batches = BatchedWrite::start(plan, &wanted, &cx, in_one_batch).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(&insert.table).await? {
-        let changes = changes_of(insert, sources, &cx).await?;
+        let changes = changes_of(insert, sources, cx).await?;
         batches.apply(&insert.table, &changes).await?;
         returned.count += changes.len();
-        returned
-            .rows
-            .extend(return_inserted(insert, &changes, &cx)?);
+        returned.rows.extend(return_inserted(insert, &changes, cx)?);
         batches.check_returning_memory(returned.rows.len(), wanted.len())?;
     }
     batches.end()?;
-    outcome(returned, insert.returning.as_ref(), "INSERT 0")
+    Ok(returned)
 }
 
 /// Inserts rows whose values are in the order of `insert.columns`.
@@ -148,6 +146,8 @@ struct Arbiter<'a> {
     indexes: Vec<Option<Arc<IndexDesc>>>,
     /// The stored rows and index entries that have an arbiter key of a proposed row.
     stored: HashMap<Key, Value>,
+    /// Runs the subqueries of DO UPDATE, before any row is written.
+    executor: OnceLock<Arc<Executor>>,
 }
 
 /// The statement's effect on an arbiter key.
@@ -228,6 +228,7 @@ impl<'a> Arbiter<'a> {
             cx,
             indexes,
             stored,
+            executor: OnceLock::new(),
         })
     }
 
@@ -280,30 +281,11 @@ impl<'a> Arbiter<'a> {
             let Some(update) = &self.conflict.update else {
                 continue;
             };
-            if already_written {
-                return Err(SqlError::new(
-                    SqlState::CARDINALITY_VIOLATION,
-                    "ON CONFLICT DO UPDATE command cannot affect row a second time",
-                )
-                .with_hint(
-                    "Ensure that no rows proposed for insertion within the same command have \
-                     duplicate constrained values.",
-                ));
-            }
-            let Some(row_key) = existing else { continue };
-            let stored = match self.stored.get(&row_key) {
-                Some(value) => Some(value.clone()),
-                None => {
-                    lock(self.cx, std::slice::from_ref(&row_key)).await?;
-                    self.cx.txn.get(&row_key).await?
-                }
-            };
-            let Some(stored) = stored else {
-                return Err(SqlError::internal("an index entry has no row"));
-            };
-            let old = self.cx.layout(table)?.datums(&stored)?;
+            let row_key =
+                existing.filter(|key| !already_written && !self.cx.is_written_by_step(table, key));
+            let old = self.stored_row(&row_key.ok_or_else(second_update)?).await?;
             // A row that fails WHERE is unchanged, and may conflict again.
-            if let Some(new) = self.updated(update, &old, &row)? {
+            if let Some(new) = self.updated(update, &old, &row).await? {
                 let freed = self.keys_of(&old)?;
                 written.extend(freed.into_iter().map(|(k, _)| (k, ArbiterKeyState::Freed)));
                 let taken = self.keys_of(&new)?;
@@ -317,49 +299,91 @@ impl<'a> Arbiter<'a> {
         Ok(changes)
     }
 
+    /// Locks and reads the row that a proposed one conflicts with.
+    async fn stored_row(&self, row_key: &Key) -> Result<Vec<Datum>, SqlError> {
+        let mut stored = self.stored.get(row_key).cloned();
+        if stored.is_none() {
+            lock(self.cx, std::slice::from_ref(row_key)).await?;
+            stored = self.cx.txn.get(row_key).await?;
+        }
+        let stored = stored.ok_or_else(|| SqlError::internal("an index entry has no row"))?;
+        self.cx.layout(&self.insert.table)?.datums(&stored)
+    }
+
     /// The existing row after DO UPDATE; `None` if WHERE is not true.
-    fn updated(
+    async fn updated(
         &self,
         update: &ConflictUpdate,
         old: &[Datum],
         proposed: &[Datum],
     ) -> Result<Option<Vec<Datum>>, SqlError> {
-        let project = |columns: &[(usize, crate::bind::tree::Column)], row: &[Datum]| {
-            let slots = Slots::new(&columns.iter().map(|(_, c)| c.clone()).collect::<Vec<_>>());
-            let values: Vec<Datum> = columns
-                .iter()
-                .map(|(p, _)| row.get(*p).cloned().unwrap_or_default())
-                .collect();
-            (slots, values)
-        };
         let (excluded_slots, excluded) = project(&self.insert.columns, proposed);
-        let (existing_slots, existing) = project(&update.existing, old);
+        let (slots, existing) = project(&update.existing, old);
         let outer = Env::new(&excluded_slots, &excluded, None);
-        let env = Env::new(&existing_slots, &existing, Some(&outer));
-        let (cx, params) = (self.cx.eval.as_ref(), &self.cx.params);
-        if let Some(filter) = &update.filter
-            && !holds(filter, &env, cx, params)?
-        {
-            return Ok(None);
-        }
-        let assign = |row: &mut [Datum], values: &[(usize, _)], env: &Env<'_>| {
-            for (position, expr) in values {
-                if let Some(place) = row.get_mut(*position) {
-                    *place = eval(expr, env, cx, params)?;
-                }
-            }
-            Ok::<_, SqlError>(())
-        };
+        let env = Env::new(&slots, &existing, Some(&outer));
         let mut new = old.to_vec();
-        assign(&mut new, &update.set, &env)?;
+        if let Some(filter) = &update.filter {
+            let holds = self.values_of(&[filter], env).await?;
+            if !matches!(holds.as_slice(), [Datum::Bool(true)]) {
+                return Ok(None);
+            }
+        }
+        self.assign(&mut new, &update.set, env).await?;
         if !update.generated.is_empty() {
             let (slots, assigned) = project(&update.existing, &new);
-            assign(
+            self.assign(
                 &mut new,
                 &update.generated,
-                &Env::new(&slots, &assigned, None),
-            )?;
+                Env::new(&slots, &assigned, None),
+            )
+            .await?;
         }
         Ok(Some(new))
     }
+
+    async fn assign(
+        &self,
+        row: &mut [Datum],
+        set: &[(usize, Expr)],
+        env: Env<'_>,
+    ) -> Result<(), SqlError> {
+        let exprs: Vec<&Expr> = set.iter().map(|(_, expr)| expr).collect();
+        for ((position, _), value) in set.iter().zip(self.values_of(&exprs, env).await?) {
+            if let Some(place) = row.get_mut(*position) {
+                *place = value;
+            }
+        }
+        Ok(())
+    }
+
+    async fn values_of(&self, exprs: &[&Expr], env: Env<'_>) -> Result<Vec<Datum>, SqlError> {
+        let (subqueries, mut results) = (Subqueries::of(exprs.iter().copied()), Vec::new());
+        if !subqueries.is_empty() {
+            let executor = self.executor.get_or_init(|| Executor::new(self.cx.clone()));
+            results = subqueries.run(executor, &env).boxed().await?;
+        }
+        let env = env.with(&results);
+        exprs
+            .iter()
+            .map(|expr| eval(expr, &env, self.cx.eval.as_ref(), &self.cx.params))
+            .collect()
+    }
+}
+
+/// The values of a table's row for `columns`, which come with their positions in the table.
+fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
+    let value = |position: &usize| row.get(*position).cloned().unwrap_or_default();
+    let (columns, values): (Vec<_>, _) = columns
+        .iter()
+        .map(|(p, column)| (column.clone(), value(p)))
+        .unzip();
+    (Slots::new(&columns), values)
+}
+
+fn second_update() -> SqlError {
+    let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
+        "Ensure that no rows proposed for insertion within the same command have duplicate \
+         constrained values.",
+    )
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::bind::tree::Returning;
+use crate::bind::tree::{OutputColumn, Returning};
 use crate::error::SqlError;
 use crate::exec::query::Materialised;
 use crate::result::{Outcome, RowsTag};
@@ -17,18 +17,26 @@ pub struct Returned {
     pub count: usize,
 }
 
-/// The result for the client. `tag` is the command tag without its row count, such as `INSERT 0`.
+impl Returned {
+    /// The result for the client, with rows if there are `columns`. `tag` is the command tag without its row
+    /// count, such as `INSERT 0`.
+    pub fn into_outcome(self, columns: Option<&Arc<[OutputColumn]>>, tag: &'static str) -> Outcome {
+        match columns {
+            Some(columns) => Outcome::Rows {
+                columns: Arc::clone(columns),
+                source: Box::new(Materialised::new(self.rows)),
+                tag: RowsTag::Counted(tag),
+            },
+            None => Outcome::Done(format!("{tag} {}", self.count)),
+        }
+    }
+}
+
+/// [`Returned::into_outcome`] for a write with this RETURNING clause.
 pub fn outcome(
     returned: Returned,
     returning: Option<&Returning>,
     tag: &'static str,
 ) -> Result<Outcome, SqlError> {
-    Ok(match returning {
-        Some(returning) => Outcome::Rows {
-            columns: Arc::clone(&returning.output),
-            source: Box::new(Materialised::new(returned.rows)),
-            tag: RowsTag::Counted(tag),
-        },
-        None => Outcome::Done(format!("{tag} {}", returned.count)),
-    })
+    Ok(returned.into_outcome(returning.map(|returning| &returning.output), tag))
 }

@@ -7,20 +7,19 @@ use pontoon_kv::Key;
 
 use crate::bind::tree::{BoundDelete, BoundUpdate, Column, Expr};
 use crate::catalog::desc::TableDesc;
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::eval::eval;
 use crate::exec::context::{BoundCheck, ExecContext};
 use crate::exec::prepared::{Executable, StatementSource};
 use crate::exec::rows::{Env, Slots};
 use crate::interrupt::InterruptCounter;
-use crate::result::Outcome;
 use crate::table::key;
 use crate::types::Datum;
 
 use super::batches::{BatchedWrite, reads_once};
 use super::change::RowChange;
 use super::constraint::check_row;
-use super::returning::{Returned, outcome};
+use super::returning::Returned;
 
 /// Extracts the table's row from a source row. `columns` pairs a position in the table with the source column
 /// that holds its value; other positions are NULL.
@@ -46,11 +45,27 @@ struct ChangedRows(Option<HashSet<Key>>);
 
 impl ChangedRows {
     /// Whether a row is seen for the first time.
-    fn insert_if_new(&mut self, table: &TableDesc, row: &[Datum]) -> Result<bool, SqlError> {
-        match &mut self.0 {
-            Some(seen) => Ok(seen.insert(key::row_key(table, row)?)),
-            None => Ok(true),
+    fn insert_if_new(
+        &mut self,
+        table: &TableDesc,
+        row: &[Datum],
+        cx: &ExecContext,
+    ) -> Result<bool, SqlError> {
+        if self.0.is_none() && cx.step.is_none() {
+            return Ok(true);
         }
+        let row_key = key::row_key(table, row)?;
+        let is_new = !cx.is_written_by_step(table, &row_key)
+            && self.0.as_mut().is_none_or(|seen| seen.insert(row_key));
+        if !is_new && cx.step.as_ref().is_some_and(|step| step.is_merge_action) {
+            let message = "MERGE command cannot affect row a second time";
+            return Err(
+                SqlError::new(SqlState::CARDINALITY_VIOLATION, message).with_hint(
+                    "Ensure that not more than one source row matches any one target row.",
+                ),
+            );
+        }
+        Ok(is_new)
     }
 }
 
@@ -70,22 +85,22 @@ fn changes_unique_key(update: &BoundUpdate) -> bool {
 pub async fn update(
     update: &BoundUpdate,
     executable: &Executable,
-    cx: ExecContext,
-) -> Result<Outcome, SqlError> {
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
     let table = &update.table;
     let wanted = update.source.output();
     let source = StatementSource {
         rel: &update.source,
         needed_columns: wanted.clone(),
     };
-    let plan = executable.plan(&source, &cx)?;
+    let plan = executable.plan(&source, cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let checks = cx.node_resources.checks(table, &cx)?;
-    let mut batches = BatchedWrite::start(plan, &wanted, &cx, changes_unique_key(update)).await?;
+    let checks = cx.node_resources.checks(table, cx)?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, changes_unique_key(update)).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
-        let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, &cx)?;
+        let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, cx)?;
         batches.apply(table, &changes).await?;
         returned.count += changes.len();
         return_updated(
@@ -93,13 +108,13 @@ pub async fn update(
             &changes,
             &source_rows,
             &slots,
-            &cx,
+            cx,
             &mut returned.rows,
         )?;
         batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
     batches.end()?;
-    outcome(returned, update.returning.as_ref(), "UPDATE")
+    Ok(returned)
 }
 
 /// Computes the changes for a batch, and keeps the source rows for RETURNING.
@@ -117,7 +132,7 @@ fn changes_of(
     for source in sources {
         steps.steps(source.len())?;
         let old = row_of(table, &update.old, slots, &source);
-        if !seen.insert_if_new(table, &old)? {
+        if !seen.insert_if_new(table, &old, cx)? {
             continue;
         }
         let mut new = old.clone();
@@ -171,29 +186,29 @@ fn return_updated(
 pub async fn delete(
     delete: &BoundDelete,
     executable: &Executable,
-    cx: ExecContext,
-) -> Result<Outcome, SqlError> {
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
     let table = &delete.table;
     let wanted = delete.source.output();
     let source = StatementSource {
         rel: &delete.source,
         needed_columns: wanted.clone(),
     };
-    let plan = executable.plan(&source, &cx)?;
+    let plan = executable.plan(&source, cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
-    let mut batches = BatchedWrite::start(plan, &wanted, &cx, false).await?;
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, false).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
         let mut changes = Vec::with_capacity(sources.len());
         for source in sources {
             let old = row_of(table, &delete.old, &slots, &source);
-            if !seen.insert_if_new(table, &old)? {
+            if !seen.insert_if_new(table, &old, cx)? {
                 continue;
             }
             if let Some(returning) = &delete.returning {
                 let env = Env::new(&slots, &source, None);
-                returned.rows.push(evaluated(&returning.exprs, &env, &cx)?);
+                returned.rows.push(evaluated(&returning.exprs, &env, cx)?);
             }
             changes.push(RowChange {
                 old: Some(old),
@@ -205,7 +220,7 @@ pub async fn delete(
         batches.check_returning_memory(returned.rows.len(), table.columns.len())?;
     }
     batches.end()?;
-    outcome(returned, delete.returning.as_ref(), "DELETE")
+    Ok(returned)
 }
 
 fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datum>, SqlError> {

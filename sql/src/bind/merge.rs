@@ -1,0 +1,214 @@
+//! Binds MERGE to [`super::steps`]. The first joins the source with the target, and gives each row the number of
+//! the WHEN clause that applies to it. Each action is then an ordinary write of the rows with its number.
+
+use std::sync::Arc;
+
+use sqlparser::ast::Expr as Ast;
+
+use super::context::Binder;
+use super::names::{Clause, Level, Namespace};
+use super::position_of;
+use super::steps::{BoundSteps, Step};
+use super::tree::{BoundDelete, BoundStatement, Column, Expr, JoinKind, Rel};
+use super::write::scope_entry;
+use crate::catalog::desc::TableDesc;
+use crate::error::{SqlError, SqlState};
+use crate::parse::merge::{Merge, MergeAction, WhenClause};
+use crate::types::registry::{Comparison, registry};
+use crate::types::{Datum, Oid, PgType};
+
+/// The command of [`BoundSteps`] that stand for a MERGE.
+pub(crate) const MERGE: &str = "MERGE";
+
+/// What the WHEN clauses are bound against.
+struct MergeScope {
+    table: Arc<TableDesc>,
+    /// The columns of the target row, each with its position in the table.
+    target_row: Vec<(usize, Column)>,
+    /// The names for WHEN MATCHED.
+    both: Level<'static>,
+    /// The names for WHEN NOT MATCHED.
+    source: Level<'static>,
+}
+
+fn number(value: i32) -> Expr {
+    Expr::Const(Datum::Int4(value), PgType::new(Oid::INT4))
+}
+
+impl Binder<'_> {
+    pub(super) fn merge(&mut self, merge: &Merge) -> Result<BoundSteps, SqlError> {
+        if merge.with.as_ref().is_some_and(|with| with.recursive) {
+            let message = "WITH RECURSIVE is not supported for MERGE statement";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        self.count_chain(merge.clauses.len())?;
+        let with_queries = self.enter_with(merge.with.as_ref(), None)?;
+        let (join, scope) = self.merge_join(merge)?;
+        let chosen = self.new_column("when_clause", PgType::new(Oid::INT4));
+        let passed = join.output().into_iter();
+        let mut exprs: Vec<_> = passed.map(|c| (Expr::Column(c.id, c.ty), c)).collect();
+        exprs.push((self.clause_number(&merge.clauses, &scope)?, chosen.clone()));
+        let numbered = Rel::Project {
+            input: Box::new(join),
+            exprs,
+        };
+        let equals = registry().functions_named("int4eq").first().copied();
+        let equals = equals.ok_or_else(|| SqlError::internal("int4eq"))?;
+        let (cte, mut steps) = (self.new_cte(), Vec::new());
+        for (own, clause) in (1..).zip(&merge.clauses) {
+            let Some(action) = &clause.action else {
+                continue;
+            };
+            let args = vec![Expr::Column(chosen.id, chosen.ty), number(own)];
+            let rows = Rel::Filter {
+                input: Box::new(Rel::CteRef {
+                    cte,
+                    columns: numbered.output(),
+                }),
+                predicate: self.make_call(
+                    equals,
+                    args,
+                    PgType::new(Oid::BOOL),
+                    Some(Comparison::Eq),
+                ),
+            };
+            steps.push(Step {
+                cte: None,
+                statement: self.merge_action(action, rows, &scope)?,
+            });
+        }
+        // An action may take a unique key that an earlier kind frees.
+        steps.sort_by_key(|step| match step.statement {
+            BoundStatement::Delete(_) => 0,
+            BoundStatement::Update(_) => 1,
+            _ => 2,
+        });
+        steps.push(self.query_step(cte, numbered));
+        self.leave_with_for_steps(with_queries, &mut steps)?;
+        Ok(BoundSteps {
+            command: MERGE,
+            steps,
+        })
+    }
+
+    fn merge_join(&mut self, merge: &Merge) -> Result<(Rel, MergeScope), SqlError> {
+        let table = self.writable(&merge.table, "MERGE into")?;
+        let alias = merge
+            .alias
+            .as_ref()
+            .map_or(&table.name, |alias| &alias.value);
+        let (target, target_row) = self.target_scan(&table);
+        let mut both = Namespace::of_table(scope_entry(&table, alias, &target_row));
+        let (source, mut names) =
+            self.additional_tables(&both, std::slice::from_ref(&merge.source))?;
+        names.restrict_to_output();
+        both.add(names.clone())?;
+        let scope = MergeScope {
+            table,
+            target_row,
+            both: Level::new(both, None),
+            source: Level::new(names, None),
+        };
+        let on = self.merge_condition(&merge.on, &scope.both, ("JOIN conditions", "JOIN/ON"))?;
+        let kind = match merge.clauses.iter().all(|clause| clause.is_matched) {
+            true => JoinKind::Inner,
+            false => JoinKind::Left,
+        };
+        let (left, right) = (Box::new(source), Box::new(target));
+        Ok((
+            Rel::Join {
+                kind,
+                left,
+                right,
+                on: Some(on),
+                lateral: false,
+            },
+            scope,
+        ))
+    }
+
+    fn merge_condition(
+        &mut self,
+        condition: &Ast,
+        level: &Level<'_>,
+        (clause, keyword): (&'static str, &str),
+    ) -> Result<Expr, SqlError> {
+        let bound = level.within(Clause::Plain(clause), || self.expr(condition, level))?;
+        self.coerce_to_bool(bound, keyword, position_of(condition))
+    }
+
+    /// The number of the first clause that applies to a joined row; NULL if none does.
+    fn clause_number(
+        &mut self,
+        clauses: &[WhenClause],
+        scope: &MergeScope,
+    ) -> Result<Expr, SqlError> {
+        let (mut matched, mut unmatched) = (Vec::new(), Vec::new());
+        for (own, clause) in (1..).zip(clauses) {
+            let (whens, level) = match clause.is_matched {
+                true => (&mut matched, &scope.both),
+                false => (&mut unmatched, &scope.source),
+            };
+            let condition = match &clause.condition {
+                Some(condition) => {
+                    self.merge_condition(condition, level, ("MERGE WHEN conditions", "WHEN"))?
+                }
+                None => Expr::Const(Datum::Bool(true), PgType::new(Oid::BOOL)),
+            };
+            whens.push((condition, number(own)));
+        }
+        // A column of the row's key is NULL only without a match.
+        let key = scope
+            .target_row
+            .iter()
+            .find(|(position, _)| scope.table.storage_key.contains(position));
+        let (_, key) = key.ok_or_else(|| SqlError::internal("a table without a key"))?;
+        let case = |whens| Expr::Case {
+            whens,
+            otherwise: None,
+            ty: PgType::new(Oid::INT4),
+        };
+        let kinds = [(true, matched), (false, unmatched)]
+            .into_iter()
+            .filter(|(_, whens)| !whens.is_empty());
+        let kinds = kinds.map(|(negated, whens)| {
+            let arg = Box::new(Expr::Column(key.id, key.ty));
+            (Expr::IsNull { arg, negated }, case(whens))
+        });
+        Ok(case(kinds.collect()))
+    }
+
+    fn merge_action(
+        &mut self,
+        action: &MergeAction,
+        source: Rel,
+        scope: &MergeScope,
+    ) -> Result<BoundStatement, SqlError> {
+        let (table, old) = (Arc::clone(&scope.table), scope.target_row.clone());
+        Ok(match action {
+            MergeAction::Delete => BoundStatement::Delete(BoundDelete {
+                table,
+                source,
+                old,
+                returning: None,
+            }),
+            MergeAction::Update(set) => {
+                BoundStatement::Update(self.update_rows(table, source, old, set, &scope.both)?)
+            }
+            MergeAction::Insert {
+                columns,
+                overriding,
+                values,
+            } => {
+                let targets = super::insert::Targets::new(&table, columns, *overriding)?;
+                BoundStatement::Insert(self.insert_for_each(
+                    table,
+                    &targets,
+                    values,
+                    source,
+                    &scope.source,
+                )?)
+            }
+        })
+    }
+}

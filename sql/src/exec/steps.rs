@@ -1,0 +1,174 @@
+//! Runs a statement that is bound to several [steps](crate::bind::steps), so that they act as one.
+//!
+//! Invariants:
+//! * Every step reads the tables as they were before the first.
+//! * No row is changed twice, since a later step knows only the row's old index entries.
+//! * Foreign keys are checked after the last step.
+//! * If one step has to be retried, all are undone and retried.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pontoon_kv::{Key, Txn};
+
+use super::context::ExecContext;
+use super::error::is_rerun;
+use super::prepared::Executable;
+use super::rows::Values;
+use super::write::{Returned, RowChange};
+use crate::bind::MERGE;
+use crate::bind::steps::BoundSteps;
+use crate::bind::tree::{BoundStatement, Expr, Rel};
+use crate::bind::walk::every_rel_mut;
+use crate::catalog::desc::TableDesc;
+use crate::error::SqlError;
+use crate::parse::depth::with_stack;
+use crate::table::key;
+use crate::{memory_limit, scheduling};
+
+/// A result of up to this many rows is passed to the planner as constants, so that it can choose key lookups.
+const CONSTANT_ROWS_MAX: usize = 100;
+
+/// What the steps of one execution share.
+pub struct StepState {
+    /// The transaction without the statement's writes.
+    pub(super) reader: Txn,
+    /// The rows of finished steps, by CTE.
+    results: Mutex<HashMap<u32, Arc<Vec<Values>>>>,
+    /// The keys of the written rows, for each table (by storage id) that several steps write.
+    written: Mutex<HashMap<u32, HashSet<Key>>>,
+}
+
+impl StepState {
+    fn new(steps: &BoundSteps, txn: &Txn) -> Self {
+        let mut seen = HashSet::new();
+        let repeated = steps
+            .target_tables()
+            .filter(|table| !seen.insert(table.storage));
+        Self {
+            reader: txn.with_current_writes(),
+            results: Mutex::default(),
+            written: Mutex::new(
+                repeated
+                    .map(|table| (table.storage, HashSet::new()))
+                    .collect(),
+            ),
+        }
+    }
+
+    pub(super) fn result(&self, cte: u32) -> Option<Arc<Vec<Values>>> {
+        self.results.lock().get(&cte).cloned()
+    }
+
+    pub(super) fn note_written(
+        &self,
+        table: &TableDesc,
+        changes: &[RowChange],
+    ) -> Result<(), SqlError> {
+        if let Some(written) = self.written.lock().get_mut(&table.storage) {
+            for row in changes
+                .iter()
+                .flat_map(|change| change.old.iter().chain(&change.new))
+            {
+                let row_key = key::row_key(table, row)?;
+                memory_limit::track_allocation(size_of::<Key>() + row_key.len())?;
+                written.insert(row_key);
+            }
+        }
+        Ok(())
+    }
+
+    /// A copy of the statement that has the small results of earlier steps as constants.
+    fn with_constants(&self, statement: &BoundStatement) -> BoundStatement {
+        let mut statement = statement.clone();
+        let mut replace = |rel: &mut Rel| {
+            if let Rel::CteRef { cte, columns } = rel
+                && let Some(rows) = self
+                    .result(*cte)
+                    .filter(|rows| rows.len() <= CONSTANT_ROWS_MAX)
+            {
+                let columns = std::mem::take(columns);
+                let constants = |row: &Values| {
+                    row.iter()
+                        .zip(&columns)
+                        .map(|(v, c)| Expr::Const(v.clone(), c.ty))
+                        .collect()
+                };
+                *rel = Rel::Values {
+                    rows: rows.iter().map(constants).collect(),
+                    columns,
+                };
+            }
+            true
+        };
+        if let Some(source) = statement.source_mut() {
+            every_rel_mut(source, &mut replace);
+        }
+        statement
+    }
+}
+
+/// The step that an [`ExecContext`] belongs to.
+#[derive(Clone)]
+pub struct CurrentStep {
+    pub(super) state: Arc<StepState>,
+    /// It is an action of MERGE, for which a second change of a row is an error.
+    pub(super) is_merge_action: bool,
+}
+
+impl ExecContext {
+    /// Whether an earlier step of the statement has written this row.
+    pub(super) fn is_written_by_step(&self, table: &TableDesc, row_key: &Key) -> bool {
+        self.step.as_ref().is_some_and(|step| {
+            let written = step.state.written.lock();
+            written
+                .get(&table.storage)
+                .is_some_and(|keys| keys.contains(row_key))
+        })
+    }
+}
+
+/// Runs the steps, and leaves their changes to check in `cx`.
+pub(super) async fn run(steps: &BoundSteps, cx: &mut ExecContext) -> Result<Returned, SqlError> {
+    for table in steps.target_tables() {
+        if cx.changes_to_check.is_none() {
+            cx.collect_events(table);
+        }
+    }
+    let before = cx.txn.savepoint();
+    let returned = run_each(steps, cx).await;
+    match &returned {
+        Ok(_) => cx.txn.release(before)?,
+        Err(error) if is_rerun(error) => cx.txn.undo_writes(before)?,
+        Err(_) => {}
+    }
+    returned
+}
+
+async fn run_each(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned, SqlError> {
+    let state = Arc::new(StepState::new(steps, &cx.txn));
+    let mut for_client = Returned::default();
+    for step in &steps.steps {
+        scheduling::yield_if_long().await;
+        let is_merge_action = steps.command == MERGE && step.cte.is_none();
+        let mut cx = ExecContext {
+            step: Some(CurrentStep {
+                state: Arc::clone(&state),
+                is_merge_action,
+            }),
+            // Other nodes do not have the results of steps.
+            distribute: false,
+            ..cx.clone()
+        };
+        let executable = Executable::from(with_stack(|| state.with_constants(&step.statement)));
+        let returned = super::run_to_end(&executable, &mut cx).await?;
+        if let Some(cte) = step.cte {
+            state.results.lock().insert(cte, Arc::new(returned.rows));
+        } else {
+            for_client.count += returned.count;
+            for_client.rows.extend(returned.rows);
+        }
+    }
+    Ok(for_client)
+}
