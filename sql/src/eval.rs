@@ -5,6 +5,8 @@
 //! interpreter does not run subqueries: the caller runs them first and supplies the results through
 //! [`Row::subquery`].
 
+mod domain;
+
 use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -83,11 +85,10 @@ pub fn cast(
     explicit: bool,
     cx: &dyn EvalContext,
 ) -> Result<Datum, SqlError> {
-    if value.is_null() {
-        // All cast functions are strict.
-        return Ok(Datum::Null);
-    }
     match kind {
+        CastKind::Domain(bound) => domain::check(&value, bound, bound.oid, cx).map(|()| value),
+        // All cast functions are strict.
+        _ if value.is_null() => Ok(Datum::Null),
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
         CastKind::InOut => {

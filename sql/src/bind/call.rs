@@ -61,9 +61,9 @@ pub(crate) fn check_collation(name: &ObjectName) -> Result<(), SqlError> {
 }
 
 /// `pg_typeof`: a constant, but an argument with side effects is still computed.
-fn type_of(arg: &Expr) -> Expr {
+fn type_of(arg: &Expr, domain: Option<Oid>) -> Expr {
     let ty = PgType::new(Oid::REGTYPE);
-    let name = Expr::Const(Datum::Oid(arg.ty().oid), ty);
+    let name = Expr::Const(Datum::Oid(domain.unwrap_or(arg.ty().oid)), ty);
     if !super::walk::is_volatile(arg) {
         return name;
     }
@@ -319,7 +319,7 @@ impl Binder<'_> {
         }
         let args = self.bind_arguments(&parts.name, &parts.args, level)?;
         if let ("pg_typeof", [one]) = (parts.name.as_str(), args.as_slice()) {
-            return Ok(type_of(one));
+            return Ok(type_of(one, self.domain_of(one, level)));
         }
         let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
         let name = super::json_row::json_variant(&parts.name, &args);

@@ -14,7 +14,7 @@ use super::context::Binder;
 use super::names::Level;
 use super::position_of;
 use super::tree::Expr;
-use super::type_name::{resolve_type, type_named};
+use super::type_name::{resolve_with_domain, type_named};
 use crate::catalog::names;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
@@ -47,7 +47,21 @@ impl Binder<'_> {
         ty: &DataType,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let target = self.cast_target(ty, true)?;
+        let (target, domain) = self.cast_target(ty, true)?;
+        let value = self.cast_operand(expr, ty, target, level)?;
+        domain
+            .into_iter()
+            .try_fold(value, |value, domain| self.cast_to_domain(value, domain))
+    }
+
+    /// Binds `expr` and casts it to `target`, the type of the values of `ty`.
+    fn cast_operand(
+        &mut self,
+        expr: &Ast,
+        ty: &DataType,
+        target: PgType,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
         // ARRAY[...]::type[] gives its elements the type.
         if let (Ast::Array(array), Some(element)) = (expr, element_of(target.oid))
             && category(target.oid) == 'A'
@@ -72,28 +86,37 @@ impl Binder<'_> {
         value: &ValueWithSpan,
     ) -> Result<Expr, SqlError> {
         // A view's text drops the type name: the reference that replaces the literal has its own cast.
-        let target = self.cast_target(ty, false)?;
-        let text = self.value(value)?;
-        self.coerce(
-            text,
-            target,
-            Context::Explicit,
-            char_position(value.span.start),
-        )
+        let (target, domain) = self.cast_target(ty, false)?;
+        let (text, position) = (self.value(value)?, char_position(value.span.start));
+        let value = self.coerce(text, target, Context::Explicit, position)?;
+        match domain {
+            Some(_) if self.view_edits.is_some() => Err(SqlError::unsupported(
+                "a domain name before a literal in a view",
+            )
+            .with_hint("Write a cast.")
+            .at(position)),
+            Some(domain) => self.cast_to_domain(value, domain),
+            None => Ok(value),
+        }
     }
 
     /// Resolves the type of a cast. In a view's text, the name of a user-defined type is replaced by its
     /// reference if `writes_reference`, and else removed.
-    fn cast_target(&mut self, ty: &DataType, writes_reference: bool) -> Result<PgType, SqlError> {
-        let target = resolve_type(ty, self)?;
-        if target.oid.extension().is_some()
+    fn cast_target(
+        &mut self,
+        ty: &DataType,
+        writes_reference: bool,
+    ) -> Result<(PgType, Option<Oid>), SqlError> {
+        let (target, domain) = resolve_with_domain(ty, self)?;
+        let declared = domain.unwrap_or(target.oid);
+        if declared.extension().is_some()
             && let Some(name) = written_name(ty)
             && let Some(named) = registry().type_info(type_named(name, self)?)
         {
             self.note_member(named.oid, named.name, names::position(name));
         }
-        let Some(element) = target.oid.underlying_user_type() else {
-            return Ok(target);
+        let Some(element) = declared.underlying_user_type() else {
+            return Ok((target, domain));
         };
         self.named_types.insert(element);
         if let Some(name) =
@@ -109,7 +132,7 @@ impl Binder<'_> {
                 text.unwrap_or_default(),
             );
         }
-        Ok(target)
+        Ok((target, domain))
     }
 
     /// A string literal, whose type its context determines.

@@ -1,7 +1,7 @@
 //! The binder's inputs, per-statement state and entry points.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use sqlparser::ast;
@@ -21,6 +21,7 @@ use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::interrupt::InterruptCounter;
 use crate::parse::Statement;
+use crate::types::domain::base_of;
 use crate::types::registry::EvalContext;
 use crate::types::{Oid, PgType};
 
@@ -86,6 +87,8 @@ pub struct Binder<'a> {
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
     pub(crate) named_types: BTreeSet<Oid>,
+    /// The constraints of the domains among them.
+    pub(super) domains: BTreeMap<Oid, Arc<super::domain::BoundDomain>>,
     /// The types, functions and operators of extensions that the statement uses.
     pub(crate) member_uses: RefCell<Vec<MemberUse>>,
     /// The SQL that is being bound comes from the catalog: a view, a default or the like.
@@ -103,7 +106,10 @@ impl TypeScope for Binder<'_> {
 impl<'a> Binder<'a> {
     /// A binder for one statement.
     pub fn new(cx: &BindContext<'a>) -> Self {
-        let known = |oid: &Oid| (*oid != Oid::INVALID && *oid != Oid::UNKNOWN).then_some(*oid);
+        let known = |oid: &Oid| match *oid {
+            Oid::INVALID | Oid::UNKNOWN => None,
+            oid => Some(base_of(oid, cx.eval.types()).map_or(oid, |base| base.oid)),
+        };
         Self {
             cx: *cx,
             next_column: 0,
@@ -111,6 +117,7 @@ impl<'a> Binder<'a> {
             next_cte: 0,
             grouped_primary_keys: BTreeSet::new(),
             named_types: BTreeSet::new(),
+            domains: BTreeMap::new(),
             strings: Vec::new(),
             member_uses: RefCell::default(),
             is_in_stored_sql: false,

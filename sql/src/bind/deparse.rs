@@ -237,6 +237,13 @@ impl Printer<'_> {
             // The cast is implicit; rebinding restores it.
             return self.print(arg);
         }
+        if let CastKind::Domain(domain) = kind {
+            return Ok(format!(
+                "({})::{}",
+                self.print(arg)?,
+                catalog_text::type_name(PgType::new(domain.oid))
+            ));
+        }
         if matches!(kind, CastKind::InOut) && arg.ty().oid == Oid::BPCHAR && ty.oid == Oid::TEXT {
             // The binder adds this cast to keep an argument's padding, which a written cast would trim.
             return self.operand(arg);
@@ -247,8 +254,9 @@ impl Printer<'_> {
                 arg,
                 explicit: true,
                 ty: converted,
-                ..
+                kind,
             } = inner
+            && !matches!(kind, CastKind::Domain(_))
             && converted.typmod < 0
         {
             inner = arg;

@@ -135,6 +135,10 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
             (scalar && function.strict && args.iter().any(is_null))
                 .then(|| Expr::Const(Datum::Null, *ty))
         }
+        Expr::Cast {
+            kind: super::tree::CastKind::Domain(_),
+            ..
+        } => None,
         Expr::Cast { arg, ty, .. } if is_null(arg) => Some(Expr::Const(Datum::Null, *ty)),
         Expr::And(items) => junction(items, false),
         Expr::Or(items) => junction(items, true),

@@ -144,6 +144,8 @@ fn is_immutable_cast(kind: &CastKind, from: Oid, to: Oid) -> bool {
             has_fixed_text(from)
                 && (has_fixed_text(to) || matches!(to, Oid::FLOAT4 | Oid::FLOAT8 | Oid::BYTEA))
         }
+        // ALTER DOMAIN changes its constraints.
+        CastKind::Domain(_) => false,
         CastKind::Array(element) => is_immutable_cast(element, from, to),
     }
 }

@@ -22,6 +22,7 @@ mod conflict;
 mod context;
 mod cte;
 mod deparse;
+pub(crate) mod domain;
 mod expr;
 pub(crate) mod extension;
 mod fold;
@@ -63,7 +64,7 @@ pub(crate) use merge::MERGE;
 pub use split_points::KeyColumn;
 pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;
-pub(crate) use type_name::type_named;
+pub(crate) use type_name::{resolve_with_domain, type_named};
 pub use view_text::{ViewText, view_text};
 
 /// Position of an expression in the statement, from 1; 0 if unknown.

@@ -134,6 +134,7 @@ fn same_children(a: &Expr, b: &Expr) -> bool {
 fn same_cast(a: &CastKind, b: &CastKind) -> bool {
     match (a, b) {
         (CastKind::Function(f), CastKind::Function(g)) => f == g,
+        (CastKind::Domain(x), CastKind::Domain(y)) => x.oid == y.oid,
         (CastKind::Array(x), CastKind::Array(y)) => same_cast(x, y),
         (CastKind::Binary, CastKind::Binary)
         | (CastKind::InOut, CastKind::InOut)

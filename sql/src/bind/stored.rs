@@ -65,6 +65,8 @@ pub enum StoredKind<'a> {
     Default(&'a str, PgType),
     /// CHECK.
     Check,
+    /// CHECK of a domain.
+    DomainCheck,
     /// GENERATED ALWAYS AS, for a column of this name and type.
     Generated(&'a str, PgType),
     /// USING of ALTER COLUMN TYPE, for a column of this name and its new type.
@@ -97,6 +99,9 @@ pub fn canonical(
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
     let name = |id| {
+        if kind == StoredKind::DomainCheck {
+            return "VALUE".to_owned();
+        }
         columns
             .iter()
             .find(|c| c.id == id)
@@ -134,7 +139,7 @@ fn bind_unfolded(
                 .map_err(refuse_column_reference)?;
             (bound, "DEFAULT expression")
         }
-        StoredKind::Check => {
+        StoredKind::Check | StoredKind::DomainCheck => {
             let bound =
                 binder.condition_over_columns(e, table, columns, "check constraints", "CHECK")?;
             (bound, "check constraint")

@@ -48,6 +48,9 @@ pub enum CastKind {
     Typmod,
     /// Element by element.
     Array(Box<CastKind>),
+    /// Tests the constraints of a domain. Unlike other casts, it can fail for NULL.
+    #[serde(skip)]
+    Domain(Arc<super::domain::BoundDomain>),
 }
 
 /// A scalar expression. All variants but `Subquery` can be serialized for other nodes of the cluster.

@@ -7,6 +7,7 @@ use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::types::UserTypes;
 use crate::types::catalog_text;
+use crate::types::domain::base_of;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType};
 
@@ -24,11 +25,33 @@ fn to_typmod(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(-1)
 }
 
-/// Resolves a parsed type name. `42704` if the type does not exist.
+/// The type of the values of a parsed type name. `42704` if the type does not exist.
 pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
+    Ok(resolve_with_domain(ty, scope)?.0)
+}
+
+/// [`resolve_type`], and the named type itself if it is a domain or an array of one.
+pub(crate) fn resolve_with_domain(
+    ty: &DataType,
+    scope: &dyn UserTypes,
+) -> Result<(PgType, Option<Oid>), SqlError> {
+    let named = declared(ty, scope)?;
+    let element = named.oid.underlying_user_type();
+    if element
+        .and_then(|oid| scope.user_type(oid)?.as_domain())
+        .is_none()
+    {
+        return Ok((named, None));
+    }
+    let base = base_of(named.oid, scope)
+        .ok_or_else(|| SqlError::unsupported("an array of a domain over an array"))?;
+    Ok((base, Some(named.oid)))
+}
+
+fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {
-            let element = resolve_type(element, scope)?;
+            let element = declared(element, scope)?;
             // `int[][]` is the same type as `int[]`.
             if super::coerce::category(element.oid) == 'A' {
                 return Ok(element);

@@ -135,7 +135,7 @@ impl Binder<'_> {
             let call = self.make_call(nextval, vec![arg], PgType::new(Oid::INT8), None);
             return self.coerce(call, c.ty, Context::Assignment, 0);
         }
-        match &c.default {
+        match self.cx.catalog.default_of(c) {
             Some(text) => {
                 let ast = crate::parse::expression(text)?;
                 let level = Level::new(Namespace::default(), None);

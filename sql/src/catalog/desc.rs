@@ -16,6 +16,7 @@ use super::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
 use crate::parse::{OnCommit, is_temporary};
+pub use crate::types::domain::CheckDesc;
 use crate::types::opclass::IndexMethod;
 use crate::types::{Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
 
@@ -79,6 +80,9 @@ pub struct ColumnDesc {
     pub missing: Option<String>,
     /// COMMENT.
     pub comment: Option<String>,
+    /// The domain or array of a domain that it is declared with; `ty` is then the base type.
+    #[serde(default, with = "super::stored_only")]
+    pub domain: Option<Oid>,
 }
 
 impl ColumnDesc {
@@ -95,6 +99,7 @@ impl ColumnDesc {
             sequence: None,
             dropped: false,
             missing: None,
+            domain: None,
             comment: None,
         }
     }
@@ -171,20 +176,6 @@ impl IndexDesc {
     pub fn is_unique(&self) -> bool {
         !matches!(self.kind, IndexKind::Plain)
     }
-}
-
-/// A CHECK constraint.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CheckDesc {
-    /// OID in pg_constraint.
-    pub oid: Oid,
-    /// Its name.
-    pub name: String,
-    /// The condition as SQL text in canonical form.
-    pub expr: String,
-    /// NOT VALID: pre-existing rows may violate it.
-    #[serde(default)]
-    pub not_valid: bool,
 }
 
 /// The kind of a relation.

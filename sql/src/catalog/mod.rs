@@ -15,6 +15,7 @@ pub mod cache;
 pub mod database;
 pub mod desc;
 pub(crate) mod descriptor;
+mod domain;
 pub mod extension;
 pub mod foreign_key;
 pub mod index;

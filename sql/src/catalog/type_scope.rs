@@ -251,7 +251,7 @@ impl ColumnDesc {
     /// The user-defined types and extensions without which the column cannot exist: those of its type and of
     /// its generation expression, but not those of its default.
     pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
-        self.ty
+        self.declared_type()
             .oid
             .defining_object()
             .into_iter()

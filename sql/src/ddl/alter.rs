@@ -40,9 +40,11 @@ impl Ddl {
         alter: &AlterTable,
     ) -> Result<&'static str, SqlError> {
         let (tag, word) = match alter.kind {
-            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension => {
-                ("ALTER TABLE", "relation")
-            }
+            ObjectKind::Table
+            | ObjectKind::Schema
+            | ObjectKind::Type
+            | ObjectKind::Domain
+            | ObjectKind::Extension => ("ALTER TABLE", "relation"),
             ObjectKind::View => ("ALTER VIEW", "relation"),
             ObjectKind::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
             ObjectKind::Index => ("ALTER INDEX", "relation"),
@@ -60,9 +62,11 @@ impl Ddl {
             return Err(error);
         };
         let expected = match alter.kind {
-            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension => {
-                None
-            }
+            ObjectKind::Table
+            | ObjectKind::Schema
+            | ObjectKind::Type
+            | ObjectKind::Domain
+            | ObjectKind::Extension => None,
             ObjectKind::View => Some("view"),
             ObjectKind::MaterializedView => Some("materialized view"),
             ObjectKind::Index => Some("index"),
@@ -225,6 +229,8 @@ impl Ddl {
             sequence.column = place;
         }
         let needs_rewrite = match &def.default {
+            // The rewrite tests the domain's constraints.
+            _ if column.domain.is_some() => true,
             Some(expr) => !self.set_missing(&mut column, expr)?,
             None => !new_sequences.is_empty() || def.generated.is_some(),
         };

@@ -8,7 +8,7 @@ use super::alter::column;
 use super::create_table::{WantedSequence, check_column_type};
 use super::execute::Ddl;
 use super::expression::serial_default;
-use crate::bind::resolve_type;
+use crate::bind::resolve_with_domain;
 use crate::catalog::desc::{ColumnDesc, Identity, IndexDesc, TableDesc};
 use crate::catalog::named_relations::for_search_path;
 use crate::catalog::names;
@@ -139,7 +139,8 @@ impl Ddl {
         let sequence = own.map(|sequence| sequence.oid);
         self.change_column(table, name, |_, column| {
             column.sequence = sequence;
-            column.default = default.filter(|text| !text.eq_ignore_ascii_case("null"));
+            column.default = default
+                .filter(|text| column.domain.is_some() || !text.eq_ignore_ascii_case("null"));
             Ok(())
         })
     }
@@ -194,20 +195,20 @@ impl Ddl {
         using: Option<&Expr>,
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
-        let (written, ty) = (ty, resolve_type(ty, self)?);
+        let (written, (ty, domain)) = (ty, resolve_with_domain(ty, self)?);
         check_column_type(&name.value, ty)?;
         let Some(old) = table.columns.get(position) else {
             return Err(SqlError::internal("column position out of range"));
         };
         if let Some(sequence) = old.identity.and(old.sequence) {
-            check_identity_type(ty)?;
+            check_identity_type(domain.map_or(ty, PgType::new))?;
             let options = SequenceOptions {
                 ty: Some(written.clone()),
                 ..SequenceOptions::default()
             };
             self.change_sequence(sequence, &options).await?;
         }
-        if old.ty == ty && using.is_none() {
+        if (old.ty, old.domain) == (ty, domain) && using.is_none() {
             return Ok(());
         }
         if !self.dependent_views(table.oid).is_empty() {
@@ -233,10 +234,11 @@ impl Ddl {
             index.is_partial_or_has_expressions() && index.depends_on(position)
         };
         let in_place = using.is_none()
+            && domain.is_none()
             && needs_no_rewrite(old.ty, ty)
             && !table.indexes.iter().any(is_in_index_sql);
         if let Some(column) = new.columns.get_mut(position) {
-            column.ty = ty;
+            (column.ty, column.domain) = (ty, domain);
         }
         self.rebind_checks(&new)?;
         self.rebind_indexes(table, &mut new, position)?;
@@ -341,7 +343,7 @@ impl Ddl {
                 "must be declared NOT NULL before identity can be added",
             ));
         }
-        check_identity_type(old.ty)?;
+        check_identity_type(old.declared_type())?;
         let wanted = WantedSequence {
             column: position,
             options: def.options.clone(),

@@ -20,6 +20,11 @@ impl Ddl {
                 new.comment = text;
                 self.change.put_schema(new)?;
             }
+            CommentTarget::Object(ObjectKind::Domain, name) => {
+                let (mut new, _) = self.named_domain(name)?;
+                new.comment = text;
+                self.change.put(new)?;
+            }
             CommentTarget::Object(ObjectKind::Type, name) => {
                 let mut new = self.named_type(name)?;
                 new.comment = text;
@@ -88,9 +93,11 @@ impl Ddl {
             ObjectKind::MaterializedView => "materialized view",
             ObjectKind::Index => "index",
             ObjectKind::Sequence => "sequence",
-            ObjectKind::Table | ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension => {
-                "table"
-            }
+            ObjectKind::Table
+            | ObjectKind::Schema
+            | ObjectKind::Type
+            | ObjectKind::Domain
+            | ObjectKind::Extension => "table",
         };
         let Some(relation) = self.find(name)? else {
             return Err(self.missing("relation", name));

@@ -49,6 +49,9 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::Table)?;
+        if create.view_text.is_none() {
+            self.inherit_domains(&mut columns, &output);
+        }
         columns.push(row_id_column());
         let oid = self.new_oid().await?;
         let mut table = TableDesc {

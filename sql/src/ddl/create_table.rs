@@ -10,7 +10,7 @@ use super::expression::serial_default;
 use super::options;
 use super::temporary::on_commit_in;
 use crate::bind::tree::OutputColumn;
-use crate::bind::{check_collation, resolve_type};
+use crate::bind::{check_collation, resolve_with_domain};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{
     ColumnDesc, Identity, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
@@ -23,6 +23,7 @@ use crate::parse::statement::{
     SequenceOptions, TableElement,
 };
 use crate::types::NoUserTypes;
+use crate::types::domain::base_of;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, Representation, format_type};
 
@@ -263,6 +264,16 @@ impl Ddl {
         Ok(TAG)
     }
 
+    /// Gives the columns of [`query_columns`] the domains of the columns that they are copies of.
+    pub(super) fn inherit_domains(&self, columns: &mut [ColumnDesc], output: &[OutputColumn]) {
+        for (column, source) in columns.iter_mut().zip(output) {
+            column.domain = source
+                .origin
+                .and_then(|origin| self.catalog().domain_of_column(origin))
+                .filter(|domain| base_of(*domain, self) == Some(column.ty));
+        }
+    }
+
     /// Builds a column from its definition. A sequence that it needs is appended to `wanted`.
     pub(crate) async fn new_column(
         &mut self,
@@ -274,7 +285,7 @@ impl Ddl {
         let name = def.name.value.clone();
         let attnum = next_attnum(columns)?;
         check_column_name(columns, &def.name)?;
-        let ty = resolve_type(&def.ty, self)?;
+        let (ty, domain) = resolve_with_domain(&def.ty, self)?;
         check_column_type(&name, ty)?;
         def.collation.iter().try_for_each(check_collation)?;
         let is_identity = def.identity.is_some();
@@ -283,10 +294,10 @@ impl Ddl {
             Some(expr) => Some(self.bind_default(expr, &name, ty)?.0),
             None => None,
         };
-        let default = default.filter(|text| !text.eq_ignore_ascii_case("null"));
+        let default = default.filter(|text| domain.is_some() || !text.eq_ignore_ascii_case("null"));
         let identity = def.identity.as_ref().map(identity_of);
         if def.serial || is_identity {
-            if !matches!(ty.oid, Oid::INT2 | Oid::INT4 | Oid::INT8) {
+            if !matches!(domain.unwrap_or(ty.oid), Oid::INT2 | Oid::INT4 | Oid::INT8) {
                 return Err(SqlError::new(
                     SqlState::INVALID_PARAMETER_VALUE,
                     "identity column type must be smallint, integer, or bigint",
@@ -316,6 +327,7 @@ impl Ddl {
             dropped: false,
             missing: None,
             comment: None,
+            domain,
         })
     }
 

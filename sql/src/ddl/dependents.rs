@@ -12,7 +12,7 @@ use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
 use crate::types::extension::Extension;
-use crate::types::{Oid, PgType, format_type};
+use crate::types::{Oid, PgType, TypeDefinition, format_type};
 
 /// The part of a relation that uses a type.
 enum TypeUse<'a> {
@@ -91,7 +91,24 @@ impl Ddl {
         types: &BTreeSet<Oid>,
         except: Option<Oid>,
     ) -> Vec<(String, String)> {
-        let mut lines = Vec::new();
+        let (named, mut lines) = (types, Vec::new());
+        let types = &self.catalog().with_dependent_domains(named.clone());
+        for (ty, domain) in self
+            .catalog()
+            .domains()
+            .filter(|(ty, _)| !named.contains(&ty.oid))
+        {
+            if let Some(required) = domain.required_types().find(|oid| types.contains(oid)) {
+                lines.push((self.type_text(ty.oid), self.type_text(required)));
+                continue;
+            }
+            for check in &domain.checks {
+                let used = types_in(&check.expr).find(|oid| types.contains(oid));
+                lines.extend(
+                    used.map(|used| (format!("constraint {}", check.name), self.type_text(used))),
+                );
+            }
+        }
         for table in self
             .catalog()
             .tables
@@ -118,6 +135,20 @@ impl Ddl {
 
     /// Removes types with all that uses them.
     pub(super) async fn remove_types(&mut self, types: &BTreeSet<Oid>) -> Result<(), SqlError> {
+        let types = &self.catalog().with_dependent_domains(types.clone());
+        let domains = self
+            .catalog()
+            .domains()
+            .filter(|(_, domain)| domain.used_types().any(|oid| types.contains(&oid)));
+        for (mut ty, mut domain) in
+            Vec::from_iter(domains.map(|(ty, domain)| (ty.clone(), domain.clone())))
+        {
+            domain
+                .checks
+                .retain(|check| !types_in(&check.expr).any(|oid| types.contains(&oid)));
+            ty.definition = TypeDefinition::Domain(domain);
+            self.change.put(ty)?;
+        }
         let mut tables: Vec<_> = self.catalog().tables.values().cloned().collect();
         // The loop runs in reverse: views first, the newest first. No drop then cascades to a view that the
         // caller has already reported.

@@ -57,6 +57,7 @@ impl Ddl {
             ObjectKind::Index => ("DROP INDEX", "index"),
             ObjectKind::Sequence => ("DROP SEQUENCE", "sequence"),
             ObjectKind::Schema => ("DROP SCHEMA", "schema"),
+            ObjectKind::Domain => return self.drop_types(drop).await.map(|()| "DROP DOMAIN"),
             ObjectKind::Type => return self.drop_types(drop).await.map(|()| "DROP TYPE"),
             ObjectKind::Extension => {
                 return self.drop_extensions(drop).await.map(|()| "DROP EXTENSION");

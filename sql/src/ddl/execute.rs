@@ -70,6 +70,8 @@ pub(crate) async fn execute(
         SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
         SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),
         SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.to_owned(),
+        SchemaChange::CreateDomain(name, def) => ddl.create_domain(name, def).await?.to_owned(),
+        SchemaChange::AlterDomain(name, action) => ddl.alter_domain(name, action).await?.to_owned(),
         SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.to_owned(),
         SchemaChange::CreateExtension(s) => ddl.create_extension(s).map(own_name)?,
         SchemaChange::AlterExtension(name, action) => {

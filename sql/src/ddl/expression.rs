@@ -83,7 +83,7 @@ pub(crate) fn default_text(
                 names::quote_qualified(&sequence.schema_name, &sequence.name).replace('\'', "''");
             Ok(Some(format!("nextval('{name}'::regclass)")))
         }
-        _ => Ok(column.default.clone()),
+        _ => Ok(catalog.default_of(column).cloned()),
     }
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn serial_default(schema: &str, sequence: &str) -> String {
 
 impl Ddl {
     /// Binds an expression for storage; also returns the text to store.
-    fn bind_stored(
+    pub(super) fn bind_stored(
         &mut self,
         expr: &ast::Expr,
         kind: StoredKind<'_>,

@@ -19,6 +19,7 @@ mod create_as;
 mod create_table;
 mod database;
 mod dependents;
+mod domain;
 mod drop;
 mod execute;
 mod expression;

@@ -45,12 +45,14 @@ pub(super) fn changes_only_temporary(
         SchemaChange::Drop(s) => {
             !matches!(
                 s.kind,
-                ObjectKind::Schema | ObjectKind::Type | ObjectKind::Extension
+                ObjectKind::Schema | ObjectKind::Type | ObjectKind::Domain | ObjectKind::Extension
             ) && s.names.iter().all(is_temporary)
         }
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
         | SchemaChange::AlterType(..)
+        | SchemaChange::CreateDomain(..)
+        | SchemaChange::AlterDomain(..)
         | SchemaChange::CreateExtension(_)
         | SchemaChange::AlterExtension(..)
         | SchemaChange::RenameSchema { .. }

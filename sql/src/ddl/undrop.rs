@@ -103,7 +103,7 @@ impl Ddl {
 
     /// Restores the extensions and user-defined types that the table uses and that were dropped since `past`.
     fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
-        let used = table.used_types();
+        let used = past.with_used_types(table.used_types());
         for extension in used.iter().filter_map(|oid| past.extensions.get(oid)) {
             let mut extension = extension.as_ref().clone();
             if !self.catalog().schemas.contains_key(&extension.schema) {

@@ -11,10 +11,20 @@ use crate::catalog::desc::Relation;
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::{Drop, Name};
+use crate::parse::statement::{Drop, Name, ObjectKind};
 use crate::parse::user_type::{AlterType, NewLabel};
 use crate::types::enumeration::EnumValues;
 use crate::types::{Oid, PgType, TypeDefinition, TypeDesc, format_type};
+
+fn enum_values(ty: &mut TypeDesc) -> Result<&mut EnumValues, SqlError> {
+    match &mut ty.definition {
+        TypeDefinition::Enum(values) => Ok(values),
+        TypeDefinition::Domain(_) => Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("{} is not an enum", ty.name),
+        )),
+    }
+}
 
 impl Ddl {
     /// The user-defined type of that name.
@@ -47,6 +57,14 @@ impl Ddl {
         Ok(())
     }
 
+    pub(super) async fn new_type_oid(&mut self) -> Result<Oid, SqlError> {
+        let mut oid = self.new_oid().await?.to_user_type();
+        while self.catalog().types.contains_key(&oid) {
+            oid = self.new_oid().await?.to_user_type();
+        }
+        Ok(oid)
+    }
+
     pub(crate) async fn create_enum(
         &mut self,
         name: &Name,
@@ -54,10 +72,7 @@ impl Ddl {
     ) -> Result<&'static str, SqlError> {
         let (schema, _, name) = creation_target(self.catalog(), self.search_path(), name)?;
         self.check_free_type(schema, &name)?;
-        let mut oid = self.new_oid().await?.to_enum();
-        while self.catalog().types.contains_key(&oid) {
-            oid = self.new_oid().await?.to_enum();
-        }
+        let oid = self.new_type_oid().await?;
         let mut values = EnumValues::default();
         for (position, label) in labels.iter().enumerate() {
             self.runner.interrupts.check()?;
@@ -90,10 +105,9 @@ impl Ddl {
         action: &AlterType,
     ) -> Result<&'static str, SqlError> {
         let mut ty = self.named_type(name)?;
-        let TypeDefinition::Enum(values) = &mut ty.definition;
         match action {
-            AlterType::AddValue(new) => self.add_label(values, new).await?,
-            AlterType::RenameValue(old, new) => values.rename(old, new)?,
+            AlterType::AddValue(new) => self.add_label(enum_values(&mut ty)?, new).await?,
+            AlterType::RenameValue(old, new) => enum_values(&mut ty)?.rename(old, new)?,
             AlterType::Rename(new) => {
                 self.check_free_type(ty.schema, new)?;
                 ty.name.clone_from(new);
@@ -131,6 +145,9 @@ impl Ddl {
     pub(super) async fn drop_types(&mut self, drop: &Drop) -> Result<(), SqlError> {
         let mut types = BTreeSet::new();
         for name in &drop.names {
+            if drop.kind == ObjectKind::Domain && type_named(name, self).is_ok() {
+                self.named_domain(name)?;
+            }
             match self.named_type(name) {
                 Ok(ty) => {
                     types.insert(ty.oid);

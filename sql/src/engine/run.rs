@@ -51,11 +51,11 @@ fn dependency_rows(
         .iter()
         .filter_map(|oid| catalog.tables.get(oid))
         .flat_map(|table| &table.columns);
-    types.extend(columns.filter_map(|column| column.ty.oid.underlying_user_type()));
+    types.extend(columns.filter_map(|column| column.declared_type().oid.underlying_user_type()));
     let tables = tables
         .iter()
         .map(|oid| RowKind::Table.key(catalog.database, *oid));
-    tables.chain(types.into_iter().map(|oid| {
+    tables.chain(catalog.with_used_types(types).into_iter().map(|oid| {
         oid.extension()
             .map_or(RowKind::Type, |_| RowKind::Extension)
             .key(catalog.database, oid)

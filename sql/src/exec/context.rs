@@ -16,8 +16,8 @@ use crate::bind::tree::Expr;
 use crate::catalog::desc::{CatalogSnapshot, CheckDesc, ColumnDesc, TableDesc};
 use crate::error::SqlError;
 use crate::table::Layout;
-use crate::types::Datum;
 use crate::types::registry::EvalContext;
+use crate::types::{Datum, TypeDesc};
 
 use super::integrity::{Deferred, Events};
 use super::memory::QueryMemory;
@@ -101,6 +101,8 @@ struct TableCache {
     /// The constraints that `checks` is bound from.
     constraints: Arc<[CheckDesc]>,
     checks: Option<Arc<[BoundCheck]>>,
+    /// The user-defined types that `checks` is bound with.
+    types: Arc<[Arc<TypeDesc>]>,
 }
 
 impl TableCache {
@@ -297,6 +299,7 @@ impl NodeResources {
             layout,
             constraints: table.checks.clone().into(),
             checks: None,
+            types: Arc::default(),
         };
         let mut tables = self.tables.lock();
         let columns: usize = tables.values().map(|table| table.columns.len()).sum();
@@ -313,18 +316,31 @@ impl NodeResources {
         table: &Arc<TableDesc>,
         cx: &ExecContext,
     ) -> Result<Arc<[BoundCheck]>, SqlError> {
-        if table.checks.is_empty() {
+        if table.checks.is_empty() && table.columns.iter().all(|column| column.domain.is_none()) {
             return Ok(Arc::new([]));
         }
         let table_cache = self.table_cache(table, cx.eval.as_ref())?;
-        if let Some(checks) = table_cache.checks {
+        let is_current = |ty: &Arc<TypeDesc>| {
+            cx.catalog
+                .types
+                .get(&ty.oid)
+                .is_some_and(|now| Arc::ptr_eq(now, ty) || now == ty)
+        };
+        if let Some(checks) = table_cache.checks
+            && table_cache.types.iter().all(is_current)
+        {
             return Ok(checks);
         }
         let checks: Arc<[BoundCheck]> = super::write::bind_checks(table, cx)?.into();
+        let used = cx.catalog.with_used_types(table.used_types());
         if let Some(entry) = self.tables.lock().get_mut(&table.storage)
             && entry.is_of(table)
         {
             entry.checks = Some(Arc::clone(&checks));
+            entry.types = used
+                .iter()
+                .filter_map(|oid| cx.catalog.types.get(oid).cloned())
+                .collect();
         }
         Ok(checks)
     }

@@ -221,6 +221,9 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["type"]) {
         return user_type::create(p);
     }
+    if p.eat(&["domain"]) {
+        return super::domain::create(p);
+    }
     if p.at(&["role", "postgres"]) {
         skip_unsupported(p, "CREATE ROLE");
         return Ok(Statement::CreatePostgresRole);
@@ -246,7 +249,6 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "procedure" => Some("CREATE PROCEDURE"),
         "trigger" | "constraint" => Some("CREATE TRIGGER"),
         "event" => Some("CREATE EVENT TRIGGER"),
-        "domain" => Some("CREATE DOMAIN"),
         "role" | "user" | "group" => Some("CREATE ROLE"),
         "aggregate" => Some("CREATE AGGREGATE"),
         "operator" => Some("CREATE OPERATOR"),
@@ -305,7 +307,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "function" | "routine" => "DROP FUNCTION",
         "procedure" => "DROP PROCEDURE",
         "trigger" => "DROP TRIGGER",
-        "domain" => "DROP DOMAIN",
         "role" | "user" | "group" => "DROP ROLE",
         "aggregate" => "DROP AGGREGATE",
         "operator" => "DROP OPERATOR",
@@ -335,6 +336,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.eat(&["type"]) {
         return user_type::alter(p);
+    }
+    if p.eat(&["domain"]) {
+        return super::domain::alter(p);
     }
     if p.eat(&["extension"]) {
         return extension::alter(p);
@@ -384,7 +388,6 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             }));
         }
         "function" | "procedure" | "routine" => "ALTER FUNCTION",
-        "domain" => "ALTER DOMAIN",
         "role" | "user" | "group" => "ALTER ROLE",
         "system" => "ALTER SYSTEM",
         "default" => "ALTER DEFAULT PRIVILEGES",

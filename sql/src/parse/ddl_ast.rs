@@ -211,6 +211,8 @@ pub enum ObjectKind {
     Schema,
     /// A user-defined type.
     Type,
+    /// DOMAIN
+    Domain,
     /// EXTENSION
     Extension,
 }

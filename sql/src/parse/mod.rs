@@ -17,6 +17,7 @@ mod database;
 mod ddl_ast;
 pub mod depth;
 mod dml;
+pub(crate) mod domain;
 mod expr;
 pub mod extension;
 mod from;

@@ -249,6 +249,7 @@ pub(super) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
         Some("sequence") => ObjectKind::Sequence,
         Some("schema") => ObjectKind::Schema,
         Some("type") => ObjectKind::Type,
+        Some("domain") => ObjectKind::Domain,
         Some("extension") => ObjectKind::Extension,
         _ => return None,
     };

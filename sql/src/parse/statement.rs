@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins, With};
 
+use super::domain::AlterDomain;
 use super::extension::{AlterExtension, CreateExtension};
 use super::index::{Reindex, ReindexScope};
 use super::merge::Merge;
@@ -232,6 +233,10 @@ pub enum SchemaChange {
     CreateEnum(Name, Vec<String>),
     /// ALTER TYPE.
     AlterType(Name, AlterType),
+    /// CREATE DOMAIN.
+    CreateDomain(Name, Box<ColumnDef>),
+    /// ALTER DOMAIN.
+    AlterDomain(Name, AlterDomain),
     /// CREATE EXTENSION.
     CreateExtension(Box<CreateExtension>),
     /// ALTER EXTENSION, with its name.
@@ -291,6 +296,7 @@ impl SchemaChange {
                 ObjectKind::Sequence => "DROP SEQUENCE",
                 ObjectKind::Schema => "DROP SCHEMA",
                 ObjectKind::Type => "DROP TYPE",
+                ObjectKind::Domain => "DROP DOMAIN",
                 ObjectKind::Extension => "DROP EXTENSION",
             },
             Self::AlterTable(_) => "ALTER TABLE",
@@ -301,6 +307,8 @@ impl SchemaChange {
             Self::CreateView(_) => "CREATE VIEW",
             Self::CreateEnum(..) => "CREATE TYPE",
             Self::AlterType(..) => "ALTER TYPE",
+            Self::CreateDomain(..) => "CREATE DOMAIN",
+            Self::AlterDomain(..) => "ALTER DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::AlterExtension(..) => "ALTER EXTENSION",
             Self::CreateSchema(_) => "CREATE SCHEMA",

@@ -173,6 +173,10 @@ fn serial(ty: &DataType) -> Option<&'static str> {
 
 fn column(p: &mut Parser<'_>) -> Parse<ColumnDef> {
     let name = p.column_id()?;
+    column_after_name(p, name)
+}
+
+pub(super) fn column_after_name(p: &mut Parser<'_>, name: Ident) -> Parse<ColumnDef> {
     let mut ty = type_name(p)?;
     let serial = serial(&ty);
     if let Some(integer) = serial {
@@ -317,7 +321,7 @@ pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Stateme
     ))))
 }
 
-fn cascade(p: &mut Parser<'_>) -> bool {
+pub(super) fn cascade(p: &mut Parser<'_>) -> bool {
     let cascade = p.eat(&["cascade"]);
     if !cascade {
         p.eat(&["restrict"]);

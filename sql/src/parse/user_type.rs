@@ -63,12 +63,8 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         let old = p.string()?;
         p.expect_words(&["to"])?;
         AlterType::RenameValue(old, p.string()?)
-    } else if p.eat(&["rename", "to"]) {
-        AlterType::Rename(p.column_id()?.value)
-    } else if p.eat(&["set", "schema"]) {
-        AlterType::SetSchema(p.column_id()?.value)
-    } else if p.eat(&["owner", "to"]) {
-        AlterType::Owner(p.label()?.value)
+    } else if let Some(action) = common_action(p)? {
+        action
     } else if p.at(&["set"]) || p.word_at(1) == Some("attribute") {
         return Ok(skip_unsupported(p, "this form of ALTER TYPE"));
     } else {
@@ -76,4 +72,17 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         return p.unexpected();
     };
     Ok(Statement::Ddl(SchemaChange::AlterType(name, action)))
+}
+
+/// An action that enums and domains have in common.
+pub(super) fn common_action(p: &mut Parser<'_>) -> Parse<Option<AlterType>> {
+    Ok(Some(if p.eat(&["rename", "to"]) {
+        AlterType::Rename(p.column_id()?.value)
+    } else if p.eat(&["set", "schema"]) {
+        AlterType::SetSchema(p.column_id()?.value)
+    } else if p.eat(&["owner", "to"]) {
+        AlterType::Owner(p.label()?.value)
+    } else {
+        return Ok(None);
+    }))
 }

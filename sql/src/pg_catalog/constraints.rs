@@ -8,7 +8,7 @@ use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
 use crate::catalog::desc::{
-    CatalogSnapshot, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
+    CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
 use crate::catalog::named_relations::named_in;
@@ -16,7 +16,7 @@ use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
 use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{Datum, Oid};
+use crate::types::{Datum, Oid, TypeDesc};
 
 /// Oid of pg_constraint.
 pub(super) const PG_CONSTRAINT: u32 = 2606;
@@ -55,6 +55,8 @@ struct Constraint<'a> {
     reference: Option<(&'a ForeignKeyDesc, &'a TableDesc)>,
     /// The operators of an exclusion constraint.
     exclusion: &'a [Oid],
+    /// The domain of a check that belongs to no table.
+    domain: Option<&'a TypeDesc>,
 }
 
 /// The foreign keys of a table, each with the table that it references.
@@ -116,13 +118,14 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
     vec![
         Datum::Oid(c.oid),
         Datum::text(c.name),
-        Datum::Oid(table.schema),
+        Datum::Oid(c.domain.map_or(table.schema, |domain| domain.schema)),
         Datum::text(c.kind),
         Datum::Bool(c.deferral.is_deferrable()),
         Datum::Bool(c.deferral == Deferral::InitiallyDeferred),
         Datum::Bool(c.valid),
         Datum::Oid(table.oid),
-        INVALID_OID,
+        c.domain
+            .map_or(INVALID_OID, |domain| Datum::Oid(domain.oid)),
         Datum::Oid(c.index),
         INVALID_OID,
         key.map_or(INVALID_OID, |key| Datum::Oid(key.parent)),
@@ -132,7 +135,7 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
         Datum::Bool(true),
         Datum::Int4(0),
         Datum::Bool(c.kind != "c"),
-        int2s(c.columns),
+        c.domain.map_or(int2s(c.columns), |_| NULL),
         c.reference.map_or(NULL, |(key, parent)| {
             int2s(attnums(parent, key.parent_columns.clone()))
         }),
@@ -161,21 +164,31 @@ pub(super) fn key_constraints(table: &TableDesc) -> impl Iterator<Item = (&Index
     index_constraints(table).filter(|(index, _)| index.is_unique())
 }
 
+impl<'a> Constraint<'a> {
+    fn of_check(check: &'a CheckDesc) -> Self {
+        Self {
+            oid: check.oid,
+            name: &check.name,
+            kind: "c",
+            expr: Some(&check.expr),
+            valid: !check.not_valid,
+            ..Self::default()
+        }
+    }
+}
+
 pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
+    for (ty, domain) in s.domains() {
+        for mut check in domain.checks.iter().map(Constraint::of_check) {
+            check.domain = Some(ty);
+            rows.push(constraint_row(&TableDesc::default(), check));
+        }
+    }
     for table in s.tables.values() {
         for check in &table.checks {
-            let columns = attnums(table, referenced_columns(table, &check.expr));
-            let c = Constraint {
-                oid: check.oid,
-                name: &check.name,
-                kind: "c",
-
-                columns,
-                expr: Some(&check.expr),
-                valid: !check.not_valid,
-                ..Constraint::default()
-            };
+            let mut c = Constraint::of_check(check);
+            c.columns = attnums(table, referenced_columns(table, &check.expr));
             rows.push(constraint_row(table, c));
         }
         for (index, oid) in index_constraints(table) {
@@ -192,7 +205,6 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 kind,
                 index: index.oid,
                 columns,
-
                 valid: true,
                 deferral: index.deferral,
                 exclusion: &index.exclusion,
@@ -281,7 +293,23 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         }
     }
     type_edges(s, &mut edges);
+    domain_edges(s, &mut edges);
     Ok(edges.into_iter().map(edge_row).collect())
+}
+
+fn domain_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
+    for (ty, domain) in s.domains() {
+        for used in domain.used_types().collect::<BTreeSet<_>>() {
+            let class = used.extension().map_or(PG_TYPE, |_| PG_EXTENSION);
+            edges.push((PG_TYPE, ty.oid, 0, class, used, 0, "n"));
+        }
+        edges.extend(
+            domain
+                .checks
+                .iter()
+                .map(|check| (PG_CONSTRAINT, check.oid, 0, PG_TYPE, ty.oid, 0, "a")),
+        );
+    }
 }
 
 /// Adds the dependencies of user-defined types, and those of columns, defaults, checks, indexes and views on
@@ -310,7 +338,7 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
             );
         }
         for (_, column) in table.live_columns() {
-            let (ty, attnum) = (column.ty.oid, column.attnum);
+            let (ty, attnum) = (column.declared_type().oid, column.attnum);
             texts.push((
                 PG_ATTRDEF,
                 derived_oid(table.oid, attnum),

@@ -181,6 +181,10 @@ fn constraintdef(
     oid: Oid,
     is_pretty: bool,
 ) -> Option<String> {
+    let mut of_domains = s.domains().flat_map(|(_, domain)| &domain.checks);
+    if let Some(check) = of_domains.find(|check| check.oid == oid) {
+        return Some(check_constraint(check, is_pretty, cx));
+    }
     s.tables.values().find_map(|x| {
         if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
             let name = visible_name(s, search_path, parent.schema, &parent.name);

@@ -3,7 +3,8 @@
 //! As in PostgreSQL they show what the user may see: everything, as there is one role.
 
 use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
-use super::definitions::{parenthesized, referenced_columns, view_definition};
+use super::definitions::{check_constraint, parenthesized, referenced_columns, view_definition};
+use super::domains;
 use super::registered::collation_of;
 use super::row::*;
 use super::tables::TABLES;
@@ -22,7 +23,7 @@ use crate::types::{Datum, Oid, PgType};
 type Rows = Result<Vec<Row>, SqlError>;
 
 /// The name of the current database. The SQL standard calls a database a catalog.
-fn catalog(s: &CatalogSnapshot) -> Datum {
+pub(super) fn catalog(s: &CatalogSnapshot) -> Datum {
     Datum::text(s.database_name())
 }
 
@@ -33,6 +34,9 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
         "schemata" => schemata,
         "tables" => tables,
         "columns" => columns,
+        "domains" => domains::domains,
+        "domain_constraints" => domains::domain_constraints,
+        "column_domain_usage" => domains::column_domain_usage,
         "views" => views,
         "sequences" => sequences,
         "table_constraints" => table_constraints,
@@ -113,19 +117,19 @@ fn tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 /// What information_schema derives from a type and its modifier.
-struct Shape {
-    data_type: String,
-    length: Datum,
+pub(super) struct Shape {
+    pub(super) data_type: String,
+    pub(super) length: Datum,
     /// `character_octet_length`.
-    octets: Datum,
-    precision: Datum,
-    radix: Datum,
-    scale: Datum,
+    pub(super) octets: Datum,
+    pub(super) precision: Datum,
+    pub(super) radix: Datum,
+    pub(super) scale: Datum,
     /// `datetime_precision`.
-    datetime: Datum,
+    pub(super) datetime: Datum,
 }
 
-fn shape(ty: PgType) -> Shape {
+pub(super) fn shape(ty: PgType) -> Shape {
     let info = registry().type_info(ty.oid);
     let array = info.is_some_and(|i| i.category == 'A');
     let mut s = Shape {
@@ -239,7 +243,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
+pub(super) fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
     let Some(ty) = oid.underlying_user_type().and_then(|ty| s.types.get(&ty)) else {
         let schema = s
             .schema_of_built_in(oid)
@@ -265,7 +269,10 @@ fn column_row(
     search_path: &[String],
     d: &RelationColumn<'_>,
 ) -> Row {
-    let x = shape(d.ty);
+    let declared = d.column.map_or(d.ty, ColumnDesc::declared_type);
+    let domain = s.domain(declared.oid);
+    let base = domain.map_or(declared, |domain| domain.declared_base());
+    let x = shape(base);
     let identity = d.column.and_then(|c| c.identity);
     let sequence: Option<&SequenceDesc> = identity
         .and(d.column)
@@ -279,7 +286,7 @@ fn column_row(
         .column
         .filter(|c| c.identity.is_none())
         .and_then(|c| c.default.as_deref());
-    let not_null = d.column.is_some_and(|c| c.not_null);
+    let not_null = d.column.is_some_and(|c| c.not_null) || domain.is_some_and(|d| d.not_null);
     let mut row = vec![
         catalog(s),
         Datum::text(d.schema),
@@ -304,8 +311,8 @@ fn column_row(
         950 => row.extend([catalog(s), Datum::text("pg_catalog"), Datum::text("C")]),
         _ => row.extend([NULL, NULL, NULL]),
     }
-    row.extend([NULL, NULL, NULL, catalog(s)]);
-    row.extend(type_schema_and_name(s, d.ty.oid));
+    row.extend(domain.map_or([NULL; 3], |_| domains::full_name(s, declared.oid)));
+    row.extend(domains::full_name(s, base.oid));
     row.extend([
         NULL,
         NULL,
@@ -587,6 +594,18 @@ fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
+    for (ty, domain) in s.domains() {
+        for check in &domain.checks {
+            let [database, schema, _] = domains::full_name(s, ty.oid);
+            let clause = check_constraint(check, false, cx).replacen("CHECK ", "", 1);
+            rows.push(vec![
+                database,
+                schema,
+                Datum::text(&*check.name),
+                Datum::text(clause),
+            ]);
+        }
+    }
     for table in s.tables.values() {
         let schema = table.schema_name.as_str();
         for check in &table.checks {

@@ -21,6 +21,7 @@ mod cluster;
 mod constraints;
 mod definitions;
 mod describe;
+mod domains;
 mod extension;
 mod information_schema;
 mod key_text;

@@ -6,8 +6,10 @@ use std::sync::LazyLock;
 
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNAL};
+use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;
 use crate::types::TypeDefinition;
+use crate::types::domain::DomainDesc;
 use crate::types::registry::{
     CastContext, CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility,
     registry,
@@ -87,23 +89,40 @@ pub(super) fn collation_of(ty: Oid) -> u32 {
     io_of(ty).map_or(0, |io| io.collation)
 }
 
-pub(super) fn pg_type(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_type(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let built_in = registry().types().chain(registry().extension_types());
-    let built_in = built_in.filter_map(|x| Some(type_row(x, x.name, s.schema_of_built_in(x.oid)?)));
+    let built_in =
+        built_in.filter_map(|x| Some(type_row(x, x.name, s.schema_of_built_in(x.oid)?, None, cx)));
     let user = s.types.values().flat_map(|ty| {
         let both = [
             (ty.oid, ty.name.clone()),
             (ty.oid.user_array(), s.array_name(ty)),
         ];
-        both.map(|(oid, name)| Some(type_row(&type_facts(oid)?, &name, ty.schema)))
+        both.map(|(oid, name)| {
+            let facts = match s.domain(oid) {
+                Some(domain) => TypeInfo {
+                    oid,
+                    kind: 'd',
+                    preferred: false,
+                    element: Oid::INVALID,
+                    array: oid.user_array(),
+                    ..type_facts(domain.base.oid)?
+                },
+                None => type_facts(oid)?,
+            };
+            Some(type_row(&facts, &name, ty.schema, s.domain(oid), cx))
+        })
     });
     Ok(built_in.chain(user.flatten()).collect())
 }
 
 pub(super) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.types.values().flat_map(|ty| {
-        let TypeDefinition::Enum(values) = &ty.definition;
-        values.all().iter().map(|value| {
+        let values = match &ty.definition {
+            TypeDefinition::Enum(values) => values.all(),
+            TypeDefinition::Domain(_) => &[],
+        };
+        values.iter().map(|value| {
             vec![
                 Datum::Oid(value.oid),
                 Datum::Oid(ty.oid),
@@ -115,8 +134,16 @@ pub(super) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows.collect())
 }
 
-fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
-    let io = io_of(x.oid);
+fn type_row(
+    x: &TypeInfo,
+    name: &str,
+    schema: Oid,
+    domain: Option<&DomainDesc>,
+    cx: &dyn EvalContext,
+) -> Row {
+    let stored_as = domain.map_or(x.oid, |domain| domain.base.oid);
+    let (io, base) = (io_of(stored_as), domain.map(DomainDesc::declared_base));
+    let default = domain.and_then(|domain| domain.default.as_deref());
     let [
         input,
         output,
@@ -150,14 +177,14 @@ fn type_row(x: &TypeInfo, name: &str, schema: Oid) -> Row {
         fixed_oid(modifier_out),
         INVALID_OID,
         Datum::text(x.align.to_string()),
-        Datum::text(storage_of(x.oid)),
-        Datum::Bool(false),
-        INVALID_OID,
-        Datum::Int4(-1),
-        Datum::Int4(0),
-        fixed_oid(collation_of(x.oid)),
-        NULL,
-        NULL,
+        Datum::text(storage_of(stored_as)),
+        Datum::Bool(domain.is_some_and(|domain| domain.not_null)),
+        base.map_or(INVALID_OID, |base| Datum::Oid(base.oid)),
+        Datum::Int4(base.map_or(-1, |base| base.typmod)),
+        Datum::Int4((domain.is_some() && x.category == 'A').into()),
+        fixed_oid(collation_of(stored_as)),
+        text_or_null(default),
+        text_or_null(default.map(|sql| with_type_names(sql, cx))),
         NULL,
     ]
 }

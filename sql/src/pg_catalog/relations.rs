@@ -203,6 +203,8 @@ struct Attribute<'a> {
     has_missing: bool,
     identity: &'a str,
     generated: &'a str,
+    /// `ty`, or the column's domain.
+    declared: PgType,
     dropped: bool,
 }
 
@@ -218,6 +220,7 @@ impl<'a> Attribute<'a> {
             has_missing: false,
             identity: "",
             generated: "",
+            declared: ty,
             dropped: false,
         }
     }
@@ -231,14 +234,14 @@ impl<'a> Attribute<'a> {
             if self.dropped {
                 INVALID_OID
             } else {
-                Datum::Oid(self.ty.oid)
+                Datum::Oid(self.declared.oid)
             },
             Datum::Int4(if self.dropped { 0 } else { -1 }),
             Datum::Int2(facts.map_or(-1, |f| f.len)),
             Datum::Int2(self.attnum),
             Datum::Int4(dimensions),
             Datum::Int4(-1),
-            Datum::Int4(self.ty.typmod),
+            Datum::Int4(self.declared.typmod),
             Datum::Bool(facts.is_some_and(|f| f.by_value)),
             Datum::text(facts.map_or_else(|| "i".to_owned(), |f| f.align.to_string())),
             Datum::text(storage_of(self.ty.oid)),
@@ -283,6 +286,7 @@ fn column_row(table: &TableDesc, column: &ColumnDesc) -> Row {
             &column.name
         },
         ty: column.ty,
+        declared: column.declared_type(),
         attnum: column.attnum,
         not_null: column.not_null && !column.dropped,
         has_default: default_text(column).is_some() && !column.dropped,

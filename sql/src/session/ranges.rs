@@ -153,6 +153,9 @@ impl Target {
                 Some(_) => Err(not_ordered_by_a_key(&table)),
                 None => Ok(Some(Self { table, index: None })),
             },
+            (Some(Relation::Index(_, index)), ObjectKind::Index) if index.is_inverted() => Err(
+                SqlError::unsupported("a split point in a gin or gist index"),
+            ),
             (Some(Relation::Index(table, index)), ObjectKind::Index) => Ok(Some(Self {
                 index: Some(index).filter(|index| !key::is_primary(index)),
                 table,

@@ -241,7 +241,11 @@ impl Session {
         let (runner, catalog) = self.catalog_for_lookup().await?;
         let scope = runner.eval(&catalog);
         for ty in &prepare.types {
-            types.push(crate::bind::resolve_type(ty, scope.types())?.oid);
+            let (ty, None) = crate::bind::resolve_with_domain(ty, scope.types())? else {
+                return Err(SqlError::unsupported("a domain as the type of a parameter")
+                    .with_hint("Cast the parameter in the statement."));
+            };
+            types.push(ty.oid);
         }
         let parsed = Arc::new(Parsed {
             text: Arc::from(prepare.text.as_str()),

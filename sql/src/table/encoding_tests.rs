@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{Layout, key};
 use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::types::registry::registry;
+use crate::types::terms::{TermKind, append_term};
 use crate::types::testing::FixedContext;
 use crate::types::{ArrayValue, Datum, Oid, PgType, catalog_text};
 
@@ -39,14 +40,49 @@ const VALUES: &[(&str, &str)] = &[
     ("enum", r"\x0180"),
     ("macaddr", "08:00:2b:01:02:ff"),
     ("macaddr8", "08:00:2b:01:02:03:04:ff"),
+    ("citext", "aÉ"),
+    ("hstore", "a=>1, bb=>NULL"),
+    ("ltree", "a.bb"),
+    ("int4range", "[1,300)"),
+    ("numrange", "(,1.50]"),
+    ("daterange", "empty"),
+    ("int8multirange", "{[1,2),[4,)}"),
 ];
+
+/// A value for each kind of terms in inverted indexes.
+const INDEXED: &[(TermKind, &str, &str)] = &[
+    (TermKind::Value, "int2", "-2"),
+    (TermKind::Elements, "_text", "{a,NULL}"),
+    (TermKind::Elements, "_int4", "{}"),
+    (
+        TermKind::JsonScalars,
+        "jsonb",
+        r#"{"a": [1.0, {"b": "c"}]}"#,
+    ),
+    (TermKind::JsonScalarsAndKeys, "jsonb", r#"{"a": null}"#),
+    (TermKind::Pairs, "hstore", "a=>1, b=>NULL"),
+    (TermKind::Lexemes, "tsvector", "a:1 bb"),
+    (TermKind::Trigrams, "text", "aÉ"),
+    (TermKind::Paths, "ltree", "a.bb"),
+    (TermKind::Cells, "int8multirange", "{[17,19),[400,)}"),
+];
+
+fn parse(type_name: &str, text: &str) -> (Oid, Datum) {
+    let mut types = registry().types().chain(registry().extension_types());
+    let oid = types
+        .find(|ty| ty.name == type_name)
+        .map_or(Oid(1).to_user_type(), |ty| ty.oid);
+    (
+        oid,
+        catalog_text::parse_value(text, PgType::new(oid), &FixedContext::UTC).unwrap(),
+    )
+}
 
 #[test]
 fn encodings_are_as_pinned() {
     let mut samples = golden::Samples::default();
     for (name, text) in VALUES {
-        let oid = registry().type_named(name).unwrap_or(Oid(1).to_enum());
-        let value = catalog_text::parse_value(text, PgType::new(oid), &FixedContext::UTC).unwrap();
+        let (oid, value) = parse(name, text);
         let array = ArrayValue::vector(oid, vec![value.clone(), Datum::Null]);
         let row = [value, Datum::Null, Datum::Array(Arc::new(array))];
         let types = [oid, oid, registry().array_of(oid).unwrap()];
@@ -71,6 +107,13 @@ fn encodings_are_as_pinned() {
             &format!("{name} message"),
             postcard::to_stdvec(&row[0]).unwrap(),
         );
+    }
+    for (kind, name, text) in INDEXED {
+        let mut keys = Vec::new();
+        for term in kind.terms(&parse(name, text).1).unwrap() {
+            append_term(&term, &mut keys);
+        }
+        samples.add(&format!("{name} terms {kind:?}"), keys);
     }
     samples.assert_file("sql/encodings.txt");
 }

@@ -43,6 +43,7 @@ pub mod datetime;
 pub mod datum;
 #[cfg(test)]
 mod differential;
+pub(crate) mod domain;
 pub mod elements;
 pub(crate) mod enumeration;
 pub mod errors;

@@ -1,5 +1,5 @@
-//! User-defined types (only enums): their descriptors, and OIDs whose bits show that a type is an enum or an
-//! array of one.
+//! User-defined types: their descriptors, and OIDs whose bits show that a type is one of them or an array of
+//! one. The type of a value is then an enum, since values of a [domain](super::domain) have its base type.
 //!
 //! ```text
 //! OID = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
@@ -10,14 +10,15 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::domain::DomainDesc;
 use super::enumeration::EnumValues;
 use super::oid::Oid;
 use super::registry::TypeInfo;
 
-/// The high byte of the OID of an enum and of its array type.
-const ENUM_TAG: u8 = 0x40;
+/// The high byte of the OID of a user-defined type and of its array type.
+const USER_TAG: u8 = 0x40;
 
-/// A type that `CREATE TYPE` has made. Its array type has no descriptor.
+/// A type that `CREATE TYPE` or `CREATE DOMAIN` has made. Its array type has no descriptor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TypeDesc {
     pub(crate) oid: Oid,
@@ -32,6 +33,7 @@ pub struct TypeDesc {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum TypeDefinition {
     Enum(EnumValues),
+    Domain(DomainDesc),
 }
 
 /// The user-defined types and the extensions that a statement sees.
@@ -80,14 +82,14 @@ impl UserTypes for NoUserTypes {
 }
 
 impl Oid {
-    /// The OID of an enum, from the low bits of a newly allocated one.
-    pub(crate) fn to_enum(self) -> Self {
-        Self(u32::from(ENUM_TAG) << 24 | (self.0 << 1) & 0x00ff_ffff)
+    /// The OID of a user-defined type, from the low bits of a newly allocated one.
+    pub(crate) fn to_user_type(self) -> Self {
+        Self(u32::from(USER_TAG) << 24 | (self.0 << 1) & 0x00ff_ffff)
     }
 
     /// The user-defined type that this type is, or is an array of.
     pub(crate) fn underlying_user_type(self) -> Option<Self> {
-        (self.0 >> 24 == u32::from(ENUM_TAG)).then_some(Self(self.0 & !1))
+        (self.0 >> 24 == u32::from(USER_TAG)).then_some(Self(self.0 & !1))
     }
 
     /// The user-defined type or the extension without which this type or operator class does not exist.

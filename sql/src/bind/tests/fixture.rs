@@ -456,6 +456,7 @@ fn plain_column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
         sequence: None,
         dropped: false,
         missing: None,
+        domain: None,
         comment: None,
     }
 }

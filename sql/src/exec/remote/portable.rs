@@ -58,12 +58,12 @@ fn is_immutable_scalar(function: &Function) -> bool {
         && matches!(function.body, FunctionBody::Scalar { .. })
 }
 
-/// I/O casts depend on session settings.
+/// I/O casts depend on session settings, and domains on the catalog.
 fn is_immutable_cast(kind: &CastKind) -> bool {
     match kind {
         CastKind::Function(function) => is_immutable_scalar(function),
         CastKind::Binary | CastKind::Typmod => true,
-        CastKind::InOut => false,
+        CastKind::InOut | CastKind::Domain(_) => false,
         CastKind::Array(element) => is_immutable_cast(element),
     }
 }

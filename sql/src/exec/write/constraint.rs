@@ -1,10 +1,10 @@
-//! NOT NULL and CHECK.
+//! NOT NULL, CHECK and the constraints of domains.
 
 use std::sync::Arc;
 
-use crate::bind::bind_stored_expression;
 use crate::bind::stored::table_columns;
 use crate::bind::tree::{ColId, Expr};
+use crate::bind::{Binder, bind_stored_expression};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::eval::{Row, eval};
@@ -21,19 +21,26 @@ impl Row for ByPosition<'_> {
     }
 }
 
-/// Binds the CHECK constraints of a table.
+/// Binds the domains of a table's columns, and its CHECK constraints.
 pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<BoundCheck>, SqlError> {
-    table
-        .checks
-        .iter()
-        .map(|check| {
-            let condition = bind_text(&check.expr, table, cx)?;
-            Ok(BoundCheck {
-                name: check.name.clone(),
-                condition,
-            })
-        })
-        .collect()
+    let (mut binder, mut checks) = (Binder::new(&cx.for_stored_expressions()), Vec::new());
+    for (position, column) in (0..).zip(&table.columns) {
+        if let Some(domain) = column.domain {
+            // The cast raises its own error, and a row value is never false.
+            let cast = binder.cast_to_domain(Expr::Column(ColId(position), column.ty), domain)?;
+            checks.push(BoundCheck {
+                name: String::new(),
+                condition: Expr::Row(vec![cast], None),
+            });
+        }
+    }
+    for check in &table.checks {
+        checks.push(BoundCheck {
+            name: check.name.clone(),
+            condition: bind_text(&check.expr, table, cx)?,
+        });
+    }
+    Ok(checks)
 }
 
 /// Binds a stored expression to a table's columns.

@@ -1,0 +1,89 @@
+//! Binds the constraints of a domain to a cast that tests them. Writes apply the same cast to their columns.
+
+use std::sync::Arc;
+
+use super::context::Binder;
+use super::names::Level;
+use super::tree::{CastKind, Expr};
+use crate::error::SqlError;
+use crate::parse::depth::with_stack;
+use crate::types::Oid;
+
+/// The name of the tested value in a domain's checks.
+pub(crate) const VALUE: &str = "value";
+
+/// The constraints of a domain, or of an array of one.
+#[derive(Debug, Default)]
+pub struct BoundDomain {
+    pub(crate) oid: Oid,
+    pub(crate) not_null: bool,
+    /// Names and conditions. The only column in a condition is the value.
+    pub(crate) checks: Vec<(String, Expr)>,
+    /// The domain that this one is declared over.
+    pub(crate) parent: Option<Arc<BoundDomain>>,
+    /// For an array, the domain of its elements.
+    pub(crate) element: Option<Arc<BoundDomain>>,
+}
+
+impl Binder<'_> {
+    /// Casts a value of a domain's base type to the domain.
+    pub(crate) fn cast_to_domain(&mut self, value: Expr, domain: Oid) -> Result<Expr, SqlError> {
+        // The checks are not part of a view's text.
+        let view_edits = self.view_edits.take();
+        let bound = self.in_stored_sql(|binder| binder.domain(domain));
+        self.view_edits = view_edits;
+        Ok(Expr::Cast {
+            ty: value.ty(),
+            arg: Box::new(value),
+            kind: CastKind::Domain(bound?),
+            explicit: true,
+        })
+    }
+
+    fn domain(&mut self, oid: Oid) -> Result<Arc<BoundDomain>, SqlError> {
+        if let Some(bound) = self.domains.get(&oid) {
+            return Ok(Arc::clone(bound));
+        }
+        let mut bound = BoundDomain {
+            oid,
+            ..BoundDomain::default()
+        };
+        if let Some(domain) = self.cx.catalog.domain(oid) {
+            bound.not_null = domain.not_null;
+            bound.parent = domain
+                .parent
+                .map(|parent| with_stack(|| self.domain(parent)))
+                .transpose()?;
+            let value = [self.new_column(VALUE, domain.base)];
+            for check in &domain.checks {
+                let condition = crate::parse::expression(&check.expr)?;
+                bound.checks.push((
+                    check.name.clone(),
+                    self.over_columns(&condition, "", &value, "check constraints")?,
+                ));
+            }
+        } else if let Some(element) = oid.underlying_user_type().filter(|element| *element != oid) {
+            bound.element = Some(self.domain(element)?);
+        }
+        Ok(Arc::clone(
+            self.domains.entry(oid).or_insert(Arc::new(bound)),
+        ))
+    }
+
+    /// The domain of a cast to one, or of a reference to a table's column.
+    pub(super) fn domain_of(&self, expr: &Expr, level: &Level<'_>) -> Option<Oid> {
+        match expr {
+            Expr::Cast {
+                kind: CastKind::Domain(domain),
+                ..
+            } => Some(domain.oid),
+            Expr::Column(id, _) => {
+                let mut columns = level.visible_tables().flat_map(|table| &table.columns);
+                let column = columns
+                    .find(|column| matches!(column.expr, Expr::Column(own, _) if own == *id))?;
+                self.cx.catalog.domain_of_column(column.origin?)
+            }
+            _ => None,
+        }
+    }
+}

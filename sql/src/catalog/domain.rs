@@ -1,0 +1,92 @@
+//! What the catalog derives from domains: the defaults of columns, and dependencies between types.
+
+use std::collections::BTreeSet;
+
+use super::desc::{CatalogSnapshot, ColumnDesc};
+use super::type_scope::types_in;
+use crate::types::domain::DomainDesc;
+use crate::types::{Oid, PgType, TypeDesc};
+
+impl ColumnDesc {
+    /// Its domain, or else the type of its values.
+    pub(crate) fn declared_type(&self) -> PgType {
+        self.domain.map_or(self.ty, PgType::new)
+    }
+}
+
+impl DomainDesc {
+    /// The user-defined types and extensions of its base and its default, without which it cannot exist.
+    pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
+        let of_default = self.default.iter().flat_map(|sql| types_in(sql));
+        of_default.chain(self.declared_base().oid.defining_object())
+    }
+
+    /// [`Self::required_types`] and those of its checks.
+    pub(crate) fn used_types(&self) -> impl Iterator<Item = Oid> {
+        self.required_types()
+            .chain(self.checks.iter().flat_map(|check| types_in(&check.expr)))
+    }
+}
+
+impl CatalogSnapshot {
+    pub(crate) fn domain(&self, oid: Oid) -> Option<&DomainDesc> {
+        self.types.get(&oid)?.as_domain()
+    }
+
+    pub(crate) fn domains(&self) -> impl Iterator<Item = (&TypeDesc, &DomainDesc)> {
+        self.types
+            .values()
+            .filter_map(|ty| Some((&**ty, ty.as_domain()?)))
+    }
+
+    /// The domain of a column, given by its table and attnum.
+    pub(crate) fn domain_of_column(&self, (table, attnum): (Oid, i16)) -> Option<Oid> {
+        self.tables
+            .get(&table)?
+            .columns
+            .iter()
+            .find(|column| column.attnum == attnum)?
+            .domain
+    }
+
+    /// The column's own default, or else that of its domain.
+    pub(crate) fn default_of<'a>(&'a self, column: &'a ColumnDesc) -> Option<&'a String> {
+        let of_domain = || {
+            self.domain(column.domain.filter(|_| column.generated.is_none())?)?
+                .default
+                .as_ref()
+        };
+        column.default.as_ref().or_else(of_domain)
+    }
+
+    /// Adds the types and extensions that the domains among `types` use, directly or not.
+    pub(crate) fn with_used_types(&self, mut types: BTreeSet<Oid>) -> BTreeSet<Oid> {
+        let mut pending: Vec<Oid> = types.iter().copied().collect();
+        while let Some(oid) = pending.pop() {
+            let used = self
+                .domain(oid)
+                .into_iter()
+                .flat_map(DomainDesc::used_types);
+            pending.extend(used.filter(|used| types.insert(*used)));
+        }
+        types
+    }
+
+    /// Adds the domains that cannot exist without one of `types`.
+    pub(crate) fn with_dependent_domains(&self, mut types: BTreeSet<Oid>) -> BTreeSet<Oid> {
+        loop {
+            let before = types.len();
+            for (ty, domain) in self.domains() {
+                if domain
+                    .required_types()
+                    .any(|required| types.contains(&required))
+                {
+                    types.insert(ty.oid);
+                }
+            }
+            if types.len() == before {
+                return types;
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Tests a value against the constraints of a domain.
+
+use super::{Row, eval};
+use crate::bind::domain::BoundDomain;
+use crate::bind::tree::ColId;
+use crate::error::{SqlError, SqlState};
+use crate::parse::depth::with_stack;
+use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid, PgType, format_type};
+
+/// The row of a domain's check.
+struct TestedValue<'a>(&'a Datum);
+
+impl Row for TestedValue<'_> {
+    fn column(&self, _: ColId) -> Option<Datum> {
+        Some(self.0.clone())
+    }
+}
+
+/// Fails if `value` violates a constraint. The error names `target`: the domain, or one declared over it.
+pub(super) fn check(
+    value: &Datum,
+    domain: &BoundDomain,
+    target: Oid,
+    cx: &dyn EvalContext,
+) -> Result<(), SqlError> {
+    cx.check_cancelled()?;
+    if domain.not_null && value.is_null() {
+        return Err(violation(target, None, cx));
+    }
+    with_stack(|| {
+        if let Some(parent) = &domain.parent {
+            check(value, parent, target, cx)?;
+        }
+        if let (Some(element), Datum::Array(array)) = (&domain.element, value) {
+            array
+                .items
+                .iter()
+                .try_for_each(|item| check(item, element, element.oid, cx))?;
+        }
+        for (name, condition) in &domain.checks {
+            if eval(condition, &TestedValue(value), cx, &[])?.as_bool() == Some(false) {
+                return Err(violation(target, Some(name), cx));
+            }
+        }
+        Ok(())
+    })
+}
+
+/// The error for a check, or for NOT NULL.
+fn violation(domain: Oid, check: Option<&String>, cx: &dyn EvalContext) -> SqlError {
+    let shown = format_type(PgType::new(domain), cx.types());
+    let mut error = match check {
+        Some(name) => SqlError::new(
+            SqlState::CHECK_VIOLATION,
+            format!("value for domain {shown} violates check constraint \"{name}\""),
+        ),
+        None => SqlError::new(
+            SqlState::NOT_NULL_VIOLATION,
+            format!("domain {shown} does not allow null values"),
+        ),
+    };
+    error.0.data_type = cx.types().user_type(domain).map(|ty| ty.name.clone());
+    error.0.constraint = check.cloned();
+    error
+}

@@ -1,0 +1,84 @@
+//! The views of information_schema that list domains.
+
+use super::information_schema::{catalog, shape, type_schema_and_name};
+use super::row::*;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::type_scope::with_type_names;
+use crate::error::SqlError;
+use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid};
+
+/// The database, schema and name of a type.
+pub(super) fn full_name(s: &CatalogSnapshot, ty: Oid) -> [Datum; 3] {
+    let [schema, name] = type_schema_and_name(s, ty);
+    [catalog(s), schema, name]
+}
+
+pub(super) fn domains(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
+    let rows = s.domains().map(|(ty, domain)| {
+        let (mut row, base) = (
+            Vec::from(full_name(s, ty.oid)),
+            shape(domain.declared_base()),
+        );
+        row.extend([Datum::text(base.data_type), base.length, base.octets]);
+        row.extend(std::iter::repeat_n(NULL, 6));
+        row.extend([
+            base.precision,
+            base.radix,
+            base.scale,
+            base.datetime,
+            NULL,
+            NULL,
+        ]);
+        row.push(text_or_null(
+            domain.default.as_ref().map(|sql| with_type_names(sql, cx)),
+        ));
+        row.extend(full_name(s, domain.declared_base().oid));
+        row.extend([NULL, NULL, NULL, NULL, Datum::text("1")]);
+        row
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn domain_constraints(
+    s: &CatalogSnapshot,
+    _: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let mut rows = Vec::new();
+    for (ty, domain) in s.domains() {
+        for check in &domain.checks {
+            let [database, schema, _] = full_name(s, ty.oid);
+            let mut row = vec![database, schema, Datum::text(&*check.name)];
+            row.extend(full_name(s, ty.oid));
+            row.extend([yes_or_no(false), yes_or_no(false)]);
+            rows.push(row);
+        }
+    }
+    Ok(rows)
+}
+
+pub(super) fn column_domain_usage(
+    s: &CatalogSnapshot,
+    _: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let mut rows = Vec::new();
+    for table in s.tables.values() {
+        for column in &table.columns {
+            if let Some(domain) = column.domain.filter(|oid| s.domain(*oid).is_some()) {
+                let names = [
+                    s.database_name(),
+                    &table.schema_name,
+                    &table.name,
+                    &column.name,
+                ];
+                rows.push(
+                    full_name(s, domain)
+                        .into_iter()
+                        .chain(names.map(Datum::text))
+                        .collect(),
+                );
+            }
+        }
+    }
+    Ok(rows)
+}

@@ -1,0 +1,63 @@
+//! Domains: base types with a default and constraints.
+//!
+//! No value has a domain as its type. A column or a cast has the base type, and names the domain beside it.
+
+use serde::{Deserialize, Serialize};
+
+use super::registry::registry;
+use super::{Oid, PgType, TypeDefinition, TypeDesc, UserTypes};
+
+/// A CHECK constraint of a domain or a table.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CheckDesc {
+    /// OID in pg_constraint.
+    pub oid: Oid,
+    /// Its name.
+    pub name: String,
+    /// The condition as SQL text in canonical form.
+    pub expr: String,
+    /// NOT VALID: pre-existing rows may violate it.
+    #[serde(default)]
+    pub not_valid: bool,
+}
+
+/// The definition of a domain. Expressions are SQL text in canonical form.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct DomainDesc {
+    /// The type of its values; never a domain.
+    pub(crate) base: PgType,
+    /// The domain or array of a domain that it is declared over, if any.
+    pub(crate) parent: Option<Oid>,
+    pub(crate) not_null: bool,
+    pub(crate) default: Option<String>,
+    /// Sorted by name, the order in which they are tested.
+    pub(crate) checks: Vec<CheckDesc>,
+}
+
+impl DomainDesc {
+    /// The type that it is declared over.
+    pub(crate) fn declared_base(&self) -> PgType {
+        self.parent.map_or(self.base, PgType::new)
+    }
+}
+
+impl TypeDesc {
+    pub(crate) fn as_domain(&self) -> Option<&DomainDesc> {
+        match &self.definition {
+            TypeDefinition::Domain(domain) => Some(domain),
+            TypeDefinition::Enum(_) => None,
+        }
+    }
+}
+
+/// The type of the values of a domain, or of an array of one. `None` for other types, and for an array of a
+/// domain over an array.
+pub(crate) fn base_of(oid: Oid, types: &dyn UserTypes) -> Option<PgType> {
+    let element = oid.underlying_user_type()?;
+    let base = types.user_type(element)?.as_domain()?.base;
+    if element == oid {
+        return Some(base);
+    }
+    let array = registry().type_info(base.oid)?.array;
+    (array != Oid::INVALID).then(|| PgType::with_typmod(array, base.typmod))
+}
