@@ -12,7 +12,9 @@ use crate::error::SqlError;
 use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use crate::types::io;
 
+mod concurrent;
 mod indexes;
+mod inverted;
 mod limits;
 mod memory;
 mod past;

@@ -47,3 +47,19 @@ CREATE TABLE parcel (
 );
 INSERT INTO parcel VALUES ('new', NULL), ('packed', DEFAULT);
 CREATE VIEW packed AS SELECT stage FROM parcel WHERE stage >= 'packed';
+CREATE EXTENSION btree_gist;
+CREATE EXTENSION citext SCHEMA "Back Office";
+CREATE EXTENSION hstore;
+CREATE EXTENSION pg_trgm;
+CREATE DOMAIN quantity AS int NOT NULL DEFAULT 1 CHECK (VALUE > 0);
+CREATE DOMAIN few AS quantity CHECK (VALUE < 9);
+CREATE TABLE rental (
+    item int,
+    pieces few,
+    contact "Back Office".citext UNIQUE,
+    extras hstore,
+    during daterange,
+    EXCLUDE USING gist (item WITH =, during WITH &&) WHERE (item > 0)
+);
+INSERT INTO rental VALUES (1, DEFAULT, 'Zoë@example.org', 'a=>NULL, "b c"=>1', '[2020-01-01,)');
+CREATE INDEX ON rental USING gin ((extras -> 'a') gin_trgm_ops, extras);

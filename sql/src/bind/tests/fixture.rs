@@ -330,7 +330,9 @@ impl Fixture {
                 columns.iter().map(|i| i.value.clone()).collect(),
                 name,
             )),
-            ConstraintKind::ForeignKey { .. } | ConstraintKind::Check(_) => {}
+            ConstraintKind::ForeignKey { .. }
+            | ConstraintKind::Check(_)
+            | ConstraintKind::Exclude(_) => {}
             ConstraintKind::UsingIndex { .. } => {
                 unsupported = Some("USING INDEX");
             }

@@ -1,0 +1,89 @@
+//! Exclusion constraints, domains and statements of several steps under concurrent transactions.
+
+use super::{connect, engine};
+
+const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+
+/// Runs two overlapping transactions after `schema`, at each level and in both orders of their commits. Checks
+/// whether the later commit succeeds.
+async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
+    for (level, statements) in LEVELS
+        .iter()
+        .flat_map(|level| [(level, [one, other]), (level, [other, one])])
+    {
+        let engine = engine().await;
+        let mut clients = [connect(&engine), connect(&engine)];
+        clients[0].try_sql(schema, "").await.unwrap();
+        for (client, statement) in clients.iter_mut().zip(statements) {
+            client
+                .check(&format!("BEGIN ISOLATION LEVEL {level}"), "BEGIN")
+                .await;
+            client.try_sql(statement, "").await.unwrap();
+        }
+        clients[0].check("COMMIT", "COMMIT").await;
+        let later = clients[1].sql("COMMIT").await;
+        assert!(
+            later.starts_with(if expected { "COMMIT" } else { "40001" }),
+            "{level}, {statements:?}: {later}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_of_two_overlapping_rows_commits() {
+    let schema = "CREATE EXTENSION btree_gist; \
+                  CREATE TABLE b (room int, during int4range, EXCLUDE USING gist (room WITH =, during WITH &&)); \
+                  INSERT INTO b VALUES (1, '[1,3)')";
+    for (other, expected) in [
+        ("INSERT INTO b VALUES (1, '[6,5000)')", false),
+        // The row keeps its index term.
+        ("UPDATE b SET during = '[1,6)'", false),
+        ("INSERT INTO b VALUES (2, '[5,7)')", true),
+    ] {
+        check_both_commit(
+            schema,
+            ["INSERT INTO b VALUES (1, '[5,7)')", other],
+            expected,
+        )
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_never_bypasses_a_new_constraint_of_a_domain() {
+    let schema = "CREATE DOMAIN d int; CREATE DOMAIN e d; CREATE TABLE t (v e)";
+    check_both_commit(
+        schema,
+        [
+            "INSERT INTO t VALUES (0)",
+            "ALTER DOMAIN d ADD CHECK (VALUE > 0)",
+        ],
+        false,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retried_statement_applies_each_step_once() {
+    let engine = engine().await;
+    let mut c = connect(&engine);
+    c.sql("CREATE TABLE log (n int); CREATE TABLE total (n int); INSERT INTO total VALUES (0)")
+        .await;
+    let clients = (0..4).map(|_| connect(&engine)).map(|mut client| async move {
+        let statement = "WITH i AS (INSERT INTO log VALUES (1) RETURNING n) \
+                         MERGE INTO total t USING i ON true WHEN MATCHED THEN UPDATE SET n = t.n + i.n";
+        for _ in 0..10 {
+            // After a first statement, a retry cannot restart the whole transaction.
+            client.sql("BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO log VALUES (0)").await;
+            client.check(statement, "MERGE 1").await;
+            tokio::task::yield_now().await;
+            client.check("COMMIT", "COMMIT").await;
+        }
+    });
+    futures::future::join_all(clients).await;
+    c.check(
+        "SELECT sum(n) FROM log UNION ALL TABLE total",
+        "40\n40\nSELECT 2",
+    )
+    .await;
+}
