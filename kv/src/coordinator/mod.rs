@@ -3,7 +3,8 @@
 //! the changes that [`crate::placement`] plans or that an operator requests.
 //!
 //! * `rounds`, `coordinate`: the periodic planning loop.
-//! * `reports`: the in-memory state built from heartbeats.
+//! * `reports`, `TermState`: the in-memory state for one Raft term of range 1: the nodes' last heartbeats and
+//!   the range changes in progress.
 //! * `load_history`: keeps a range's load statistics across leader changes.
 //! * `token`: stores join tokens and the certificate authority.
 

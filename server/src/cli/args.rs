@@ -31,7 +31,7 @@ pub(crate) enum Command {
     Node(NodeCommand),
     /// Inspect, split, merge and move the ranges of a cluster.
     Range(RangeCommand),
-    /// Print the metadata of nodes, ranges or settings, and then follow its changes.
+    /// Print nodes, ranges, settings, requested split keys or placement rules, and then follow their changes.
     Watch(WatchCommand),
     /// Run concurrent transactions and check their history against an isolation level.
     Verify(VerifyCommand),
@@ -92,7 +92,8 @@ pub(crate) struct WatchCommand {
     /// The connection to the cluster.
     #[command(flatten)]
     pub(crate) contact: ContactArguments,
-    /// nodes, ranges, settings, splits or rules; more than one may be given.
+    /// nodes, ranges, settings, splits (keys at which a range split was requested) or rules (placement of
+    /// tables' replicas); more than one may be given.
     #[arg(
         value_name = "WHAT",
         required = true,

@@ -1,7 +1,8 @@
 //! Finds functions and operators by name, among the built-in ones and those of installed extensions.
 //!
-//! Invariant: stored SQL does not search the path for extensions, so installing one does not change its
-//! meaning. It qualifies their members as [`catalog_text::extension_schema`] says.
+//! Invariant: SQL stored in the catalog does not use the search path for extensions, so installing one does
+//! not change its meaning. It qualifies their *members* (types, functions, operators) as
+//! [`catalog_text::extension_schema`] says.
 
 use std::borrow::Cow;
 
@@ -73,7 +74,7 @@ impl Binder<'_> {
     /// Records the use of a type, function or operator, if it belongs to an extension.
     pub(super) fn note_member(&self, member: Oid, name: &'static str, position: usize) {
         if let Some(extension) = member.extension() {
-            // A position in stored SQL is none in the statement.
+            // Positions in stored SQL do not refer to the statement's text.
             let position = if self.is_in_stored_sql { 0 } else { position };
             self.member_uses.borrow_mut().push(MemberUse {
                 extension,

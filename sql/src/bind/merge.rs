@@ -1,5 +1,6 @@
-//! Binds MERGE to [`super::steps`]. The first joins the source with the target, and gives each row the number of
-//! the WHEN clause that applies to it. Each action is then an ordinary write of the rows with its number.
+//! Binds MERGE to *steps*: plain queries and writes that run in turn ([`super::steps`]). The first joins the
+//! source with the target, and gives each row the number of the WHEN clause that applies to it. Each action
+//! is then an ordinary write of the rows with its number.
 
 use std::sync::Arc;
 

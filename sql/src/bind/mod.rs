@@ -2,7 +2,8 @@
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
 //! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
-//! * `steps`: statements that run as several, such as MERGE.
+//! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. `MERGE`: the command
+//!   name that identifies the former.
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.

@@ -60,7 +60,8 @@ impl BoundStatement {
         }
     }
 
-    /// The relation that it reads and the columns that it needs of it; `None` for a sequence of steps.
+    /// The relation that it reads and the columns that it needs of it; `None` for a statement that runs as
+    /// several (*steps*), such as MERGE.
     pub(crate) fn source(&self) -> Option<(&Rel, Vec<Column>)> {
         Some(match self {
             Self::Query(query) => (&query.rel, query.columns.clone()),

@@ -33,7 +33,7 @@ pub(crate) static PREINSTALLED: [Extension; 2] = [
 pub struct ExtensionDesc {
     /// The extension's fixed OID.
     pub(crate) oid: Oid,
-    /// The schema of its members.
+    /// The schema of its members (types, functions, operators, operator classes).
     pub(crate) schema: Oid,
     pub(crate) comment: Option<String>,
 }

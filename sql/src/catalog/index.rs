@@ -90,7 +90,8 @@ impl IndexColumn {
         self.name_and_type(table).map(|(_, ty)| ty)
     }
 
-    /// What the terms of a key of an inverted index are.
+    /// How this key's values are split into *terms*: the byte strings under which an inverted index lists a
+    /// row.
     pub(crate) fn term_kind(&self) -> TermKind {
         self.class
             .and_then(OperatorClass::by_oid)

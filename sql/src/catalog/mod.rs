@@ -1,11 +1,12 @@
-//! The catalog: descriptors of schemas, tables, indexes, sequences, views and types, stored as rows in the
-//! transactional store, and the snapshot of them that a transaction sees.
+//! The catalog: descriptors of schemas, tables, indexes, sequences, views, types and extensions, stored as
+//! rows in the transactional store, and the snapshot of them that a transaction sees.
 //!
 //! * `desc`: the descriptors and the snapshot. `descriptor`: how each kind is stored, loaded and removed.
 //! * `index`: the keys of an index, and the predicate of a partial one.
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
-//! * `type_scope`: finds user-defined types. `advisory`: encodes the key of an advisory lock as bytes.
+//! * `type_scope`: finds user-defined types and extensions. `advisory`: encodes the key of an advisory lock
+//!   as bytes.
 //! * `pretty`: removes redundant parentheses from printed expressions.
 //! * `placement`: derives the number and location of a table's replicas from its storage parameters.
 //! * `Catalogs`: a node's catalog caches, one per database in use.

@@ -179,7 +179,7 @@ fn references(sql: &str) -> Vec<Reference> {
     found
 }
 
-/// A member of an extension in stored SQL. Ranges are in bytes.
+/// A member (type, function or operator) of an extension in stored SQL. Ranges are in bytes.
 struct MemberReference {
     extension: Oid,
     schema: Range<usize>,

@@ -6,6 +6,7 @@
 //!
 //! * `change`: the catalog writes of one statement. `options`: storage parameters.
 //! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
+//! * `dependents`: drops types and extensions with the columns, indexes and other objects that use them.
 //! * `expression`: defaults, checks and generated columns, which descriptors hold as text.
 //! * `template_name`: the name of the database that CREATE DATABASE copies.
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.

@@ -49,17 +49,17 @@ pub struct ExecContext {
     pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
-    /// Row changes that foreign keys and deferrable unique keys check at the end of the statement; `None` if
-    /// there are no such checks.
+    /// Row changes that foreign keys, deferrable unique keys and exclusion constraints check at the end of
+    /// the statement; `None` if there are no such checks.
     pub changes_to_check: Option<Arc<Events>>,
-    /// Set while a statement runs as several steps.
+    /// Set while a statement runs as several queries and writes (*steps*), as MERGE does.
     pub step: Option<super::steps::CurrentStep>,
 }
 
 impl ExecContext {
     /// Enables `changes_to_check` for a statement that writes `table`, if it has constraints to check
-    /// afterwards; `session_replication_role = replica` leaves only exclusion constraints. The statement must end with
-    /// [`super::integrity::run_actions_and_checks`].
+    /// afterwards; `session_replication_role = replica` leaves only exclusion constraints. The statement must
+    /// end with [`super::integrity::run_actions_and_checks`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
         let is_checked = table.has_checks_after_write() && !self.eval.is_replica()
             || table.indexes.iter().any(|index| index.is_exclusion());

@@ -141,7 +141,8 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    /// Plans and prints a statement. Returns the plan unless there are several steps.
+    /// Plans and prints a statement. Returns the plan unless the statement runs as several (*steps*), as
+    /// MERGE does.
     fn statement(
         &mut self,
         statement: &BoundStatement,

@@ -4,10 +4,12 @@
 //! INSERT of VALUES and for reads, updates and deletes by unique key. Otherwise a query
 //! is planned ([`crate::plan`]) and run row by row ([`rows`]) or through DataFusion ([`vector`]),
 //! and a write is such a query whose rows are materialised first and then applied ([`write`]).
-//! After a write, [`integrity`] checks foreign keys and deferrable unique keys against its row changes
-//! ("events"). Nothing here begins or ends transactions.
+//! After a write, [`integrity`] checks foreign keys, deferrable unique keys and exclusion constraints against
+//! its row changes ("events"). Nothing here begins or ends transactions.
 //!
 //! * `Executable`: a bound statement with its cached point plan and query plan.
+//! * `steps`: runs MERGE, or a statement with writes in WITH, as a sequence of queries and writes.
+//! * `search`: finds rows through inverted indexes (`gin`, `gist`).
 //! * `NodeResources`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 //! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.

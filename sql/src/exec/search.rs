@@ -1,4 +1,5 @@
-//! Searches inverted indexes for the rows that may satisfy a query.
+//! Searches inverted indexes for the rows that may satisfy a query. Such an index lists a row under each of
+//! its *terms*: byte strings, such as one for each element of an array.
 //!
 //! There are no statistics about terms, so a search reads only a limited number of entries for each. A term
 //! with more counts as present in every row. If that leaves no restriction, the search starts again with a

@@ -1,9 +1,11 @@
-//! Runs a statement that is bound to several [steps](crate::bind::steps), so that they act as one.
+//! Runs a statement that is bound to several [steps](crate::bind::steps), so that they act as one. A *step*
+//! is a plain query or write, such as a write in WITH or an action of MERGE. It reads the rows of earlier
+//! steps as CTEs.
 //!
 //! Invariants:
 //! * Every step reads the tables as they were before the first.
 //! * No row is changed twice, since a later step knows only the row's old index entries.
-//! * Foreign keys are checked after the last step.
+//! * Foreign keys, deferrable unique keys and exclusion constraints are checked after the last step.
 //! * If one step has to be retried, all are undone and retried.
 
 use std::collections::{HashMap, HashSet};

@@ -45,7 +45,8 @@ struct Constraint<'a> {
     name: &'a str,
     /// `contype`.
     kind: &'a str,
-    /// `conindid`: the index of a primary key or unique constraint, or the one that a foreign key references.
+    /// `conindid`: the index of a primary key, unique or exclusion constraint, or the one that a foreign key
+    /// references.
     index: Oid,
     columns: Vec<i16>,
     expr: Option<&'a str>,
@@ -312,8 +313,8 @@ fn domain_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     }
 }
 
-/// Adds the dependencies of user-defined types, and those of columns, defaults, checks, indexes and views on
-/// such types.
+/// Adds the dependencies of extensions and user-defined types, and those of columns, defaults, checks,
+/// indexes and views on them.
 fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for x in s.extensions.values() {
         edges.push((PG_EXTENSION, x.oid, 0, PG_NAMESPACE, x.schema, 0, "n"));

@@ -1,4 +1,5 @@
-//! pg_extension, the views of available extensions, and the members of installed ones.
+//! pg_extension, the views of available extensions, and the *members* of installed ones: the objects, such as
+//! types and functions, that belong to them.
 //!
 //! pg_dump omits the members of extensions. Those of `pontoon` are the schema pontoon_internal, its views and
 //! its functions.

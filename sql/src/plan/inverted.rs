@@ -1,5 +1,9 @@
 //! Access through inverted indexes. Conditions of the form `key operator value`, also under AND and OR, become
-//! one search, which may use several indexes. It finds a superset of the rows, so it consumes no condition.
+//! one search, which may use several indexes. It finds a superset of the rows, so the scan still tests every
+//! condition.
+//!
+//! A *key* is an indexed column or expression. Its *terms* are the byte strings under which the index lists a
+//! row, such as one for each element of an array.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -315,7 +315,7 @@ pub struct TermSearch {
     pub index: Arc<IndexDesc>,
     /// The number of the key in it, from 0.
     pub key: u8,
-    /// The operator's query for terms.
+    /// The operator's query for terms, which here are the byte strings under which the index lists rows.
     pub query: QueryFn,
     /// It does not reference columns of the scan.
     pub operand: Expr,

@@ -49,7 +49,7 @@ const VALUES: &[(&str, &str)] = &[
     ("int8multirange", "{[1,2),[4,)}"),
 ];
 
-/// A value for each kind of terms in inverted indexes.
+/// A value for each kind of terms, the byte strings under which an inverted index lists a row.
 const INDEXED: &[(TermKind, &str, &str)] = &[
     (TermKind::Value, "int2", "-2"),
     (TermKind::Elements, "_text", "{a,NULL}"),

@@ -1,4 +1,6 @@
-//! The entries of inverted indexes (`gin`, `gist`). A row has one for each term of each key:
+//! The entries of inverted indexes (`gin`, `gist`). The value of each key (an indexed column or expression)
+//! is split into *terms*: byte strings to search by, such as one for each element of an array. A row has an
+//! entry for each term of each key:
 //!
 //! ```text
 //! index prefix ‖ number of the key (1) ‖ term ‖ row key without its prefix

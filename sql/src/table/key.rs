@@ -2,9 +2,10 @@
 //!
 //! The rows of a table are stored as its index 1, the *primary storage*. A row key is the prefix of that
 //! index followed by the sort keys (order-preserving encodings) of the storage key's columns, which are never
-//! NULL. An index key is the index prefix followed, per column, by a NULL-ordering marker and the sort key
-//! (inverted for DESC). In a non-deferrable unique index, a key that must be unique ends there; any other key
-//! has the row key appended, without its prefix. An entry's value is always the row key without its prefix.
+//! NULL. The key of a b-tree entry is the index prefix followed, per column, by a NULL-ordering marker and
+//! the sort key (inverted for DESC). In a non-deferrable unique index, a key that must be unique ends there;
+//! any other key has the row key appended, without its prefix. An entry's value is always the row key without
+//! its prefix.
 //!
 //! `storage` is the id of a table in keys; TRUNCATE assigns a new one. The *storage key* is the primary key
 //! that orders the rows, or else a hidden row id.

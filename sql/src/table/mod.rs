@@ -2,7 +2,8 @@
 //!
 //! A table's rows are in its primary storage, `table/<storage>/1/<key columns>`; index entries are under
 //! `table/<storage>/<index id>/`. [`layout`] defines the row format, [`columns`] decodes rows into Arrow, and
-//! [`key`] encodes keys. Nothing here reads or writes the store.
+//! [`key`] encodes keys; `inverted` encodes those of `gin` and `gist` indexes. Nothing here reads or writes
+//! the store.
 //!
 //! `<storage>` is the id of a table in keys; TRUNCATE assigns a new one.
 //!

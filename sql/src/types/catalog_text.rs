@@ -1,4 +1,4 @@
-//! How SQL text in the catalog (views, defaults, constraints) refers to user-defined types, which are enums,
+//! How SQL text in the catalog (views, defaults, constraints) refers to user-defined types (enums, domains)
 //! and to their values, so that no rename or search path changes its meaning. As typed, and as stored:
 //!
 //! ```text
@@ -10,8 +10,8 @@
 //! place of the label. No user schema can be called `pg_type` or `pg_value`. In a view the type's name may
 //! follow (`pg_type."1073774592".mood`), because a cast can give its result column the name of the type.
 //!
-//! A member of an extension is qualified by a pseudo-schema with the extension's OID:
-//! `pg_extension_805896192.hstore`, `OPERATOR(pg_extension_805502976.%)`.
+//! A *member* of an extension (a type, function or operator) is qualified by a pseudo-schema with the
+//! extension's OID: `pg_extension_805896192.hstore`, `OPERATOR(pg_extension_805502976.%)`.
 
 use std::sync::Arc;
 

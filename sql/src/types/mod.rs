@@ -6,10 +6,12 @@
 //! joined with the implementations ("bodies") by `prosrc`, or by `sql_<OID>` for a function that PostgreSQL
 //! defines in SQL. A row without a body is omitted.
 //!
-//! * `other`, `OtherValue`: types without a dedicated `Datum` variant, such as inet and enums. `TypeOps`:
-//!   their conversions and functions.
+//! * `other`, `OtherValue`: types without a dedicated `Datum` variant, such as inet, ranges and enums.
+//!   `TypeOps`: their conversions and functions.
 //! * `Representation`: maps a type to its `Datum` variant. `load`: builds the registry.
-//! * `user`: user-defined types. `catalog_text`: how SQL text in the catalog refers to them.
+//! * `user`: user-defined types (enums, domains). `catalog_text`: how SQL text in the catalog refers to them.
+//! * `opclass`: index methods and operator classes. `terms`: splits values into the byte strings under which
+//!   an inverted index lists a row.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `errors`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
@@ -20,7 +22,7 @@
 //! * `are_identical`: whether two values are indistinguishable, which is stricter than SQL equality.
 //! * `RowNames`: a record's column names. `SEQUENCE_COLUMNS`: the columns of a sequence that is read as a
 //!   table.
-//! * `UserTypes`: the user-defined types that a statement sees; `NoUserTypes` has none.
+//! * `UserTypes`: the user-defined types and extensions that a statement sees; `NoUserTypes` has none.
 
 #![expect(
     clippy::cast_possible_truncation,

@@ -48,7 +48,8 @@ pub trait UserTypes {
     fn qualifier(&self, ty: &TypeDesc) -> Option<&str>;
     /// Whether an object of pg_catalog or of an extension is in `schema`, or else in the search path.
     fn finds_built_in(&self, oid: Oid, schema: Option<&str>) -> bool;
-    /// The schema by which a member of an extension must be qualified; `None` if the search path has it.
+    /// The schema by which a member of an extension, such as a type or function, must be qualified; `None` if
+    /// the search path has it.
     fn member_qualifier(&self, member: Oid) -> Option<&str>;
 }
 

@@ -1,8 +1,9 @@
 //! Exclusion constraints: no two rows satisfy all operators of the constraint with each other.
 //!
-//! Each write of a row rewrites its entries in the constraint's index. The check searches the spans where a
-//! conflicting row would have an entry, and has the commit validate them at every isolation level. Of two
-//! transactions that write conflicting rows, the later one therefore sees the other's row or fails validation.
+//! A write that changes a row's key or a column of the constraint rewrites all of the row's entries in the
+//! constraint's index. The check searches the spans where a conflicting row would have an entry, and has the
+//! commit validate them at every isolation level. Of two transactions that write conflicting rows, the later
+//! one therefore sees the other's row or fails validation.
 
 use pontoon_kv::{Key, Span, Txn};
 
@@ -119,7 +120,7 @@ impl<'a> Exclusion<'a> {
         }
     }
 
-    /// Checks the rows that `events` have written, as they are now.
+    /// Checks the current version of each row in `events`, the row writes that await this check.
     pub(super) async fn check_written(&self, events: &[Event]) -> Result<(), SqlError> {
         // Newest first, so that the error names the earlier of two new rows as the existing one.
         for batch in events.rchunks(BATCH_ROWS) {

@@ -1,8 +1,8 @@
 //! Constraints that are checked after a statement has written its rows: foreign keys with their actions,
-//! and deferrable unique keys.
+//! deferrable unique keys, and exclusion constraints (`Exclusion` checks one).
 //!
 //! ```text
-//!  write::apply --> Events --> end of the statement --> parents, children, unique
+//!  write::apply --> Events --> end of the statement --> parents, children, unique, exclusion
 //!       ^                        |            ^                    |
 //!       |                        v            | COMMIT,            |
 //!       |                      Deferred ------+ SET CONSTRAINTS    |

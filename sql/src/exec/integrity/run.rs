@@ -1,6 +1,7 @@
 //! Handles events until none is left: at the end of a statement, and when deferred ones are due.
 //!
-//! An event is a row change that a foreign key or a deferrable unique key has yet to check.
+//! An event is a row change that a foreign key, a deferrable unique key or an exclusion constraint has yet to
+//! check.
 
 use std::collections::VecDeque;
 

@@ -37,7 +37,7 @@ pub(super) async fn check(
         cx.txn.lock(&starts, LockStrength::Update, wait).await?;
         let spans: Vec<Span> = starts.iter().map(|start| Span::prefix(start)).collect();
         // `guard` advances the read timestamp if the spans have newer versions, so that the scans count them.
-        // `keep` adds the spans to the reads that the commit validates.
+        // `validate_at_commit` adds the spans to the reads that the commit validates.
         cx.txn.guard(&spans).await?.validate_at_commit();
         for (event, span) in batch.iter().zip(spans) {
             let (mut scan, mut entries) = (reader.scan(span, two.clone()), 0);

@@ -139,7 +139,8 @@ impl Database {
             broadcast_max_bytes: 8 << 20,
             fragment_stats: None,
             deferred: Arc::default(),
-            // Row changes that foreign keys and deferrable unique keys check; `execute` sets it if needed.
+            // Row changes that foreign keys, deferrable unique keys and exclusion constraints check;
+            // `execute` sets it if needed.
             changes_to_check: None,
             step: None,
         }

@@ -1,5 +1,6 @@
 //! The extension citext: text that compares without regard to case. A value holds its lower case, by which it
-//! compares, and its spelling. The functions call their built-in namesakes, with the flag that ignores case.
+//! compares, and its original spelling. The functions call their built-in namesakes, with the flag that
+//! ignores case.
 
 use crate::error::SqlError;
 use crate::types::body::{Args, DatumResult, Scalar, SetReturning};

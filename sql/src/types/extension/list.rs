@@ -11,7 +11,8 @@ use crate::types::load::{number, rows};
 use crate::types::oid::Oid;
 use crate::types::registry::{FunctionBody, SetBody};
 
-/// The high byte of the OID of an extension and of its members.
+/// The high byte of the OID of an extension and of its members (types, functions, operators, operator
+/// classes).
 const EXTENSION_TAG: u32 = 0x30;
 
 /// A row of pg_available_extensions.

@@ -9,6 +9,10 @@
 //!
 //! `scripts/catalog` generates their catalog rows (`rows/*.tsv`). A function without an implementation here
 //! fails with `0A000`.
+//!
+//! * `list`: the available extensions. `distance`: btree_gist's operator `<->`.
+//! * `cipher`, `crypt`: pgcrypto's encryption and password hashes.
+//! * `lquery`: ltree's patterns. `boolean_query`: the query syntax that intarray and ltree share.
 
 mod boolean_query;
 mod cipher;

@@ -1,4 +1,5 @@
-//! The text and binary formats of ranges and multiranges. `ty` is the range or the multirange type.
+//! The text and binary formats of ranges and multiranges. `ty` is the range or the multirange type. A
+//! *segment* is one contiguous interval of a value, and a *cut* is one of its bounds.
 
 use super::set::{Cut, RangeSet, RangeType, Segment, segment};
 use crate::error::{SqlError, SqlState};

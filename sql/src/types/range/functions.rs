@@ -1,5 +1,6 @@
-//! The functions, operators and aggregates of ranges and multiranges. One body serves all combinations of
-//! range, multirange and element arguments.
+//! The functions, operators and aggregates of ranges and multiranges. One implementation (*body*) serves all
+//! combinations of range, multirange and element arguments. Each is read as a set of *segments*: contiguous
+//! intervals, whose bounds are *cuts* (positions between values).
 
 use super::set::{Cut, RangeSet, RangeType, Segment, segment};
 use crate::error::{SqlError, SqlState};

@@ -1,4 +1,4 @@
-//! [`RangeSet`]: a decoded range or multirange.
+//! [`RangeSet`]: a decoded range or multirange, as a list of *segments* (contiguous intervals).
 //!
 //! A bound is a *cut* between values, just before or just after one. `[1` and `1)` are the same cut, so
 //! comparing cuts decides overlap and adjacency without cases for inclusive and exclusive bounds.
@@ -202,7 +202,8 @@ impl RangeSet {
         Some(Self(segments))
     }
 
-    /// The value of type `ty`. It compares by the sort keys of its bounds, and its spelling has their values.
+    /// The value of type `ty`. It compares by the sort keys of its bounds, and its *spelling*, the stored
+    /// bytes that comparisons ignore, has their values.
     pub(in crate::types) fn datum(&self, ty: Oid) -> Datum {
         let (mut compared, mut spelling) = (Vec::new(), Vec::new());
         for cut in self.0.iter().flatten() {

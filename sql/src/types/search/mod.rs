@@ -4,7 +4,8 @@
 //! order.
 //!
 //! `check_ordered` rejects sorts and b-trees of them. `Vector` is a parsed `tsvector`; `SCALARS` lists the
-//! implementations of the scalar SQL functions.
+//! implementations of the scalar SQL functions. `term_query` turns a `tsquery` into a search of an inverted
+//! index.
 
 mod configuration;
 mod functions;

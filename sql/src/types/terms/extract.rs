@@ -1,4 +1,9 @@
-//! Splits a value into terms.
+//! Splits a value into *terms*: the byte strings under which an inverted index lists a row, such as one for
+//! each element of an array.
+//!
+//! A range or multirange consists of *segments*, its contiguous intervals. Each lies between two *cuts*:
+//! positions just before or after a value, or beyond all values. A *sort key* is an order-preserving encoding
+//! of a value.
 
 use std::borrow::Cow;
 
@@ -19,7 +24,7 @@ pub(crate) type Term = Vec<u8>;
 
 /// Longer terms are truncated, which keeps their order.
 pub(super) const TERM_BYTES_MAX: usize = 256;
-/// The only term of an empty array or range. No cell of a range begins with this byte.
+/// The only term of an empty array or range. No other term of a range begins with this byte.
 pub(super) const EMPTY: u8 = 0x10;
 /// The hexadecimal digits of a range's bound that count.
 const CELL_DIGITS_MAX: usize = 16;

@@ -1,4 +1,8 @@
-//! Turns an operator and its operand into a query for terms.
+//! Turns an operator and its operand into a query for *terms*: the byte strings under which an inverted index
+//! lists a row. `key` stands for the indexed column or expression.
+//!
+//! A range or multirange has a term for each *segment* (contiguous interval). That term is a *cell*: the
+//! common prefix of the encodings of both bounds, which stands for all values with that prefix.
 
 use super::extract::{
     EMPTY, TERM_BYTES_MAX, Term, TermKind, digits, json_key_term, pair_term, path_term, text_of,
