@@ -102,7 +102,7 @@ impl Binder<'_> {
 
     /// Resolves the type of a cast. In a view's text, the name of a user-defined type is replaced by its
     /// reference if `writes_reference`, and else removed.
-    fn cast_target(
+    pub(super) fn cast_target(
         &mut self,
         ty: &DataType,
         writes_reference: bool,

@@ -10,11 +10,12 @@ use sqlparser::ast::{
 use super::call::function_name;
 use super::context::Binder;
 use super::from::{BoundFromItem, aliased_namespace, name_parts};
+use super::from_record::record_function_input;
 use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::resolve::ResolvedCall;
 use super::tree::{Column, Expr, JoinKind, Rel};
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::types::registry::FunctionBody;
 use crate::types::{Datum, Oid, PgType};
 
@@ -78,10 +79,19 @@ impl Binder<'_> {
                 _ => return Err(SqlError::unsupported("a named argument").at(position)),
             }
         }
+        if record_function_input(&function_name).is_some() {
+            if ordinality {
+                let message = "WITH ORDINALITY cannot be used with a column definition list";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
+            }
+            return self.record_item(&function_name, &asts, alias, outer);
+        }
         if let Some(a) = alias
             && a.columns.iter().any(|c| c.data_type.is_some())
         {
-            return Err(SqlError::unsupported("a column definition list").at(position));
+            return Err(
+                SqlError::unsupported("a column definition list for this function").at(position),
+            );
         }
         if function_name == "unnest" && asts.len() > 1 {
             return self.unnest_all(&asts, ordinality, alias, outer, position);
@@ -91,24 +101,7 @@ impl Binder<'_> {
             .iter()
             .any(|f| matches!(f.body, FunctionBody::Set { .. }));
         if !is_set {
-            let call = Ast::Function(sqlparser::ast::Function {
-                name: name.clone(),
-                uses_odbc_syntax: false,
-                parameters: sqlparser::ast::FunctionArguments::None,
-                args: if args.is_empty() && is_keyword(&function_name) {
-                    sqlparser::ast::FunctionArguments::None
-                } else {
-                    sqlparser::ast::FunctionArguments::List(sqlparser::ast::FunctionArgumentList {
-                        duplicate_treatment: None,
-                        args: args.to_vec(),
-                        clauses: Vec::new(),
-                    })
-                },
-                filter: None,
-                null_treatment: None,
-                over: None,
-                within_group: Vec::new(),
-            });
+            let call = plain_call(name, &function_name, args);
             let bound = self.expr(&call, outer)?;
             let bound = self.resolve_unknown(bound)?;
             return self.scalar_item(bound, &label, ordinality, alias);
@@ -242,6 +235,28 @@ impl Binder<'_> {
     }
 }
 
+/// The call of a FROM item as an expression.
+fn plain_call(name: &ObjectName, function_name: &str, args: &[FunctionArg]) -> Ast {
+    Ast::Function(sqlparser::ast::Function {
+        name: name.clone(),
+        uses_odbc_syntax: false,
+        parameters: sqlparser::ast::FunctionArguments::None,
+        args: if args.is_empty() && is_keyword(function_name) {
+            sqlparser::ast::FunctionArguments::None
+        } else {
+            sqlparser::ast::FunctionArguments::List(sqlparser::ast::FunctionArgumentList {
+                duplicate_treatment: None,
+                args: args.to_vec(),
+                clauses: Vec::new(),
+            })
+        },
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
 /// Whether this is an SQL value function, which is called without parentheses.
 fn is_keyword(name: &str) -> bool {
     matches!(
@@ -257,7 +272,7 @@ fn is_keyword(name: &str) -> bool {
     )
 }
 
-fn alias_name(alias: Option<&TableAlias>) -> Option<&str> {
+pub(super) fn alias_name(alias: Option<&TableAlias>) -> Option<&str> {
     alias
         .map(|a| a.name.value.as_str())
         .filter(|n| !n.is_empty())

@@ -29,6 +29,7 @@ pub(crate) mod extension;
 mod fold;
 mod from;
 mod from_function;
+mod from_record;
 mod group;
 pub(crate) mod implication;
 pub(crate) mod index;

@@ -631,6 +631,15 @@ pub(crate) fn no_function(
     {
         return SqlError::unsupported(format!("function {name}")).at(position);
     }
+    undefined_function(name, types, position, scope)
+}
+
+pub(super) fn undefined_function(
+    name: &str,
+    types: &[Oid],
+    position: usize,
+    scope: &dyn UserTypes,
+) -> SqlError {
     SqlError::new(
         SqlState::UNDEFINED_FUNCTION,
         format!(

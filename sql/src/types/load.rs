@@ -130,7 +130,8 @@ impl Registry {
     /// The OID of an extension's function of this name that is not implemented.
     pub(crate) fn lacking_extension_function(&self, name: &str) -> Option<Oid> {
         let mut named = rows::<11>(FUNCTIONS)
-            .filter_map(|[oid, known, ..]| (known == name).then(|| number(oid)));
+            .filter(|[_, known, ..]| *known == name)
+            .map(|[oid, ..]| number(oid));
         named.find(|oid| oid.extension().is_some() && self.function(*oid).is_none())
     }
     /// Looks up a function by OID.

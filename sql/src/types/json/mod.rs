@@ -11,6 +11,7 @@
 mod build;
 mod ops;
 mod parse;
+mod record;
 mod value;
 
 pub(super) use build::{SCALARS as BUILD_SCALARS, append_datum, datum_to_value, key_text, quote};

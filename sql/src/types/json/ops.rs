@@ -42,7 +42,7 @@ fn raw_json(value: &Raw<'_>) -> Datum {
     Datum::Json(value.text.into())
 }
 
-fn member<'a, 'b>(value: &'b Raw<'a>, key: &str) -> Option<&'b Raw<'a>> {
+pub(super) fn member<'a, 'b>(value: &'b Raw<'a>, key: &str) -> Option<&'b Raw<'a>> {
     match &value.kind {
         RawKind::Object(pairs) => pairs.iter().rev().find(|(k, _)| k == key).map(|(_, v)| v),
         _ => None,
@@ -626,6 +626,7 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
 
 /// Set-returning functions: `pg_proc.prosrc`, implementation, and the named result columns, if any.
 pub(in crate::types) const SET_FUNCTIONS: &[SetReturning] = &[
+    ("json_to_recordset", super::record::to_records, &[]),
     ("json_array_elements", elements, &[("value", Oid::JSON)]),
     ("jsonb_array_elements", elements, &[("value", Oid::JSONB)]),
     (
