@@ -13,6 +13,7 @@ use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
 use super::index::{BoundCache, IndexSql};
 use super::temporary::TEMPORARY;
+use super::tuning::{ColumnTuning, TableTuning};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
 use crate::parse::{OnCommit, is_temporary};
@@ -83,6 +84,9 @@ pub struct ColumnDesc {
     /// The domain or array of a domain that it is declared with; `ty` is then the base type.
     #[serde(default, with = "super::stored_only")]
     pub domain: Option<Oid>,
+    /// Properties that only PostgreSQL acts on.
+    #[serde(default, with = "super::stored_only")]
+    pub tuning: ColumnTuning,
 }
 
 impl ColumnDesc {
@@ -100,6 +104,7 @@ impl ColumnDesc {
             dropped: false,
             missing: None,
             domain: None,
+            tuning: ColumnTuning::default(),
             comment: None,
         }
     }
@@ -248,6 +253,9 @@ pub struct TableDesc {
     /// ON COMMIT of a temporary table.
     #[serde(default, with = "super::stored_only")]
     pub on_commit: Option<OnCommit>,
+    /// Properties that only PostgreSQL acts on.
+    #[serde(default, with = "super::stored_only")]
+    pub tuning: TableTuning,
 }
 
 impl TableDesc {

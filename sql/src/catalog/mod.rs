@@ -10,6 +10,7 @@
 //! * `pretty`: removes redundant parentheses from printed expressions.
 //! * `placement`: derives the number and location of a table's replicas from its storage parameters.
 //! * `Catalogs`: a node's catalog caches, one per database in use.
+//! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
 pub(crate) mod advisory;
 pub mod cache;
@@ -28,6 +29,7 @@ pub(crate) mod pretty;
 pub(crate) mod rows;
 mod stored_only;
 pub mod temporary;
+pub(crate) mod tuning;
 pub(crate) mod type_scope;
 pub mod virtual_tables;
 

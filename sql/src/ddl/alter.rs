@@ -15,6 +15,7 @@ use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::parse::statement::{AlterAction, AlterTable, ColumnDef, ConstraintKind, ObjectKind};
+use crate::parse::tuning::Tune;
 use crate::types::catalog_text;
 
 /// Position of the column of that name in `table.columns`; `42703` if there is none or it is dropped.
@@ -122,6 +123,14 @@ impl Ddl {
             AlterAction::SetSchema(to) => return self.set_schema(&relation, to),
             AlterAction::Owner(role) => return check_owner(role),
             AlterAction::Ignored => return Ok(()),
+            AlterAction::Tune(action) => {
+                return match (&relation, action) {
+                    (Relation::Table(table), _) => self.tune(table, action),
+                    (Relation::Sequence(_), Tune::Unlogged(_))
+                    | (Relation::Index(..), Tune::Column(..)) => Ok(()),
+                    (other, _) => Err(not_a_table(other)),
+                };
+            }
             AlterAction::SetOptions(options) => return self.set_options(&relation, options),
             AlterAction::ResetOptions(options) => return self.reset_options(&relation, options),
             AlterAction::RenameColumn(from, to) => {

@@ -239,6 +239,7 @@ impl Ddl {
             && !table.indexes.iter().any(is_in_index_sql);
         if let Some(column) = new.columns.get_mut(position) {
             (column.ty, column.domain) = (ty, domain);
+            (column.tuning.storage, column.tuning.compression) = (None, None);
         }
         self.rebind_checks(&new)?;
         self.rebind_indexes(table, &mut new, position)?;

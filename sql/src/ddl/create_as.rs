@@ -12,6 +12,7 @@ use super::temporary::on_commit_in;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::storage_id;
+use crate::catalog::tuning::TableTuning;
 use crate::engine::run::{Runner, output_of, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::exec;
@@ -63,6 +64,7 @@ impl Ddl {
             columns,
             storage: storage_id(schema, oid),
             on_commit: on_commit_in(schema, create.on_commit)?,
+            tuning: TableTuning::new(create.is_unlogged),
             next_index: 2, // Index 1 holds the rows.
             owner: POSTGRES_ROLE,
             options: options::of_new_table(&create.options)?,

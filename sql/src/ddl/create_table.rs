@@ -17,6 +17,7 @@ use crate::catalog::desc::{
 };
 use crate::catalog::names;
 use crate::catalog::temporary::storage_id;
+use crate::catalog::tuning::{ColumnTuning, TableTuning};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{
     ColumnDef, Constraint, ConstraintKind, CreateTable, Deferral, IdentityDef, LikeClause,
@@ -214,6 +215,7 @@ impl Ddl {
             kind: RelationKind::Table,
             storage: storage_id(schema, oid),
             on_commit: on_commit_in(schema, create.on_commit)?,
+            tuning: TableTuning::new(create.is_unlogged),
             next_index: 2, // Index 1 holds the rows.
             owner: POSTGRES_ROLE,
             comment: None,
@@ -326,6 +328,7 @@ impl Ddl {
             sequence: None,
             dropped: false,
             missing: None,
+            tuning: ColumnTuning::default(),
             comment: None,
             domain,
         })
@@ -400,6 +403,7 @@ impl Ddl {
                 identity: None,
                 sequence: None,
                 missing: None,
+                tuning: ColumnTuning::default(),
                 ..column.clone()
             };
             if !like.defaults {

@@ -10,6 +10,7 @@
 //! * `expression`: defaults, checks and generated columns, which descriptors hold as text.
 //! * `template_name`: the name of the database that CREATE DATABASE copies.
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.
+//! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
 pub(crate) mod alter;
 mod alter_column;
@@ -36,6 +37,7 @@ mod schema;
 mod sequence;
 mod temporary;
 mod truncate;
+mod tuning;
 mod undrop;
 mod user_type;
 mod view;

@@ -105,7 +105,7 @@ fn index_parameters(method: &str) -> &'static [(&'static str, Kind)] {
     }
 }
 
-fn invalid(message: String) -> SqlError {
+pub(super) fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
@@ -198,6 +198,15 @@ fn is_toast_option(name: &str) -> bool {
     name.contains("vacuum") && !name.contains("analyze")
 }
 
+/// Validates the options of a column.
+pub(super) fn check_column(options: &[StorageOption]) -> Result<(), SqlError> {
+    let count = Kind::Real(-1.0, f64::MAX);
+    check(
+        options,
+        &[("n_distinct", count), ("n_distinct_inherited", count)],
+    )
+}
+
 /// The options of a new table in their stored form.
 pub(crate) fn of_new_table(options: &[StorageOption]) -> Result<Vec<String>, SqlError> {
     let mut kept = Vec::with_capacity(options.len());
@@ -238,7 +247,7 @@ pub(super) fn changed(kept: &[String], set: &[StorageOption]) -> Vec<String> {
 }
 
 /// The stored options `kept` (`name=value`) except those named in `names`.
-fn without(kept: &[String], names: &[StorageOption]) -> Vec<String> {
+pub(super) fn without(kept: &[String], names: &[StorageOption]) -> Vec<String> {
     let stays = |option: &&String| {
         let name = option.split_once('=').map_or("", |(name, _)| name);
         !names.iter().any(|option| option.name == name)

@@ -279,7 +279,7 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
             p.back();
             p.unexpected()
         }
-        "table" => table::create_table(p),
+        "table" => table::create_table(p, unlogged),
         "sequence" => object::create_sequence(p),
         "view" => object::create_view(p, replace),
         "schema" => object::create_schema(p),

@@ -9,6 +9,8 @@ use crate::parse::OnCommit;
 /// CREATE TABLE.
 #[derive(Debug, Clone)]
 pub struct CreateTable {
+    /// UNLOGGED.
+    pub is_unlogged: bool,
     /// Its name.
     pub name: Name,
     /// IF NOT EXISTS.
@@ -174,6 +176,8 @@ pub struct Refresh {
 /// CREATE TABLE AS, SELECT INTO, CREATE MATERIALIZED VIEW.
 #[derive(Debug, Clone)]
 pub struct CreateTableAs {
+    /// UNLOGGED.
+    pub is_unlogged: bool,
     /// Its name.
     pub name: Name,
     /// IF NOT EXISTS.
@@ -352,7 +356,9 @@ pub enum AlterAction {
     SetOptions(Vec<StorageOption>),
     /// RESET (parameter, ...).
     ResetOptions(Vec<StorageOption>),
-    /// An action that is accepted and ignored (statistics target, CLUSTER ...).
+    /// Sets a property that only PostgreSQL acts on.
+    Tune(super::tuning::Tune),
+    /// SET WITHOUT OIDS, or SET LOGGED or UNLOGGED of a sequence.
     Ignored,
 }
 

@@ -9,6 +9,7 @@
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
 //! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text.
+//! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
 mod command;
 mod constraint;
@@ -35,6 +36,7 @@ mod split;
 pub mod statement;
 mod storage;
 mod table;
+pub(crate) mod tuning;
 mod type_name;
 pub mod user_type;
 mod utility;

@@ -187,6 +187,7 @@ pub(super) fn create_materialized(p: &mut Parser<'_>) -> Parse<Statement> {
     let start = p.index();
     Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
         CreateTableAs {
+            is_unlogged: false,
             name,
             if_not_exists,
             columns,

@@ -14,6 +14,7 @@ use super::statement::{
     Triggers,
 };
 use super::storage::{as_temporary, on_commit, parenthesized, storage_options};
+use super::tuning::{self, Tune};
 use super::type_name::type_name;
 use crate::error::{SqlError, SqlState};
 
@@ -23,7 +24,7 @@ pub(super) fn refuse<T>(p: &Parser<'_>, what: &str) -> Parse<T> {
 }
 
 /// Parses the rest of CREATE TABLE.
-pub(super) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
     if p.at(&["of"]) {
@@ -51,6 +52,7 @@ pub(super) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
         let with_data = with_data(p);
         return Ok(Statement::Ddl(SchemaChange::CreateTableAs(Box::new(
             CreateTableAs {
+                is_unlogged,
                 name,
                 if_not_exists,
                 columns,
@@ -78,6 +80,7 @@ pub(super) fn create_table(p: &mut Parser<'_>) -> Parse<Statement> {
     let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
     Ok(Statement::Ddl(SchemaChange::CreateTable(Box::new(
         CreateTable {
+            is_unlogged,
             name,
             if_not_exists,
             elements,
@@ -331,6 +334,9 @@ pub(super) fn cascade(p: &mut Parser<'_>) -> bool {
 
 #[expect(clippy::too_many_lines, reason = "one arm for each action")]
 fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
+    if let Some(action) = tuning::of_table(p)? {
+        return Ok(AlterAction::Tune(action));
+    }
     match p.word() {
         Some("add") => {
             p.advance();
@@ -408,7 +414,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             if matches!(p.peek().token, Token::LParen) {
                 return Ok(AlterAction::SetOptions(parenthesized(p)?));
             }
-            if p.eat(&["without", "cluster"]) || p.eat(&["without", "oids"]) || p.eat(&["logged"]) {
+            if p.eat(&["without", "oids"]) {
                 return Ok(AlterAction::Ignored);
             }
             refuse(p, "this form of ALTER TABLE")
@@ -416,11 +422,6 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
         Some("reset") => {
             p.advance();
             Ok(AlterAction::ResetOptions(parenthesized(p)?))
-        }
-        Some("cluster") => {
-            p.expect_words(&["cluster", "on"])?;
-            p.column_id()?;
-            Ok(AlterAction::Ignored)
         }
         Some("enable" | "disable") if matches!(p.ahead(1), Token::Word(w) if w.value == "trigger") =>
         {
@@ -437,8 +438,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             Ok(AlterAction::EnableTriggers(triggers, enabled))
         }
         Some(
-            "attach" | "detach" | "inherit" | "no" | "enable" | "disable" | "replica" | "force"
-            | "of" | "not",
+            "attach" | "detach" | "inherit" | "no" | "enable" | "disable" | "force" | "of" | "not",
         ) => refuse(p, "this form of ALTER TABLE"),
         _ => p.unexpected(),
     }
@@ -493,17 +493,8 @@ fn alter_column(p: &mut Parser<'_>, name: Ident) -> Parse<AlterAction> {
             IdentityDef { always, options },
         ));
     }
-    if p.at(&["set", "statistics"]) || p.at(&["set", "storage"]) || p.at(&["set", "compression"]) {
-        p.advance();
-        p.advance();
-        p.eat_token(&Token::Minus);
-        p.next_token();
-        return Ok(AlterAction::Ignored);
-    }
-    if (p.at(&["set"]) || p.at(&["reset"])) && matches!(p.ahead(1), Token::LParen) {
-        p.advance();
-        parenthesized(p)?;
-        return Ok(AlterAction::Ignored);
+    if let Some(action) = tuning::of_column(p)? {
+        return Ok(AlterAction::Tune(Tune::Column(name, action)));
     }
     let mut always = None;
     let mut options = SequenceOptions::default();
@@ -553,6 +544,7 @@ pub(crate) fn select_into(mut q: Box<sqlparser::ast::Query>) -> Parse<Statement>
     };
     let create = Statement::Ddl(SchemaChange::CreateTableAs(Box::new(CreateTableAs {
         name: into.name,
+        is_unlogged: into.unlogged,
         if_not_exists: false,
         columns: Vec::new(),
         query: q,

@@ -13,6 +13,7 @@ use crate::catalog::desc::{
     SequenceDesc, TableDesc,
 };
 use crate::catalog::temporary::TEMPORARY;
+use crate::catalog::tuning::{ColumnTuning, TableTuning};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
@@ -62,6 +63,28 @@ struct Class<'a> {
     has_triggers: bool,
     is_populated: bool,
     options: &'a [String],
+    /// That of the table, also for an index.
+    tuning: TableTuning,
+}
+
+fn code_or(code: Option<char>, default: &str) -> Datum {
+    code.map_or_else(
+        || Datum::text(default),
+        |code| Datum::text(code.to_string()),
+    )
+}
+
+fn options_array(options: &[String]) -> Datum {
+    match options {
+        [] => NULL,
+        _ => array(
+            Oid::TEXT,
+            options
+                .iter()
+                .map(|option| Datum::text(option.as_str()))
+                .collect(),
+        ),
+    }
 }
 
 fn class_row(c: &Class<'_>) -> Row {
@@ -88,7 +111,11 @@ fn class_row(c: &Class<'_>) -> Row {
         INVALID_OID,
         Datum::Bool(c.has_index),
         Datum::Bool(false),
-        Datum::text(if c.schema == TEMPORARY { "t" } else { "p" }),
+        Datum::text(match c.schema {
+            TEMPORARY => "t",
+            _ if c.tuning.is_unlogged => "u",
+            _ => "p",
+        }),
         Datum::text(c.kind),
         count_int2(c.columns),
         count_int2(c.checks),
@@ -98,18 +125,17 @@ fn class_row(c: &Class<'_>) -> Row {
         Datum::Bool(false),
         Datum::Bool(false),
         Datum::Bool(c.is_populated),
-        Datum::text(if is_table { "d" } else { "n" }),
+        if is_table {
+            code_or(c.tuning.replica_identity, "d")
+        } else {
+            Datum::text("n")
+        },
         Datum::Bool(false),
         INVALID_OID,
         INVALID_OID,
         INVALID_OID,
         NULL,
-        if c.options.is_empty() {
-            NULL
-        } else {
-            let options = c.options.iter().map(|option| Datum::text(option.as_str()));
-            array(Oid::TEXT, options.collect())
-        },
+        options_array(c.options),
         NULL,
     ]
 }
@@ -131,6 +157,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             has_triggers: false,
             is_populated: true,
             options: &[],
+            tuning: TableTuning::default(),
         }));
     }
     for table in s.tables.values() {
@@ -153,6 +180,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             is_populated: !table.is_unpopulated,
             has_triggers: table.has_checks_after_write(),
             options: &table.options,
+            tuning: table.tuning,
         }));
         for index in &table.indexes {
             rows.push(class_row(&Class {
@@ -169,6 +197,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 has_triggers: false,
                 is_populated: true,
                 options: &index.options,
+                tuning: table.tuning,
             }));
         }
     }
@@ -187,6 +216,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             has_triggers: false,
             is_populated: true,
             options: &[],
+            tuning: TableTuning::default(),
         }));
     }
     Ok(rows)
@@ -205,6 +235,7 @@ struct Attribute<'a> {
     generated: &'a str,
     /// `ty`, or the column's domain.
     declared: PgType,
+    tuning: ColumnTuning,
     dropped: bool,
 }
 
@@ -221,6 +252,7 @@ impl<'a> Attribute<'a> {
             identity: "",
             generated: "",
             declared: ty,
+            tuning: ColumnTuning::default(),
             dropped: false,
         }
     }
@@ -236,7 +268,11 @@ impl<'a> Attribute<'a> {
             } else {
                 Datum::Oid(self.declared.oid)
             },
-            Datum::Int4(if self.dropped { 0 } else { -1 }),
+            Datum::Int4(if self.dropped {
+                0
+            } else {
+                self.tuning.statistics_target.unwrap_or(-1)
+            }),
             Datum::Int2(facts.map_or(-1, |f| f.len)),
             Datum::Int2(self.attnum),
             Datum::Int4(dimensions),
@@ -244,8 +280,8 @@ impl<'a> Attribute<'a> {
             Datum::Int4(self.declared.typmod),
             Datum::Bool(facts.is_some_and(|f| f.by_value)),
             Datum::text(facts.map_or_else(|| "i".to_owned(), |f| f.align.to_string())),
-            Datum::text(storage_of(self.ty.oid)),
-            Datum::text(""),
+            code_or(self.tuning.storage, storage_of(self.ty.oid)),
+            code_or(self.tuning.compression, ""),
             Datum::Bool(self.not_null),
             Datum::Bool(self.has_default),
             Datum::Bool(self.has_missing),
@@ -260,7 +296,7 @@ impl<'a> Attribute<'a> {
                 collation_of(self.ty.oid)
             }),
             NULL,
-            NULL,
+            options_array(&self.tuning.options),
             NULL,
             NULL,
         ]
@@ -287,6 +323,7 @@ fn column_row(table: &TableDesc, column: &ColumnDesc) -> Row {
         },
         ty: column.ty,
         declared: column.declared_type(),
+        tuning: column.tuning.clone(),
         attnum: column.attnum,
         not_null: column.not_null && !column.dropped,
         has_default: default_text(column).is_some() && !column.dropped,
@@ -438,12 +475,12 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         Datum::Bool(index.kind == IndexKind::Primary),
         Datum::Bool(index.is_exclusion()),
         Datum::Bool(!index.deferral.is_deferrable()),
-        Datum::Bool(false),
+        Datum::Bool(table.tuning.clustered_index == Some(index.oid)),
         Datum::Bool(true),
         Datum::Bool(false),
         Datum::Bool(true),
         Datum::Bool(true),
-        Datum::Bool(false),
+        Datum::Bool(table.tuning.replica_identity_index == Some(index.oid)),
         vector(Oid::INT2, attnums),
         vector(Oid::OID, collations),
         vector(Oid::OID, classes),

@@ -63,3 +63,4 @@ CREATE TABLE rental (
 );
 INSERT INTO rental VALUES (1, DEFAULT, 'Zoë@example.org', 'a=>NULL, "b c"=>1', '[2020-01-01,)');
 CREATE INDEX ON rental USING gin ((extras -> 'a') gin_trgm_ops, extras);
+ALTER TABLE rental REPLICA IDENTITY FULL, CLUSTER ON rental_contact_key, ALTER extras SET STORAGE MAIN;

@@ -459,6 +459,7 @@ fn plain_column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
         dropped: false,
         missing: None,
         domain: None,
+        tuning: Default::default(),
         comment: None,
     }
 }
