@@ -62,8 +62,8 @@ impl<'a> Shrinker<'a> {
             let before = case.script().len();
             self.statement(&mut case)?;
             self.tables(&mut case)?;
+            self.pair.recreate_tables(&case.tables)?.ok();
             if case.script().len() >= before || self.is_exhausted() {
-                self.pair.recreate_tables(&case.tables)?.ok();
                 return Ok(case);
             }
         }
