@@ -10,7 +10,8 @@
 //! only lowers a node's replica count, changes no load; it starts only when nothing else is moving, so the
 //! room that it makes goes to a move that does.
 //!
-//! `stable` names the ranges that may be moved: they need no repair, and are neither pinned nor changing.
+//! `stable` names the ranges that may be moved: they need no repair, have no change in progress, and were not
+//! placed by a recent manual request.
 //!
 //! Measurements are noisy, so only large differences count, and copying a replica has a higher
 //! threshold than transferring leadership.
@@ -34,7 +35,7 @@ const TRIED_MAX: usize = 64;
 
 const REASON_LEAD: &str = "load is uneven";
 const REASON_ADD: &str = "load is uneven, and a less loaded node will lead it";
-const REASON_REMOVE: &str = "it frees capacity on a less loaded node for another range's leader";
+const REASON_FREE_SLOT: &str = "it frees capacity on a less loaded node for another range's leader";
 
 /// A node's leader count, and the total requests per second to those ranges.
 #[derive(Clone, Copy)]
@@ -291,7 +292,7 @@ impl<'a> PlanningState<'a> {
         if let Some(other) = others.find(|other| self.can_move(other, node, displaced)) {
             return vec![
                 add_step,
-                (*other, ChangeKind::Add(displaced), REASON_REMOVE),
+                (*other, ChangeKind::Add(displaced), REASON_FREE_SLOT),
             ];
         }
         if let Some(node_state) = self.node_states.get_mut(&node) {
@@ -326,7 +327,7 @@ impl<'a> PlanningState<'a> {
                 .is_some_and(|displaced| self.replica_count(node) < self.replica_count(displaced));
             self.count_move(to, node);
             if has_slot {
-                return Some((*other, ChangeKind::Add(to), REASON_REMOVE));
+                return Some((*other, ChangeKind::Add(to), REASON_FREE_SLOT));
             }
         }
         None

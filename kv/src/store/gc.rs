@@ -33,7 +33,7 @@ const SCANS_PER_RETENTION: u32 = 16;
 enum PassReason {
     /// The range has changed since the last pass. Another pass follows.
     Changed,
-    /// The versions that the last changes replaced have expired. No further pass may follow.
+    /// The versions that the last changes replaced have expired. This may be the last pass.
     Expired,
 }
 

@@ -48,6 +48,7 @@ impl<T: TypeScope> UserTypes for T {
         })
     }
 
+    /// "Built in" covers the objects of pg_catalog and of extensions.
     fn finds_built_in(&self, oid: Oid, schema: Option<&str>) -> bool {
         let (catalog, search_path) = self.scope();
         catalog
@@ -63,6 +64,7 @@ impl<T: TypeScope> UserTypes for T {
             })
     }
 
+    /// Takes the OID of an extension, or of one of its types, functions or operators.
     fn member_qualifier(&self, member: Oid) -> Option<&str> {
         let (catalog, _) = self.scope();
         let schema = catalog.schema_of_built_in(member.extension()?)?;

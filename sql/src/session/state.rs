@@ -47,7 +47,7 @@ use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
 /// Maximum restarts of a statement that has sent no results yet, and maximum runs within each restart.
-const RERUNS_MAX: u32 = 64;
+const ATTEMPTS_MAX: u32 = 64;
 /// Maximum backoff before a retry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
@@ -365,7 +365,7 @@ impl Session {
     /// Whether a statement that failed with `error` may be retried in a new transaction.
     fn may_restart(&self, error: &SqlError, attempt: u32) -> bool {
         self.may_succeed_on_retry(error)
-            && attempt < RERUNS_MAX
+            && attempt < ATTEMPTS_MAX
             && self.interrupts().check().is_ok()
             && self.transaction.as_ref().is_none_or(|t| t.statements == 0)
     }
@@ -446,7 +446,7 @@ impl Session {
         }
     }
 
-    /// Runs a query or a write, retrying each time its transaction moves to a new snapshot.
+    /// Runs a query or a write, with a rerun each time its transaction moves to a new snapshot.
     pub(super) async fn run_with_retries(
         &mut self,
         work: &StatementToRun<'_>,
@@ -454,7 +454,7 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let advisory_calls = self.shared.advisory.call_count();
-        for _ in 0..RERUNS_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             match self
                 .try_bound(work, Arc::clone(&params), is_whole_txn)
                 .await

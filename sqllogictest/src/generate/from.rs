@@ -260,7 +260,7 @@ impl Generator<'_> {
                     "{}",
                     vec![Tree::text(format!("{alias}.{}", field.name))],
                 ),
-                is_column: true,
+                is_qualified_column: true,
                 ..field.expression
             },
             ..field
@@ -311,7 +311,7 @@ impl Generator<'_> {
             vec![Tree::text(format!("{alias}.{name}"))],
         );
         let expression = Expression {
-            is_column: true,
+            is_qualified_column: true,
             ..Expression::new(ty, tree).with_magnitude_bits(8)
         };
         Relation {
@@ -337,7 +337,7 @@ fn whole_row(alias: &str) -> Field {
     Field {
         name: String::new(),
         expression: Expression {
-            is_column: true,
+            is_qualified_column: true,
             ..Expression::form(Type::Json, "{}", vec![text])
         },
         is_hidden_from_using: true,
@@ -345,12 +345,12 @@ fn whole_row(alias: &str) -> Field {
     }
 }
 
-/// The first column that is the key of a table.
+/// The first qualified column named `k`, as the keys of tables are. A join may repeat its values.
 fn key_of(relation: &Relation) -> Option<Tree> {
     let key = relation
         .fields
         .iter()
-        .find(|field| field.name == "k" && field.expression.is_column);
+        .find(|field| field.name == "k" && field.expression.is_qualified_column);
     key.map(|field| field.expression.tree.clone())
 }
 
@@ -364,7 +364,7 @@ pub(super) fn scope(fields: &[Field]) -> Vec<Expression> {
 /// qualifier, so it would be ambiguous if the other side had a column of its name.
 fn qualified(fields: &[Field]) -> Vec<Expression> {
     let mut columns = scope(fields);
-    columns.retain(|column| column.is_column);
+    columns.retain(|column| column.is_qualified_column);
     columns
 }
 
@@ -380,7 +380,7 @@ fn combine_sides(form: &str, left: Relation, right: Relation, rest: Vec<Tree>) -
     let (left_names, right_names) = (names(&left), names(&right));
     // A merged column has no qualifier: beside another of its name it cannot be named.
     let is_ambiguous = |field: &Field, others: &[String]| {
-        !field.expression.is_column && others.contains(&field.name)
+        !field.expression.is_qualified_column && others.contains(&field.name)
     };
     let mut fields = left.fields;
     for field in &mut fields {
@@ -407,7 +407,7 @@ fn merged_field(name: String, source: Expression) -> Field {
         expression: Expression {
             tree,
             // Inside of a subquery the bare name could be another column's.
-            is_column: false,
+            is_qualified_column: false,
             is_canonical: !source.ty.has_multiple_forms(),
             ..source
         },

@@ -108,7 +108,8 @@ impl<'a> Generator<'a> {
         {
             let is_inner = level == innermost;
             if is_inner != from_outer_scope {
-                let fits = |leaf: &&Expression| leaf.ty == ty && (is_inner || leaf.is_column);
+                let fits =
+                    |leaf: &&Expression| leaf.ty == ty && (is_inner || leaf.is_qualified_column);
                 found.extend(scope.iter().filter(fits));
             }
         }

@@ -165,7 +165,7 @@ impl Generator<'_> {
     /// The body of the recursive CTE `name`: for each starting row, column `i` counts from 1 to at most 4.
     fn recursion(&mut self, name: &str) -> Query {
         let column = |name: String, ty| Expression {
-            is_column: true,
+            is_qualified_column: true,
             ..Expression::new(
                 ty,
                 Tree::form(Role::Value(ty), "{}", vec![Tree::text(name)]),

@@ -49,7 +49,7 @@ impl Column {
         };
         Expression {
             is_canonical: !self.ty.has_multiple_forms() || equal_values_print_alike,
-            is_column: true,
+            is_qualified_column: true,
             ..Expression::new(self.ty, Tree::text(reference)).with_magnitude_bits(magnitude_bits)
         }
     }

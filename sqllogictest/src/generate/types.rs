@@ -350,7 +350,7 @@ pub(super) struct Expression {
     /// Equal values are written alike, even if the type has multiple forms.
     pub(super) is_canonical: bool,
     /// It is a qualified column reference, which a subquery may use too.
-    pub(super) is_column: bool,
+    pub(super) is_qualified_column: bool,
 }
 
 impl Expression {
@@ -360,7 +360,7 @@ impl Expression {
             ty,
             magnitude_bits: ty.magnitude_bits() + 1,
             is_canonical: !ty.has_multiple_forms(),
-            is_column: false,
+            is_qualified_column: false,
         }
     }
 
@@ -391,7 +391,7 @@ impl Expression {
         Self {
             tree: Tree::form(Role::Plain, form, vec![self.tree]),
             is_canonical: true,
-            is_column: false,
+            is_qualified_column: false,
             ..self
         }
     }

@@ -18,7 +18,8 @@ use crate::plan::node::{Op, Plan};
 use crate::table::key;
 
 impl Executor {
-    /// Runs [`Op::Lock`]. At most `wanted` rows are needed, and no more are locked.
+    /// Runs [`Op::Lock`]. At most `wanted` rows are needed. Only those are locked,
+    /// and with SKIP LOCKED the rows that OFFSET discards.
     pub(super) async fn lock<'a>(
         &'a self,
         input: &'a Plan,

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the segments of a set are not empty, ascend, and neither overlap nor touch. In a discrete type
 //! every cut lies before a value, except at an infinite date.
+//! The one-value set of [`RangeSet::of`] is exempt; it only serves tests of containment.
 
 use std::cmp::Ordering;
 
