@@ -77,6 +77,14 @@ pub(crate) fn map_row(e: Expr, f: impl FnOnce(Vec<Expr>, RowNames) -> Expr) -> E
 pub(crate) struct MatchMarkers(HashMap<ColId, MatchMarker>);
 
 impl MatchMarkers {
+    /// Marks the markers among the output columns of `rel` as used.
+    pub(super) fn keep_in_output(&self, rel: &Rel) {
+        rel.output()
+            .iter()
+            .filter_map(|column| self.0.get(&column.id))
+            .for_each(MatchMarker::mark_used);
+    }
+
     /// Reserves `column` for one side of a join and assigns it to the tables that have no marker yet.
     fn reserve(&mut self, side: &mut Rel, tables: &mut Namespace, column: Column) {
         let match_marker = MatchMarker {

@@ -102,7 +102,7 @@ impl Binder<'_> {
         let mut both = Namespace::of_table(scope_entry(&table, alias, &target_row));
         let (source, mut names) =
             self.additional_tables(&both, std::slice::from_ref(&merge.source))?;
-        names.restrict_to_output();
+        self.restrict_to_output(&source, &mut names);
         both.add(names.clone())?;
         let scope = MergeScope {
             table,

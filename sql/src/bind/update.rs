@@ -7,7 +7,6 @@ use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 use super::coerce::Assignee;
 use super::context::Binder;
 use super::expr::row_items;
-use super::match_marker::MatchMarker;
 use super::names::{Clause, Level, Namespace};
 use super::position::strip_parens;
 use super::position_of;
@@ -19,18 +18,16 @@ use crate::parse::lexer::char_position;
 use crate::parse::statement::{Delete, SetClause, Update};
 use crate::types::Datum;
 
-impl Namespace {
-    /// Prepares the names for clauses that see only a projection of their relation: hides `tableoid`, and keeps the
-    /// match markers of outer joins.
-    pub(super) fn restrict_to_output(&mut self) {
-        for table in &mut self.tables {
-            table.table_oid = None;
-            table.match_marker.iter().for_each(MatchMarker::mark_used);
-        }
-    }
-}
-
 impl Binder<'_> {
+    /// Prepares `names` for clauses that see only a projection of `rel`: hides `tableoid`, and keeps the match
+    /// markers of outer joins.
+    pub(super) fn restrict_to_output(&self, rel: &Rel, names: &mut Namespace) {
+        for table in &mut names.tables {
+            table.table_oid = None;
+        }
+        self.match_markers.keep_in_output(rel);
+    }
+
     /// Binds SET: each assigned column's position in `t.columns`, and its new value.
     pub(super) fn assignments(
         &mut self,
@@ -157,7 +154,7 @@ impl Binder<'_> {
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
-            others.restrict_to_output();
+            self.restrict_to_output(&rel, &mut others);
         }
         let level = Level::new(ns, None);
         // SET is bound last, to match PostgreSQL's order of errors.

@@ -47,12 +47,23 @@ fn needs_no_rewrite(old: PgType, new: PgType) -> bool {
     }
 }
 
-/// Whether an assignment cast exists between the types; casts of array elements are not considered.
+/// Whether an assignment cast exists between the types, or between the elements of two arrays.
 fn is_assignable(from: Oid, to: Oid) -> bool {
     let cast = || registry().cast(from, to);
+    let element = |ty| {
+        Some(
+            registry()
+                .type_info(ty)
+                .filter(|info| info.category == 'A')?
+                .element,
+        )
+    };
     from == to
         || matches!(to, Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR)
         || cast().is_some_and(|c| c.context <= CastContext::Assignment)
+        || element(from)
+            .zip(element(to))
+            .is_some_and(|(from, to)| is_assignable(from, to))
 }
 
 /// The error for a column, or its USING expression if `using`, that has no assignment cast to `ty`.

@@ -50,9 +50,7 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::Table)?;
-        if create.view_text.is_none() {
-            self.inherit_domains(&mut columns, &output);
-        }
+        self.inherit_domains(&mut columns, &output);
         columns.push(row_id_column());
         let oid = self.new_oid().await?;
         let mut table = TableDesc {
@@ -149,6 +147,7 @@ impl Ddl {
         let context = self
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
+        let table = &super::rewrite::for_copied_rows(table, &[]);
         let mut count = 0;
         while let Some(batch) = rows.next().await? {
             count +=

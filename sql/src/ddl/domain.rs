@@ -302,7 +302,7 @@ impl Ddl {
         for table in catalog
             .tables
             .values()
-            .filter(|table| table.kind == RelationKind::Table)
+            .filter(|table| table.kind == RelationKind::Table && !table.is_unpopulated)
         {
             for (_, column) in table.live_columns() {
                 let (mut next, mut is_in_array) = (column.domain, false);

@@ -11,6 +11,19 @@ use crate::error::SqlError;
 use crate::exec;
 use crate::types::{PgType, typmod};
 
+/// `table` without the constraints that copied rows need not satisfy: the domains of the columns that are not
+/// `changed`, and NOT VALID checks.
+pub(super) fn for_copied_rows(table: &TableDesc, changed: &[(usize, String)]) -> Arc<TableDesc> {
+    let mut table = table.clone();
+    table.checks.retain(|check| !check.not_valid);
+    for (position, column) in table.columns.iter_mut().enumerate() {
+        if changed.iter().all(|(other, _)| *other != position) {
+            column.domain = None;
+        }
+    }
+    Arc::new(table)
+}
+
 impl Ddl {
     /// Replaces `old` with `new` and copies the rows. `changed` maps positions in `new` to expressions over
     /// the old columns; other columns are copied from `old` by name.
@@ -41,7 +54,7 @@ impl Ddl {
             names::quote_qualified(&old.schema_name, &old.name)
         );
         let (mut source, columns) = self.runner.stream(&before, &sql).await?;
-        let new = self.change.put_table(new)?;
+        let new = for_copied_rows(&*self.change.put_table(new)?, changed);
         let after = self.change.snapshot_so_far();
         let context = self.runner.context(&after, Arc::from([]));
         let live = new.live_columns().enumerate();

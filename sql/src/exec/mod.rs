@@ -73,7 +73,7 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
     if let BoundStatement::Query(query) = statement {
         return query::run(query, executable, cx).await;
     }
-    let returned = run_to_end(executable, &mut cx).await?;
+    let returned = run_to_end(executable, &cx).await?;
     integrity::run_actions_and_checks(&cx).await?;
     Ok(returned.into_outcome(statement.output(), statement.tag()))
 }
@@ -81,7 +81,7 @@ pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Out
 /// Plans and runs a statement, and collects its rows.
 fn run_to_end<'a>(
     executable: &'a Executable,
-    cx: &'a mut ExecContext,
+    cx: &'a ExecContext,
 ) -> BoxFuture<'a, Result<write::Returned, SqlError>> {
     match &executable.statement {
         BoundStatement::Query(query) => query::run_to_end(query, executable, cx).boxed(),

@@ -5,10 +5,10 @@
 //! Invariants:
 //! * Every step reads the tables as they were before the first.
 //! * No row is changed twice, since a later step knows only the row's old index entries.
-//! * Foreign keys, deferrable unique keys and exclusion constraints are checked after the last step.
+//! * Foreign keys, deferrable unique keys and exclusion constraints are checked after the last step, step by step.
 //! * If one step has to be retried, all are undone and retried.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use pontoon_kv::{Key, Txn};
 
 use super::context::ExecContext;
 use super::error::is_rerun;
+use super::integrity::{Events, run_actions_and_checks};
 use super::prepared::Executable;
 use super::rows::Values;
 use super::write::{Returned, RowChange};
@@ -131,24 +132,33 @@ impl ExecContext {
     }
 }
 
-/// Runs the steps, and leaves their changes to check in `cx`.
-pub(super) async fn run(steps: &BoundSteps, cx: &mut ExecContext) -> Result<Returned, SqlError> {
-    for table in steps.target_tables() {
-        if cx.changes_to_check.is_none() {
-            cx.collect_events(table);
+/// Runs the steps, and then their referential actions and checks.
+pub(super) async fn run(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned, SqlError> {
+    let (before, mut changes) = (cx.txn.savepoint(), VecDeque::new());
+    let returned = match run_each(steps, cx, &mut changes).await {
+        Err(error) if is_rerun(&error) => {
+            cx.txn.undo_writes(before)?;
+            return Err(error);
         }
+        returned => returned?,
+    };
+    cx.txn.release(before)?;
+    for changes_to_check in changes {
+        run_actions_and_checks(&ExecContext {
+            changes_to_check,
+            ..cx.clone()
+        })
+        .await?;
     }
-    let before = cx.txn.savepoint();
-    let returned = run_each(steps, cx).await;
-    match &returned {
-        Ok(_) => cx.txn.release(before)?,
-        Err(error) if is_rerun(error) => cx.txn.undo_writes(before)?,
-        Err(_) => {}
-    }
-    returned
+    Ok(returned)
 }
 
-async fn run_each(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned, SqlError> {
+/// Leaves the row changes of each step in `changes`, in the order in which they are to be checked.
+async fn run_each(
+    steps: &BoundSteps,
+    cx: &ExecContext,
+    changes: &mut VecDeque<Option<Arc<Events>>>,
+) -> Result<Returned, SqlError> {
     let state = Arc::new(StepState::new(steps, &cx.txn));
     let mut for_client = Returned::default();
     for step in &steps.steps {
@@ -161,10 +171,19 @@ async fn run_each(steps: &BoundSteps, cx: &ExecContext) -> Result<Returned, SqlE
             }),
             // Other nodes do not have the results of steps.
             distribute: false,
+            changes_to_check: None,
             ..cx.clone()
         };
+        if let Some(table) = step.statement.target_table() {
+            cx.collect_events(table);
+        }
         let executable = Executable::from(with_stack(|| state.with_constants(&step.statement)));
-        let returned = super::run_to_end(&executable, &mut cx).await?;
+        let returned = super::run_to_end(&executable, &cx).await?;
+        // A row that MERGE inserts under a deleted parent must fail before a cascade can delete it.
+        match step.statement {
+            BoundStatement::Insert(_) if is_merge_action => changes.push_front(cx.changes_to_check),
+            _ => changes.push_back(cx.changes_to_check),
+        }
         if let Some(cte) = step.cte {
             state.results.lock().insert(cte, Arc::new(returned.rows));
         } else {
