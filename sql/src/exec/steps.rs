@@ -179,10 +179,10 @@ async fn run_each(
         }
         let executable = Executable::from(with_stack(|| state.with_constants(&step.statement)));
         let returned = super::run_to_end(&executable, &cx).await?;
-        // A row that MERGE inserts under a deleted parent must fail before a cascade can delete it.
-        match step.statement {
-            BoundStatement::Insert(_) if is_merge_action => changes.push_front(cx.changes_to_check),
-            _ => changes.push_back(cx.changes_to_check),
+        // A row that MERGE puts under a deleted parent must fail before a cascade can delete it.
+        match is_merge_action {
+            true => changes.push_front(cx.changes_to_check),
+            false => changes.push_back(cx.changes_to_check),
         }
         if let Some(cte) = step.cte {
             state.results.lock().insert(cte, Arc::new(returned.rows));

@@ -141,7 +141,10 @@ impl Events {
                     self.push(subject, values, values_at(row, &table.storage_key))?;
                 }
             }
-            if let Some(events) = self.take_lookup_batch(subject) {
+            // A later step of the statement may delete a parent that exists now.
+            if cx.step.is_none()
+                && let Some(events) = self.take_lookup_batch(subject)
+            {
                 let link = Link::new(table.oid, foreign_key, cx)?;
                 let unresolved = parents::pending_children(&link, events).boxed().await?;
                 let mut lists = self.0.lock();
