@@ -15,7 +15,6 @@ use super::write::scope_entry;
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::parse::merge::{Merge, MergeAction, WhenClause};
-use crate::types::registry::{Comparison, registry};
 use crate::types::{Datum, Oid, PgType};
 
 /// The command of [`BoundSteps`] that stand for a MERGE.
@@ -53,25 +52,17 @@ impl Binder<'_> {
             input: Box::new(join),
             exprs,
         };
-        let equals = registry().functions_named("int4eq").first().copied();
-        let equals = equals.ok_or_else(|| SqlError::internal("int4eq"))?;
         let (cte, mut steps) = (self.new_cte(), Vec::new());
         for (own, clause) in (1..).zip(&merge.clauses) {
             let Some(action) = &clause.action else {
                 continue;
             };
-            let args = vec![Expr::Column(chosen.id, chosen.ty), number(own)];
             let rows = Rel::Filter {
                 input: Box::new(Rel::CteRef {
                     cte,
                     columns: numbered.output(),
                 }),
-                predicate: self.make_call(
-                    equals,
-                    args,
-                    PgType::new(Oid::BOOL),
-                    Some(Comparison::Eq),
-                ),
+                predicate: self.compare("=", Expr::Column(chosen.id, chosen.ty), number(own), 0)?,
             };
             steps.push(Step {
                 cte: None,

@@ -50,14 +50,7 @@ fn needs_no_rewrite(old: PgType, new: PgType) -> bool {
 /// Whether an assignment cast exists between the types, or between the elements of two arrays.
 fn is_assignable(from: Oid, to: Oid) -> bool {
     let cast = || registry().cast(from, to);
-    let element = |ty| {
-        Some(
-            registry()
-                .type_info(ty)
-                .filter(|info| info.category == 'A')?
-                .element,
-        )
-    };
+    let element = |ty| registry().element_of(ty);
     from == to
         || matches!(to, Oid::TEXT | Oid::VARCHAR | Oid::BPCHAR)
         || cast().is_some_and(|c| c.context <= CastContext::Assignment)

@@ -177,21 +177,9 @@ impl Ddl {
         )?;
         let name = match &constraint.name {
             Some(name) => name.value.clone(),
-            None => {
-                let taken: Vec<_> = domain
-                    .checks
-                    .iter()
-                    .map(|check| check.name.clone())
-                    .collect();
-                super::change::choose_relation_name(
-                    &self.change,
-                    Oid::INVALID,
-                    domain_name,
-                    None,
-                    "check",
-                    &taken,
-                )
-            }
+            None => names::choose(domain_name, None, "check", |name| {
+                domain.checks.iter().any(|check| check.name == name)
+            }),
         };
         check_free_name(domain, domain_name, &name)?;
         Ok(CheckDesc {

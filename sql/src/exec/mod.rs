@@ -84,7 +84,7 @@ fn run_to_end<'a>(
     cx: &'a ExecContext,
 ) -> BoxFuture<'a, Result<write::Returned, SqlError>> {
     match &executable.statement {
-        BoundStatement::Query(query) => query::run_to_end(query, executable, cx).boxed(),
+        BoundStatement::Query(_) => query::run_to_end(executable, cx).boxed(),
         BoundStatement::Insert(insert) => write::insert(insert, executable, cx).boxed(),
         BoundStatement::Update(update) => write::update(update, executable, cx).boxed(),
         BoundStatement::Delete(delete) => write::delete(delete, executable, cx).boxed(),

@@ -54,23 +54,24 @@ impl Executable {
     }
 
     /// The plan for the statement's source relation, given this execution's parameters.
-    pub fn plan(
-        &self,
-        source: &StatementSource<'_>,
-        cx: &ExecContext,
-    ) -> Result<Arc<Plan>, SqlError> {
+    /// Also returns the columns that the statement needs.
+    pub fn plan(&self, cx: &ExecContext) -> Result<(Arc<Plan>, Vec<Column>), SqlError> {
+        let (source, wanted) = self
+            .statement
+            .source()
+            .ok_or_else(|| SqlError::internal("steps have no single plan"))?;
         let sizes = |storage| cx.node_resources.row_estimate(storage);
         if !cx.params.is_empty()
-            && *self.has_arrays.get_or_init(|| has_arrays(source.rel))
-            && let Some(rel) = with_constant_arrays(source.rel, cx)
+            && *self.has_arrays.get_or_init(|| has_arrays(source))
+            && let Some(rel) = with_constant_arrays(source, cx)
         {
-            return build::plan(&rel, &source.needed_columns, &sizes).map(Arc::new);
+            return build::plan(&rel, &wanted, &sizes).map(|plan| (Arc::new(plan), wanted));
         }
         if let Some(plan) = self.plan.get() {
-            return Ok(Arc::clone(plan));
+            return Ok((Arc::clone(plan), wanted));
         }
-        let made = build::plan(source.rel, &source.needed_columns, &sizes)?;
-        Ok(Arc::clone(self.plan.get_or_init(|| Arc::new(made))))
+        let made = build::plan(source, &wanted, &sizes)?;
+        Ok((Arc::clone(self.plan.get_or_init(|| Arc::new(made))), wanted))
     }
 }
 
@@ -119,12 +120,4 @@ fn has_arrays(rel: &Rel) -> bool {
         rel,
         &|expr| matches!(expr, Expr::ArrayCompare { array, .. } if is_parameter_array(array)),
     )
-}
-
-/// The reading part of a statement.
-pub struct StatementSource<'a> {
-    /// The relation.
-    pub rel: &'a Rel,
-    /// The columns that the statement needs.
-    pub needed_columns: Vec<Column>,
 }

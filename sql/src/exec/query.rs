@@ -15,7 +15,7 @@ use crate::scheduling;
 use crate::types::Datum;
 
 use super::context::{ExecContext, NodeResources};
-use super::prepared::{Executable, StatementSource};
+use super::prepared::Executable;
 use super::rows::{Executor, Slots};
 use super::vector;
 
@@ -122,14 +122,7 @@ pub async fn run(
     executable: &Executable,
     cx: ExecContext,
 ) -> Result<Outcome, SqlError> {
-    let wanted = query.columns.clone();
-    let plan = executable.plan(
-        &StatementSource {
-            rel: &query.rel,
-            needed_columns: wanted.clone(),
-        },
-        &cx,
-    )?;
+    let (plan, wanted) = executable.plan(&cx)?;
     let tag = RowsTag::Counted("SELECT");
     let columns = Arc::clone(&query.output);
     // A lock may force a statement retry, so no row is sent before all are locked.
@@ -152,15 +145,11 @@ pub async fn run(
 
 /// Runs a query and collects its rows.
 pub(super) async fn run_to_end(
-    query: &BoundQuery,
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
-    let source = StatementSource {
-        rel: &query.rel,
-        needed_columns: query.columns.clone(),
-    };
-    let rows = collect(executable.plan(&source, cx)?, &query.columns, cx).await?;
+    let (plan, wanted) = executable.plan(cx)?;
+    let rows = collect(plan, &wanted, cx).await?;
     Ok(Returned {
         count: rows.len(),
         rows,

@@ -1,6 +1,6 @@
 //! Parses INSERT, UPDATE and DELETE.
 
-use sqlparser::ast::{Expr, Ident, With};
+use sqlparser::ast::{Expr, Ident, ObjectName, With};
 use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, Parser};
@@ -14,7 +14,7 @@ use super::statement::{
 use crate::error::SqlError;
 
 /// Parses an optional alias of the target table. Without AS, a word in `clause_keywords` is not an alias.
-pub(super) fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
+fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
     if p.eat(&["as"]) {
         return Ok(Some(p.column_id()?));
     }
@@ -28,6 +28,17 @@ pub(super) fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Optio
         }
         _ => Ok(None),
     }
+}
+
+/// Parses the target table of UPDATE, DELETE or MERGE, and its [`alias`].
+pub(super) fn target(
+    p: &mut Parser<'_>,
+    clause_keywords: &[&str],
+) -> Parse<(ObjectName, Option<Ident>)> {
+    p.eat(&["only"]);
+    let table = p.qualified()?;
+    let _ = p.eat_token(&Token::Mul);
+    Ok((table, alias(p, clause_keywords)?))
 }
 
 fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
@@ -183,10 +194,7 @@ fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {
 /// Parses UPDATE after its WITH clause.
 pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.expect_words(&["update"])?;
-    p.eat(&["only"]);
-    let table = p.qualified()?;
-    let _ = p.eat_token(&Token::Mul);
-    let alias = alias(p, &["set"])?;
+    let (table, alias) = target(p, &["set"])?;
     p.expect_words(&["set"])?;
     let set = p.commas(set_clause)?;
     let from = if p.eat(&["from"]) {
@@ -210,10 +218,7 @@ pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
 /// Parses DELETE after its WITH clause.
 pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.expect_words(&["delete", "from"])?;
-    p.eat(&["only"]);
-    let table = p.qualified()?;
-    let _ = p.eat_token(&Token::Mul);
-    let alias = alias(p, &[])?;
+    let (table, alias) = target(p, &[])?;
     let using = if p.eat(&["using"]) {
         table_list(p)?
     } else {

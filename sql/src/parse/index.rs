@@ -7,6 +7,7 @@ use super::constraint::{eat_nulls_not_distinct, include};
 use super::cursor::{Parse, Parser};
 use super::expr::{any_operator, expr, operator_name};
 use super::primary::primary;
+use super::query::nulls_first;
 use super::statement::{CreateIndex, IndexDefinition, IndexElement, Name, SchemaChange, Statement};
 use super::storage::index_options;
 use super::table::refuse;
@@ -119,13 +120,7 @@ fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
         p.eat(&["asc"]);
         false
     };
-    let nulls_first = if p.eat(&["nulls", "first"]) {
-        Some(true)
-    } else if p.eat(&["nulls", "last"]) {
-        Some(false)
-    } else {
-        None
-    };
+    let nulls_first = nulls_first(p);
     Ok(IndexElement {
         expr: e,
         class,

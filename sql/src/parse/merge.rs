@@ -1,10 +1,9 @@
 //! Parses MERGE.
 
 use sqlparser::ast::{Expr, Ident, TableWithJoins, With};
-use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, Parser};
-use super::dml::{alias, insert_targets, set_clause};
+use super::dml::{insert_targets, set_clause, target};
 use super::expr::expr;
 use super::from::joined;
 use super::statement::{Name, Overriding, SetClause, Statement};
@@ -45,10 +44,7 @@ pub(crate) enum MergeAction {
 /// Parses MERGE after its WITH clause.
 pub(super) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.expect_words(&["merge", "into"])?;
-    p.eat(&["only"]);
-    let table = p.qualified()?;
-    let _ = p.eat_token(&Token::Mul);
-    let alias = alias(p, &[])?;
+    let (table, alias) = target(p, &[])?;
     p.expect_words(&["using"])?;
     let source = joined(p)?;
     p.expect_words(&["on"])?;

@@ -531,19 +531,19 @@ pub(super) fn order_by_list(p: &mut Parser<'_>) -> Parse<Vec<OrderByExpr>> {
         } else {
             None
         };
-        let nulls_first = if p.eat(&["nulls", "first"]) {
-            Some(true)
-        } else if p.eat(&["nulls", "last"]) {
-            Some(false)
-        } else {
-            None
-        };
+        let nulls_first = nulls_first(p);
         Ok(OrderByExpr {
             expr: e,
             options: OrderByOptions { asc, nulls_first },
             with_fill: None,
         })
     })
+}
+
+/// Parses an optional NULLS FIRST or NULLS LAST.
+pub(super) fn nulls_first(p: &mut Parser<'_>) -> Option<bool> {
+    let is_first = p.eat(&["nulls", "first"]);
+    (is_first || p.eat(&["nulls", "last"])).then_some(is_first)
 }
 
 /// Parses the window name or definition after OVER.

@@ -75,8 +75,9 @@ impl<'a> Exclusion<'a> {
         &self,
         own_key: &[u8],
         values: &[Datum],
+        spans: Vec<Span>,
     ) -> Result<Option<Vec<Datum>>, SqlError> {
-        for span in self.spans(values)? {
+        for span in spans {
             let rows = rows_in(&self.reader, self.table.storage, span, usize::MAX).await?;
             for row_key in rows.unwrap_or_default() {
                 if row_key != own_key
@@ -114,7 +115,10 @@ impl<'a> Exclusion<'a> {
         row_key: &[u8],
         values: &[Datum],
     ) -> Result<(), SqlError> {
-        match self.find_conflict(row_key, values).await? {
+        match self
+            .find_conflict(row_key, values, self.spans(values)?)
+            .await?
+        {
             Some(other) => Err(self.violation(("could not create", "key"), [&other, values])),
             None => Ok(()),
         }
@@ -128,13 +132,14 @@ impl<'a> Exclusion<'a> {
             for event in batch.iter().rev() {
                 let row_key = key::row_start(self.table, &event.related_key)?;
                 if let Some(values) = self.values_of(&row_key).await? {
-                    spans.extend(self.spans(&values)?);
-                    rows.push((row_key, values));
+                    let own_spans = self.spans(&values)?;
+                    spans.extend_from_slice(&own_spans);
+                    rows.push((row_key, values, own_spans));
                 }
             }
             self.cx.txn.guard(&spans).await?.validate_at_commit();
-            for (row_key, values) in rows {
-                if let Some(other) = self.find_conflict(&row_key, &values).await? {
+            for (row_key, values, spans) in rows {
+                if let Some(other) = self.find_conflict(&row_key, &values, spans).await? {
                     return Err(self.violation(
                         ("conflicting key value violates", "existing key"),
                         [&values, &other],

@@ -11,7 +11,7 @@ use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::eval::eval;
 use crate::exec::context::ExecContext;
-use crate::exec::prepared::{Executable, StatementSource};
+use crate::exec::prepared::Executable;
 use crate::exec::rows::{Env, Executor, Slots, Subqueries};
 use crate::interrupt::InterruptCounter;
 use crate::table::key;
@@ -30,12 +30,7 @@ pub async fn insert(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
-    let wanted: Vec<_> = insert.columns.iter().map(|(_, c)| c.clone()).collect();
-    let source = StatementSource {
-        rel: &insert.source,
-        needed_columns: wanted.clone(),
-    };
-    let plan = executable.plan(&source, cx)?;
+    let (plan, wanted) = executable.plan(cx)?;
     let in_one_batch = insert.on_conflict.is_some();
     let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
     let mut returned = Returned::default();

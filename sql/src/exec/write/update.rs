@@ -10,7 +10,7 @@ use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::eval::eval;
 use crate::exec::context::{BoundCheck, ExecContext};
-use crate::exec::prepared::{Executable, StatementSource};
+use crate::exec::prepared::Executable;
 use crate::exec::rows::{Env, Slots};
 use crate::interrupt::InterruptCounter;
 use crate::table::key;
@@ -88,12 +88,7 @@ pub async fn update(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let table = &update.table;
-    let wanted = update.source.output();
-    let source = StatementSource {
-        rel: &update.source,
-        needed_columns: wanted.clone(),
-    };
-    let plan = executable.plan(&source, cx)?;
+    let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.node_resources.checks(table, cx)?;
@@ -189,12 +184,7 @@ pub async fn delete(
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
     let table = &delete.table;
-    let wanted = delete.source.output();
-    let source = StatementSource {
-        rel: &delete.source,
-        needed_columns: wanted.clone(),
-    };
-    let plan = executable.plan(&source, cx)?;
+    let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let mut batches = BatchedWrite::start(plan, &wanted, cx, false).await?;

@@ -4,6 +4,7 @@ use std::fmt::{Display, Write};
 use std::str::FromStr;
 
 use crate::error::{SqlError, SqlState};
+use crate::parse::depth::with_stack;
 
 /// Maximum number of operands, negations and parentheses, since the tree is walked recursively.
 const NODES_MAX: usize = 2_000;
@@ -56,10 +57,10 @@ impl BooleanParser<'_> {
             return Err(error.with_detail(format!("A query has at most {NODES_MAX} operands.")));
         }
         if self.eat('!') {
-            return Ok(BooleanQuery::Not(Box::new(self.operand()?)));
+            return Ok(BooleanQuery::Not(Box::new(with_stack(|| self.operand())?)));
         }
         if self.eat('(') {
-            let inner = crate::parse::depth::with_stack(|| self.disjunction())?;
+            let inner = with_stack(|| self.disjunction())?;
             return self.eat(')').then_some(inner).ok_or_else(syntax_error);
         }
         let end = self

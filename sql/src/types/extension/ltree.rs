@@ -65,8 +65,7 @@ fn elements(value: &Datum) -> Result<&[Datum], SqlError> {
             SqlState::NULL_VALUE_NOT_ALLOWED,
             "array must not contain nulls",
         )),
-        Datum::Array(array) => Ok(&array.items),
-        other => Ok(std::slice::from_ref(other)),
+        _ => Ok(value.elements()),
     }
 }
 

@@ -59,15 +59,14 @@ fn field(object: &Raw<'_>, key: &str, ty: Oid, cx: &dyn EvalContext) -> Result<D
     let Some(value) = member(object, key) else {
         return Ok(Datum::Null);
     };
-    let array = registry().type_info(ty).filter(|info| info.category == 'A');
-    match (&value.kind, array) {
+    match (&value.kind, registry().element_of(ty)) {
         (RawKind::Null, _) => Ok(Datum::Null),
         (_, None) | (RawKind::String(_), _) => {
             io::input(input_text(value, ty), PgType::new(ty), cx)
         }
-        (RawKind::Array(_), Some(array)) => {
+        (RawKind::Array(_), Some(element)) => {
             let mut literal = String::new();
-            append_literal(value, array.element, &mut literal);
+            append_literal(value, element, &mut literal);
             io::input(&literal, PgType::new(ty), cx)
         }
         (_, Some(_)) => Err(SqlError::new(
