@@ -314,6 +314,14 @@ impl SqlError {
         self
     }
 
+    /// Names the table that the error is about.
+    #[must_use]
+    pub fn with_table(mut self, schema: impl Into<String>, table: impl Into<String>) -> Self {
+        self.0.schema = Some(schema.into());
+        self.0.table = Some(table.into());
+        self
+    }
+
     /// Names the constraint and table that were violated.
     #[must_use]
     pub fn with_constraint(

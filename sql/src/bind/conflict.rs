@@ -92,10 +92,12 @@ impl Binder<'_> {
         match target {
             None => Ok(Vec::new()),
             Some(ConflictTarget::Constraint(name)) => {
-                let found = t
-                    .indexes
-                    .iter()
-                    .find(|i| i.name == name.value && i.constraint.is_some() && i.is_unique());
+                let found = t.indexes.iter().find(|i| {
+                    i.name == name.value
+                        && i.constraint.is_some()
+                        && i.is_unique()
+                        && t.is_valid_index(i)
+                });
                 match found {
                     Some(i) => Ok(vec![Arc::clone(i)]),
                     None => Err(SqlError::new(
@@ -117,7 +119,11 @@ impl Binder<'_> {
                 let filter = filter.collect::<Result<Vec<_>, _>>()?;
                 let positions = columns.iter().map(|(at, c)| (c.id, *at)).collect();
                 let mut found = Vec::new();
-                for index in t.indexes.iter().filter(|index| index.is_unique()) {
+                for index in t
+                    .indexes
+                    .iter()
+                    .filter(|i| i.is_unique() && t.is_valid_index(i))
+                {
                     let bound = BoundIndex::of(&self.cx, t, index)?.over(&positions);
                     if bound.is_some_and(|bound| is_inferred(&bound, &keys, &filter)) {
                         found.push(Arc::clone(index));

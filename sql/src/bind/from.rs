@@ -8,10 +8,14 @@ use sqlparser::ast::{
 
 use super::coerce::Context;
 use super::context::Binder;
+use super::index::BoundIndex;
+use super::lock::TableKey;
 use super::names::{Clause, Forbidden, Level, NamedColumn, NamedTable, Namespace};
 use super::position_of;
 use super::table_oid::TABLEOID;
+use super::table_tree::TableTree;
 use super::tree::{Column, Expr, JoinKind, Rel};
+use super::write::scope_entry;
 use crate::catalog::desc::{RelationKind, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
@@ -309,8 +313,9 @@ impl Binder<'_> {
                 json_path: None,
                 sample: None,
                 index_hints,
-            } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
-                self.named_relation(name, alias.as_ref())
+            } if partitions.is_empty() && index_hints.is_empty() => {
+                // The parser's only hint is ONLY.
+                self.named_relation(name, !with_hints.is_empty(), alias.as_ref())
             }
             TableFactor::Derived {
                 lateral,
@@ -447,6 +452,7 @@ impl Binder<'_> {
     fn named_relation(
         &mut self,
         name: &ObjectName,
+        only: bool,
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
         let (schema, table) = name_parts(name)?;
@@ -495,26 +501,45 @@ impl Binder<'_> {
                 Ok((Rel::Virtual { table: v, columns }, ns))
             }
             Relation::Table(t) if t.kind == RelationKind::View => self.view(&t, alias),
-            Relation::Table(t) => {
-                let (rel, named_table) = self.scan(&t, !self.locked.is_empty());
-                self.note_alias(alias, &named_table.columns);
-                let mut ns = aliased_namespace(
-                    t.name.clone(),
-                    Some(t.schema_name.clone()),
-                    named_table.columns,
-                    alias,
-                    false,
-                )?;
-                if let Rel::Scan { columns, .. } = &rel {
-                    self.reserve_table_oid(&mut ns, t.oid, columns);
-                }
-                if let Some(first) = ns.tables.first_mut() {
-                    first.table = Some(t);
-                    first.lockable_keys = named_table.lockable_keys;
-                }
-                Ok((rel, ns))
-            }
+            Relation::Table(t) => self.stored_table(t, only, alias),
         }
+    }
+
+    fn stored_table(
+        &mut self,
+        t: Arc<TableDesc>,
+        only: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<BoundFromItem, SqlError> {
+        let tree = self.tree_below(&t, only)?;
+        let (rel, columns) = self.scan(&t, tree.clone(), !self.locked.is_empty());
+        let named = scope_entry(&t, &t.name, &columns);
+        self.note_alias(alias, &named.columns);
+        let mut ns = aliased_namespace(named.alias, named.schema, named.columns, alias, false)?;
+        let key_positions = tree
+            .as_ref()
+            .map_or(&t.storage_key, |tree| &tree.key_positions);
+        let at = |position: &usize| columns.iter().find(|(own, _)| own == position);
+        let key = key_positions
+            .iter()
+            .filter_map(at)
+            .map(|(_, column)| column.clone());
+        let key = key.collect();
+        if tree.is_none() {
+            self.reserve_table_oid(&mut ns, t.oid, &columns);
+        }
+        if let Some(first) = ns.tables.first_mut() {
+            if tree.is_some() {
+                first.table_oid = named.table_oid;
+            }
+            first.table = Some(Arc::clone(&t));
+            first.lockable_keys = vec![TableKey {
+                table: t,
+                tree,
+                columns: key,
+            }];
+        }
+        Ok((rel, ns))
     }
 
     /// Makes `tableoid` resolvable for the single table of `ns`. If the statement uses it, it is later added
@@ -530,50 +555,34 @@ impl Binder<'_> {
         }
     }
 
-    /// A scan of a table. `with_row_id` adds the hidden column that keys the rows of a table created without
-    /// a primary key.
-    pub(crate) fn scan(&mut self, t: &Arc<TableDesc>, with_row_id: bool) -> (Rel, NamedTable) {
-        let mut columns = Vec::with_capacity(t.columns.len());
-        let mut visible = Vec::with_capacity(t.columns.len());
-        for (i, c) in t.live_columns() {
-            let column = self.new_column(c.name.as_str(), c.ty);
-            visible.push(NamedColumn {
-                name: Arc::clone(&column.name),
-                expr: Expr::Column(column.id, column.ty),
-                origin: Some((t.oid, c.attnum)),
-            });
-            columns.push((i, column));
-        }
-        if with_row_id
-            && let Some(i) = t.row_id()
-            && let Some(c) = t.columns.get(i)
-        {
-            columns.push((i, self.new_column(c.name.as_str(), c.ty)));
-        }
-        let key = t
-            .storage_key
-            .iter()
-            .filter_map(|k| columns.iter().find(|(i, _)| i == k).map(|(_, c)| c.clone()))
+    /// A scan of a table, or of the `tree` below it, and its columns with their positions. `with_hidden` adds
+    /// the row id of a table without a primary key, and the columns that only descendants have.
+    pub(super) fn scan(
+        &mut self,
+        t: &Arc<TableDesc>,
+        tree: Option<Arc<TableTree>>,
+        with_hidden: bool,
+    ) -> (Rel, Vec<(usize, Column)>) {
+        let all = t.columns.iter().enumerate();
+        let wanted = all.filter(|(_, c)| !c.dropped && (with_hidden || c.attnum != 0));
+        let mut columns: Vec<_> = wanted
+            .map(|(i, c)| (i, self.new_column(c.name.as_str(), c.ty)))
             .collect();
-        let named = NamedTable {
-            alias: t.name.clone(),
-            schema: Some(t.schema_name.clone()),
-            columns: visible,
-            table: Some(Arc::clone(t)),
-            lockable_keys: vec![(Arc::clone(t), key)],
-            is_scalar_function: false,
-            table_oid: None,
-            match_marker: None,
+        let rel = match tree {
+            Some(tree) => {
+                self.add_tree_columns(&tree, &mut columns, with_hidden);
+                Rel::TreeScan {
+                    tree,
+                    columns: columns.clone(),
+                }
+            }
+            None => Rel::Scan {
+                table: Arc::clone(t),
+                columns: columns.clone(),
+                indexes: BoundIndex::all_computed(&self.cx, t),
+            },
         };
-        // A plan is correct without an index that does not bind; writes report the error.
-        let computed = t.indexes.iter().filter(|index| !index.is_simple());
-        let indexes = computed.flat_map(|index| super::index::BoundIndex::of(&self.cx, t, index));
-        let scan = Rel::Scan {
-            table: Arc::clone(t),
-            columns,
-            indexes: indexes.collect(),
-        };
-        (scan, named)
+        (rel, columns)
     }
 
     /// Expands a view to its query.

@@ -11,7 +11,7 @@ use super::context::BindContext;
 use super::stored::{bind_stored_expression, table_columns};
 use super::tree::{CastKind, ColId, Expr};
 use super::walk::every_node_mut;
-use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::catalog::desc::{IndexColumn, IndexDesc, TableDesc};
 use crate::catalog::index::IndexSql;
 use crate::error::SqlError;
 use crate::parse::depth::with_stack;
@@ -48,46 +48,73 @@ impl BoundIndex {
         if let Some(Ok(bound)) = index.bound.0.get().map(|any| Arc::clone(any).downcast()) {
             return Ok(bound);
         }
-        let cx = BindContext {
-            search_path: &[],
-            params: &[],
-            ..*cx
-        };
-        let columns = table_columns(&table.columns);
-        let bind =
-            |sql: &IndexSql| bind_stored_expression(&cx, &sql.text, &columns).map(normalized);
-        let keys = index.columns.iter().map(|key| match &key.expression {
-            Some(expression) => bind(&expression.sql),
-            None => match columns.iter().find(|c| c.id.0 as usize == key.column) {
-                Some(column) => Ok(Expr::Column(column.id, column.ty)),
-                None => Err(SqlError::internal("an index column is missing")),
-            },
-        });
+        let predicate = index.predicate.as_ref().map(|sql| bind_sql(cx, table, sql));
         let bound = Arc::new(Self {
             oid: index.oid,
-            keys: keys.collect::<Result<_, _>>()?,
-            predicate: index.predicate.as_ref().map(bind).transpose()?,
+            keys: bind_keys(cx, table, &index.columns)?,
+            predicate: predicate.transpose()?,
         });
         index.bound.0.get_or_init(|| Arc::<Self>::clone(&bound));
         Ok(bound)
     }
 
+    /// The partial, expression and inverted indexes of a table. A plan is correct without an index that does not
+    /// bind; writes report the error.
+    pub(super) fn all_computed(cx: &BindContext<'_>, table: &TableDesc) -> Vec<Arc<Self>> {
+        let computed = table.indexes.iter().filter(|index| !index.is_simple());
+        computed
+            .flat_map(|index| Self::of(cx, table, index))
+            .collect()
+    }
+
     /// The same expressions over a statement's columns, given with their positions; `None` if one is missing.
     pub(crate) fn over(&self, positions: &BTreeMap<ColId, usize>) -> Option<Self> {
         let mut moved = self.clone();
-        let mut is_complete = true;
-        for expr in moved.keys.iter_mut().chain(&mut moved.predicate) {
-            every_node_mut(expr, &mut |node| {
-                if let Expr::Column(id, _) = node {
-                    match positions.iter().find(|(_, at)| **at == id.0 as usize) {
-                        Some((found, _)) => *id = *found,
-                        None => is_complete = false,
-                    }
-                }
-            });
-        }
-        is_complete.then_some(moved)
+        over_columns(moved.keys.iter_mut().chain(&mut moved.predicate), positions).then_some(moved)
     }
+}
+
+fn bind_sql(cx: &BindContext<'_>, table: &TableDesc, sql: &IndexSql) -> Result<Expr, SqlError> {
+    let cx = BindContext {
+        search_path: &[],
+        params: &[],
+        ..*cx
+    };
+    bind_stored_expression(&cx, &sql.text, &table_columns(&table.columns)).map(normalized)
+}
+
+/// Binds the keys of an index or a partition key, with positions as column ids.
+pub(super) fn bind_keys(
+    cx: &BindContext<'_>,
+    table: &TableDesc,
+    keys: &[IndexColumn],
+) -> Result<Vec<Expr>, SqlError> {
+    let bind = |key: &IndexColumn| match (&key.expression, u32::try_from(key.column), key.ty(table))
+    {
+        (Some(expression), ..) => bind_sql(cx, table, &expression.sql),
+        (None, Ok(position), Some(ty)) => Ok(Expr::Column(ColId(position), ty)),
+        _ => Err(SqlError::internal("a key column is missing")),
+    };
+    keys.iter().map(bind).collect()
+}
+
+/// Replaces positions, as column ids, by a statement's columns at those positions; false if one is missing.
+pub(crate) fn over_columns<'a>(
+    exprs: impl IntoIterator<Item = &'a mut Expr>,
+    positions: &BTreeMap<ColId, usize>,
+) -> bool {
+    let mut is_complete = true;
+    for expr in exprs {
+        every_node_mut(expr, &mut |node| {
+            if let Expr::Column(id, _) = node {
+                match positions.iter().find(|(_, at)| **at == id.0 as usize) {
+                    Some((found, _)) => *id = *found,
+                    None => is_complete = false,
+                }
+            }
+        });
+    }
+    is_complete
 }
 
 /// The form in which expressions are compared with those of an index: folded, and with casts implicit unless

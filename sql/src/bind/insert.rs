@@ -10,6 +10,7 @@ use super::coerce::Assignee;
 use super::context::Binder;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
+use super::table_oid::TableOid;
 use super::tree::{BoundInsert, Column, Expr, Rel};
 use super::write::{column, column_position, is_default, scope_entry};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
@@ -97,7 +98,12 @@ impl Binder<'_> {
         if let Some(clause) = on_conflict {
             insert.on_conflict = Some(self.on_conflict(&t, alias, &insert.columns, clause)?);
         }
-        let row = scope_entry(&t, alias, &insert.columns);
+        let mut row = scope_entry(&t, alias, &insert.columns);
+        if t.is_partitioned() {
+            let (_, table_oid) = self.new_oid_column(&t);
+            row.table_oid = Some(TableOid::of_column(&table_oid, t.oid));
+            insert.table_oid = Some(table_oid);
+        }
         insert.returning = self.returning(returning, Namespace::of_table(row))?;
         Ok(insert)
     }
@@ -160,6 +166,7 @@ impl Binder<'_> {
             table,
             source,
             columns,
+            table_oid: None,
             on_conflict: None,
             returning: None,
         })

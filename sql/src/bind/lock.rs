@@ -11,13 +11,20 @@ use sqlparser::ast::{Ident, LockClause, LockType, NonBlock};
 use super::context::Binder;
 use super::names::{Level, NamedTable};
 use super::query::QueryTail;
+use super::table_tree::TableTree;
 use super::tree::{Column, Expr, RowLock};
 use crate::catalog::desc::TableDesc;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 
 /// A stored table and the columns that hold the key of its rows.
-pub(crate) type TableKey = (Arc<TableDesc>, Vec<Column>);
+#[derive(Clone, Debug)]
+pub(crate) struct TableKey {
+    pub(crate) table: Arc<TableDesc>,
+    /// The tree below `table`, if the scan reads it.
+    pub(crate) tree: Option<Arc<TableTree>>,
+    pub(crate) columns: Vec<Column>,
+}
 
 /// The items of one FROM that are locked, by name; `None` stands for all.
 #[derive(Default)]
@@ -95,10 +102,16 @@ impl Binder<'_> {
                 Some(NonBlock::Nowait) => LockWait::NoWait,
                 Some(NonBlock::SkipLocked) => LockWait::SkipLocked,
             };
-            for (table, key) in self.project_keys(covered(clause, level)?, exprs) {
-                let key = key.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
+            for TableKey {
+                table,
+                tree,
+                columns,
+            } in self.project_keys(covered(clause, level)?, exprs)
+            {
+                let key = columns.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
                 locks.push(RowLock {
                     table,
+                    tree,
                     key,
                     strength,
                     wait,
@@ -122,7 +135,10 @@ impl Binder<'_> {
             column
         };
         let keys = items.into_iter().flat_map(|item| &item.lockable_keys);
-        keys.map(|(table, key)| (Arc::clone(table), key.iter().map(&mut project).collect()))
-            .collect()
+        let projected = |key: &TableKey| TableKey {
+            columns: key.columns.iter().map(&mut project).collect(),
+            ..key.clone()
+        };
+        keys.map(projected).collect()
     }
 }

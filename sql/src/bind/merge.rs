@@ -2,17 +2,16 @@
 //! source with the target, and gives each row the number of the WHEN clause that applies to it. Each action
 //! is then an ordinary write of the rows with its number.
 
-use std::sync::Arc;
-
 use sqlparser::ast::Expr as Ast;
 
 use super::context::Binder;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::steps::{BoundSteps, Step};
-use super::tree::{BoundDelete, BoundStatement, Column, Expr, JoinKind, Rel};
+use super::tree::{BoundStatement, Expr, JoinKind, Rel};
+use super::update::Target;
 use super::write::scope_entry;
-use crate::catalog::desc::TableDesc;
+
 use crate::error::{SqlError, SqlState};
 use crate::parse::merge::{Merge, MergeAction, WhenClause};
 use crate::types::{Datum, Oid, PgType};
@@ -22,9 +21,7 @@ pub(crate) const MERGE: &str = "MERGE";
 
 /// What the WHEN clauses are bound against.
 struct MergeScope {
-    table: Arc<TableDesc>,
-    /// The columns of the target row, each with its position in the table.
-    target_row: Vec<(usize, Column)>,
+    target: Target,
     /// The names for WHEN MATCHED.
     both: Level<'static>,
     /// The names for WHEN NOT MATCHED.
@@ -89,15 +86,14 @@ impl Binder<'_> {
             .alias
             .as_ref()
             .map_or(&table.name, |alias| &alias.value);
-        let (target, target_row) = self.target_scan(&table);
-        let mut both = Namespace::of_table(scope_entry(&table, alias, &target_row));
+        let (scan, target) = self.target_scan(&table, merge.only)?;
+        let mut both = Namespace::of_table(scope_entry(&table, alias, &target.old));
         let (source, mut names) =
             self.additional_tables(&both, std::slice::from_ref(&merge.source))?;
         self.restrict_to_output(&source, &mut names);
         both.add(names.clone())?;
         let scope = MergeScope {
-            table,
-            target_row,
+            target,
             both: Level::new(both, None),
             source: Level::new(names, None),
         };
@@ -106,7 +102,7 @@ impl Binder<'_> {
             true => JoinKind::Inner,
             false => JoinKind::Left,
         };
-        let (left, right) = (Box::new(source), Box::new(target));
+        let (left, right) = (Box::new(source), Box::new(scan));
         Ok((
             Rel::Join {
                 kind,
@@ -150,10 +146,11 @@ impl Binder<'_> {
             whens.push((condition, number(own)));
         }
         // A column of the row's key is NULL only without a match.
-        let key = scope
-            .target_row
-            .iter()
-            .find(|(position, _)| scope.table.storage_key.contains(position));
+        let Target { table, tree, old } = &scope.target;
+        let key = old.iter().find(|(position, _)| match tree {
+            Some(tree) => *position == tree.oid_position(),
+            None => table.storage_key.contains(position),
+        });
         let (_, key) = key.ok_or_else(|| SqlError::internal("a table without a key"))?;
         let case = |whens| Expr::Case {
             whens,
@@ -176,25 +173,20 @@ impl Binder<'_> {
         source: Rel,
         scope: &MergeScope,
     ) -> Result<BoundStatement, SqlError> {
-        let (table, old) = (Arc::clone(&scope.table), scope.target_row.clone());
+        let target = scope.target.clone();
         Ok(match action {
-            MergeAction::Delete => BoundStatement::Delete(BoundDelete {
-                table,
-                source,
-                old,
-                returning: None,
-            }),
+            MergeAction::Delete => BoundStatement::Delete(target.delete(source, None)),
             MergeAction::Update(set) => {
-                BoundStatement::Update(self.update_rows(table, source, old, set, &scope.both)?)
+                BoundStatement::Update(self.update_rows(target, source, set, &scope.both)?)
             }
             MergeAction::Insert {
                 columns,
                 overriding,
                 values,
             } => {
-                let targets = super::insert::Targets::new(&table, columns, *overriding)?;
+                let targets = super::insert::Targets::new(&target.table, columns, *overriding)?;
                 BoundStatement::Insert(self.insert_for_each(
-                    table,
+                    target.table,
                     &targets,
                     values,
                     source,

@@ -12,6 +12,7 @@
 //! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
+//! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
 
 mod aggregate;
@@ -50,6 +51,7 @@ pub mod steps;
 pub(crate) mod stored;
 mod subquery;
 mod table_oid;
+pub mod table_tree;
 pub mod tree;
 mod type_name;
 mod update;

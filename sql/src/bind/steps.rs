@@ -36,6 +36,7 @@ pub(crate) struct Step {
 }
 
 impl BoundSteps {
+    /// The table that each write names.
     pub(crate) fn target_tables(&self) -> impl Iterator<Item = &TableDesc> {
         self.steps
             .iter()
@@ -191,8 +192,12 @@ impl Binder<'_> {
     /// Moves the subqueries of RETURNING to a query. The write then returns that query's input, as the CTE with
     /// the returned id.
     fn split_returning(&mut self, write: &mut BoundStatement) -> Option<(u32, BoundStatement)> {
+        let mut table_oid = None;
         let (returning, source, row) = match write {
-            BoundStatement::Insert(i) => (&mut i.returning, &Rel::Unit, i.columns.as_slice()),
+            BoundStatement::Insert(i) => {
+                table_oid.clone_from(&i.table_oid);
+                (&mut i.returning, &Rel::Unit, i.columns.as_slice())
+            }
             BoundStatement::Update(u) => (&mut u.returning, &u.source, u.returning_row.as_slice()),
             BoundStatement::Delete(d) => (&mut d.returning, &d.source, Default::default()),
             BoundStatement::Query(_) | BoundStatement::Steps(_) => return None,
@@ -214,7 +219,11 @@ impl Binder<'_> {
             }
         });
         let mut inputs = self.output_with_table_oids(source);
-        inputs.extend(row.iter().map(|(_, column)| column.clone()));
+        inputs.extend(
+            row.iter()
+                .map(|(_, column)| column.clone())
+                .chain(table_oid),
+        );
         inputs.retain(|column| used.contains(&column.id));
         let exprs = inputs.iter().map(|c| Expr::Column(c.id, c.ty)).collect();
         *returning = Some(Returning {

@@ -22,7 +22,7 @@ const ATTNUM: i16 = -6;
 #[derive(Clone, Debug)]
 pub(crate) struct TableOid {
     pub(crate) column: NamedColumn,
-    /// Shared with the column's [`Reserved`] entry; `None` for a plain constant, which reserves nothing.
+    /// Shared with the column's [`Reserved`] entry; `None` if nothing is reserved.
     used: Option<Arc<AtomicBool>>,
 }
 
@@ -34,6 +34,11 @@ impl TableOid {
             table,
             None,
         )
+    }
+
+    /// A column that a scan of a table's tree produces.
+    pub(crate) fn of_column(column: &Column, table: Oid) -> Self {
+        Self::new(Expr::Column(column.id, column.ty), table, None)
     }
 
     fn new(expr: Expr, table: Oid, used: Option<Arc<AtomicBool>>) -> Self {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::index::BoundIndex;
+use super::table_tree::TableTree;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::types::elements::ElementSetCache;
 use crate::types::registry::{Comparison, Function};
@@ -349,6 +350,13 @@ pub enum Rel {
         /// The table's partial, expression and inverted indexes.
         indexes: Vec<Arc<BoundIndex>>,
     },
+    /// A stored table with its partitions or inheriting tables.
+    TreeScan {
+        /// The tables.
+        tree: Arc<TableTree>,
+        /// Position in a row of the tree, and the column.
+        columns: Vec<(usize, Column)>,
+    },
     /// A catalog view computed from the catalog snapshot (pg_catalog, information_schema).
     Virtual {
         /// The view's definition.
@@ -525,7 +533,9 @@ pub struct BoundQuery {
 pub struct RowLock {
     /// The scan's table.
     pub table: Arc<TableDesc>,
-    /// The columns that make the row's key, in key order.
+    /// The tree below `table`, if the scan reads it.
+    pub tree: Option<Arc<TableTree>>,
+    /// The columns that make the row's key, in key order; for a tree, those of its `key_positions`.
     pub key: Vec<Expr>,
     /// Strength.
     pub strength: pontoon_kv::LockStrength,
@@ -552,6 +562,8 @@ pub struct BoundInsert {
     pub source: Rel,
     /// The columns of `source`, each with its position in the descriptor.
     pub columns: Vec<(usize, Column)>,
+    /// For a partitioned table: the column that stands for the partition's OID in RETURNING.
+    pub table_oid: Option<Column>,
     /// ON CONFLICT.
     pub on_conflict: Option<OnConflict>,
     /// RETURNING, over `columns` (the row as inserted, or as updated by ON CONFLICT).
@@ -585,6 +597,8 @@ pub struct ConflictUpdate {
 pub struct BoundUpdate {
     /// The table.
     pub table: Arc<TableDesc>,
+    /// The tree below `table`, if it is updated too. All positions are then those in a row of the tree.
+    pub tree: Option<Arc<TableTree>>,
     /// Produces the old row and the new values (and what RETURNING needs of other tables). A row
     /// that a join produces twice is updated once.
     pub source: Rel,
@@ -604,6 +618,8 @@ pub struct BoundUpdate {
 pub struct BoundDelete {
     /// The table.
     pub table: Arc<TableDesc>,
+    /// The tree below `table`, if its rows are deleted too. All positions are then those in a row of the tree.
+    pub tree: Option<Arc<TableTree>>,
     /// Produces the old row (and what RETURNING needs of other tables).
     pub source: Rel,
     /// The old row: every live column (and the hidden row id), by position in the descriptor.
@@ -694,7 +710,9 @@ impl Rel {
             | Self::Sort { .. }
             | Self::Limit { .. }
             | Self::Lock { .. } => {}
-            Self::Scan { columns, .. } | Self::Virtual { columns, .. } => {
+            Self::Scan { columns, .. }
+            | Self::TreeScan { columns, .. }
+            | Self::Virtual { columns, .. } => {
                 columns.iter().for_each(|(_, c)| f(c));
             }
             Self::Values { columns, .. }
@@ -728,9 +746,9 @@ impl Rel {
             |v: &[(usize, Column)]| v.iter().map(|(_, c)| c.clone()).collect::<Vec<_>>();
         match self {
             Self::Unit => Vec::new(),
-            Self::Scan { columns, .. } | Self::Virtual { columns, .. } => {
-                without_positions(columns)
-            }
+            Self::Scan { columns, .. }
+            | Self::TreeScan { columns, .. }
+            | Self::Virtual { columns, .. } => without_positions(columns),
             Self::Values { columns, .. }
             | Self::SetOp { columns, .. }
             | Self::CteRef { columns, .. } => columns.clone(),

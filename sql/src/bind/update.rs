@@ -10,13 +10,37 @@ use super::expr::row_items;
 use super::names::{Clause, Level, Namespace};
 use super::position::strip_parens;
 use super::position_of;
-use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel};
+use super::table_tree::TableTree;
+use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel, Returning};
 use super::write::{column, column_position, is_default, scope_entry};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::parse::statement::{Delete, SetClause, Update};
 use crate::types::Datum;
+
+/// The rows that an UPDATE, DELETE or MERGE changes.
+#[derive(Clone)]
+pub(super) struct Target {
+    pub(super) table: Arc<TableDesc>,
+    /// The tree below `table`, if the statement changes that too.
+    pub(super) tree: Option<Arc<TableTree>>,
+    /// The columns of a whole row, hidden ones included, with their positions.
+    pub(super) old: Vec<(usize, Column)>,
+}
+
+impl Target {
+    pub(super) fn delete(self, source: Rel, returning: Option<Returning>) -> BoundDelete {
+        let Self { table, tree, old } = self;
+        BoundDelete {
+            table,
+            tree,
+            source,
+            old,
+            returning,
+        }
+    }
+}
 
 impl Binder<'_> {
     /// Prepares `names` for clauses that see only a projection of `rel`: hides `tableoid`, and keeps the match
@@ -140,6 +164,7 @@ impl Binder<'_> {
             with: _,
             table,
             alias,
+            only,
             set,
             from,
             filter,
@@ -147,10 +172,8 @@ impl Binder<'_> {
         } = u;
         let t = self.writable(table, "UPDATE of")?;
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
-        let (scan, old) = self.target_scan(&t);
-        let target = scope_entry(&t, alias, &old);
-        let mut rel = scan;
-        let mut ns = Namespace::of_table(target);
+        let (mut rel, target) = self.target_scan(&t, *only)?;
+        let mut ns = Namespace::of_table(scope_entry(&t, alias, &target.old));
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
@@ -159,26 +182,32 @@ impl Binder<'_> {
         let level = Level::new(ns, None);
         // SET is bound last, to match PostgreSQL's order of errors.
         rel = self.filtered(rel, filter.as_ref(), &level)?;
-        let returning_row: Vec<(usize, Column)> = t
+        let mut returning_row: Vec<(usize, Column)> = t
             .live_columns()
             .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
             .collect();
+        if target.tree.is_some() {
+            returning_row.push(self.new_oid_column(&t));
+        }
         let mut ns = Namespace::of_table(scope_entry(&t, alias, &returning_row));
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
         Ok(BoundUpdate {
             returning,
             returning_row,
-            ..self.update_rows(t, rel, old, set, &level)?
+            ..self.update_rows(target, rel, set, &level)?
         })
     }
 
-    /// An update of the rows that `rel` has in its columns `old`.
+    /// An update of the target's rows that `rel` produces.
     pub(super) fn update_rows(
         &mut self,
-        t: Arc<TableDesc>,
+        Target {
+            table: t,
+            tree,
+            old,
+        }: Target,
         rel: Rel,
-        old: Vec<(usize, Column)>,
         set: &[SetClause],
         level: &Level<'_>,
     ) -> Result<BoundUpdate, SqlError> {
@@ -196,6 +225,7 @@ impl Binder<'_> {
         }
         Ok(BoundUpdate {
             table: t,
+            tree,
             source,
             old,
             set: new,
@@ -263,15 +293,22 @@ impl Binder<'_> {
         })
     }
 
-    /// A scan of all columns that are not dropped, including the row id of a table without a primary key.
-    /// Also returns these columns with their positions in `t.columns`.
-    pub(super) fn target_scan(&mut self, t: &Arc<TableDesc>) -> (Rel, Vec<(usize, Column)>) {
-        let (rel, _) = self.scan(t, true);
-        let old = match &rel {
-            Rel::Scan { columns, .. } => columns.clone(),
-            _ => Vec::new(),
-        };
-        (rel, old)
+    /// A scan of the whole rows of a table and, without `only`, of its descendants.
+    pub(super) fn target_scan(
+        &mut self,
+        t: &Arc<TableDesc>,
+        only: bool,
+    ) -> Result<(Rel, Target), SqlError> {
+        let tree = self.tree_below(t, only)?;
+        let (rel, old) = self.scan(t, tree.clone(), true);
+        Ok((
+            rel,
+            Target {
+                table: Arc::clone(t),
+                tree,
+                old,
+            },
+        ))
     }
 
     /// Binds DELETE. The caller has put its WITH queries in scope.
@@ -280,27 +317,22 @@ impl Binder<'_> {
             with: _,
             table,
             alias,
+            only,
             using,
             filter,
             returning,
         } = d;
         let t = self.writable(table, "DELETE from")?;
         let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
-        let (scan, old) = self.target_scan(&t);
-        let mut rel = scan;
-        let mut ns = Namespace::of_table(scope_entry(&t, alias, &old));
+        let (mut rel, target) = self.target_scan(&t, *only)?;
+        let mut ns = Namespace::of_table(scope_entry(&t, alias, &target.old));
         if !using.is_empty() {
             (rel, _) = self.joined_with(rel, &mut ns, using)?;
         }
         let level = Level::new(ns, None);
         let source = self.filtered(rel, filter.as_ref(), &level)?;
         let returning = self.returning(returning, level.ns)?;
-        Ok(BoundDelete {
-            table: t,
-            source,
-            old,
-            returning,
-        })
+        Ok(target.delete(source, returning))
     }
 }
 

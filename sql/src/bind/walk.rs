@@ -66,7 +66,8 @@ macro_rules! walkers {
             g: &mut dyn FnMut(&'a $($mutable)? Rel),
         ) {
             match rel {
-                Rel::Unit | Rel::Scan { .. } | Rel::Virtual { .. } | Rel::CteRef { .. } => {}
+                Rel::Unit | Rel::Scan { .. } | Rel::TreeScan { .. } => {}
+                Rel::Virtual { .. } | Rel::CteRef { .. } => {}
                 Rel::Values { rows, .. } => rows.$iter().flatten().for_each(f),
                 Rel::FunctionScan { args, .. } => args.$iter().for_each(f),
                 Rel::Project { input, exprs } => {

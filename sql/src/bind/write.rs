@@ -45,7 +45,8 @@ pub(super) fn column(t: &TableDesc, position: usize) -> Result<&ColumnDesc, SqlE
 }
 
 /// The scope entry for a table under `alias`. `columns` pairs positions in `t.columns` with the bound columns
-/// that their names resolve to. The hidden row id (attnum 0) is left out.
+/// that their names resolve to. The hidden row id (attnum 0) is left out. The position after the table's
+/// columns is `tableoid`, as in the rows of its tree.
 pub(super) fn scope_entry(
     t: &Arc<TableDesc>,
     alias: &str,
@@ -68,14 +69,20 @@ pub(super) fn scope_entry(
         table: Some(Arc::clone(t)),
         lockable_keys: Vec::new(),
         is_scalar_function: false,
-        table_oid: Some(TableOid::constant(t.oid)),
+        table_oid: match columns
+            .iter()
+            .find(|(position, _)| *position == t.columns.len())
+        {
+            Some((_, column)) => Some(TableOid::of_column(column, t.oid)),
+            None => (!t.is_partitioned()).then(|| TableOid::constant(t.oid)),
+        },
         match_marker: None,
     }
 }
 
 impl Binder<'_> {
     /// Resolves the target table of a write. `what` starts the error for a view, as in "INSERT into".
-    /// The tables that its foreign keys may read or write become dependencies of the statement.
+    /// The tables that it may read or write through partitions and foreign keys become dependencies of the statement.
     pub(super) fn writable(
         &self,
         name: &ObjectName,
@@ -88,9 +95,9 @@ impl Binder<'_> {
             }
             Relation::Table(t) if t.kind == RelationKind::Table => {
                 if let Some(referenced) = self.referenced_tables.borrow_mut().as_mut()
-                    && t.has_checks_after_write()
+                    && (t.has_checks_after_write() || t.is_in_tree())
                 {
-                    referenced.extend(self.cx.catalog.foreign_key_closure(&t));
+                    referenced.extend(self.cx.catalog.tables_of_write(&t));
                 }
                 Ok(t)
             }

@@ -12,6 +12,7 @@ use super::extension::ExtensionDesc;
 use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
 use super::index::{BoundCache, IndexSql};
+use super::inheritance::Inheritance;
 use super::temporary::TEMPORARY;
 use super::tuning::{ColumnTuning, TableTuning};
 use crate::error::{SqlError, SqlState};
@@ -238,8 +239,8 @@ pub struct TableDesc {
     #[serde(default, with = "super::stored_only")]
     pub foreign_keys: Vec<ForeignKeyDesc>,
     /// The tables whose foreign keys refer to this one.
-    #[serde(default, with = "super::stored_only")]
-    pub children: Vec<Oid>,
+    #[serde(default, rename = "children", with = "super::stored_only")]
+    pub referencing_tables: Vec<Oid>,
     /// DISABLE TRIGGER ALL: the constraints that writes of this table do not check. These are foreign keys
     /// from or to it, and deferrable unique or primary keys.
     #[serde(default, with = "super::stored_only")]
@@ -256,6 +257,9 @@ pub struct TableDesc {
     /// Properties that only PostgreSQL acts on.
     #[serde(default, with = "super::stored_only")]
     pub tuning: TableTuning,
+    /// Its parents, children and partitioning.
+    #[serde(default, with = "super::stored_only")]
+    pub inheritance: Inheritance,
 }
 
 impl TableDesc {
@@ -295,7 +299,7 @@ impl TableDesc {
     /// triggers for these.
     pub fn has_checks_after_write(&self) -> bool {
         !self.foreign_keys.is_empty()
-            || !self.children.is_empty()
+            || !self.referencing_tables.is_empty()
             || self.indexes.iter().any(|i| i.deferral.is_deferrable())
     }
 
@@ -431,6 +435,8 @@ pub struct CatalogSnapshot {
     pub extensions: BTreeMap<Oid, Arc<ExtensionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: BTreeMap<(Oid, String), Oid>,
+    /// The inheritance trees that statements have bound.
+    pub trees: BoundCache,
 }
 
 /// A relation of any kind.
@@ -505,6 +511,7 @@ impl CatalogSnapshot {
             types: BTreeMap::new(),
             extensions: BTreeMap::new(),
             names: BTreeMap::new(),
+            trees: BoundCache::default(),
         }
     }
 

@@ -50,7 +50,7 @@ impl CatalogSnapshot {
         parent: &'a TableDesc,
     ) -> impl Iterator<Item = (&'a Arc<TableDesc>, &'a ForeignKeyDesc)> {
         let children = parent
-            .children
+            .referencing_tables
             .iter()
             .filter_map(|oid| self.tables.get(oid));
         children
@@ -58,13 +58,42 @@ impl CatalogSnapshot {
             .filter(|(_, key)| key.parent == parent.oid)
     }
 
-    /// The tables that a write of `table` may read or write for foreign keys, including `table` itself.
-    pub fn foreign_key_closure(&self, table: &TableDesc) -> BTreeSet<Oid> {
-        let mut written = BTreeSet::from([table.oid]);
-        let (mut related, mut pending) = (written.clone(), vec![table]);
+    /// The foreign keys that refer to the rows of a table: those to it, and to the partitioned tables above it.
+    pub(crate) fn references_to_rows<'a>(
+        &'a self,
+        table: &'a TableDesc,
+    ) -> impl Iterator<Item = (&'a Arc<TableDesc>, &'a ForeignKeyDesc)> {
+        let above = self.partition_ancestors(table);
+        self.references_to(table)
+            .chain(above.flat_map(|ancestor| self.references_to(ancestor)))
+    }
+
+    /// The tables that a write of `table` may read or write: itself, its descendants, and those that foreign
+    /// keys and partition bounds involve.
+    pub fn tables_of_write(&self, table: &TableDesc) -> BTreeSet<Oid> {
+        let mut pending = vec![table];
+        pending.extend(self.descendants(table).into_iter().map(Arc::as_ref));
+        let mut written: BTreeSet<Oid> = pending.iter().map(|table| table.oid).collect();
+        let mut related = written.clone();
+        let mut referenced = BTreeSet::new();
         while let Some(table) = pending.pop() {
-            related.extend(table.foreign_keys.iter().map(|key| key.parent));
-            for (child, key) in self.references_to(table) {
+            related.extend(self.partition_ancestors(table).map(|ancestor| ancestor.oid));
+            for key in table
+                .foreign_keys
+                .iter()
+                .filter(|key| referenced.insert(key.parent))
+            {
+                let parent = self.tables.get(&key.parent).filter(|t| t.is_partitioned());
+                let partitions = parent
+                    .into_iter()
+                    .flat_map(|parent| self.descendants(parent));
+                related.extend(
+                    partitions
+                        .map(|partition| partition.oid)
+                        .chain([key.parent]),
+                );
+            }
+            for (child, key) in self.references_to_rows(table) {
                 related.insert(child.oid);
                 if (key.on_delete.writes() || key.on_update.writes()) && written.insert(child.oid) {
                     pending.push(child);

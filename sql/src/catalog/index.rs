@@ -107,6 +107,22 @@ impl IndexColumn {
             .then_some(class)
     }
 
+    /// The name of its column, or its expression without added parentheses.
+    pub(crate) fn bare_text(
+        &self,
+        table: &TableDesc,
+        is_pretty: bool,
+        cx: &dyn EvalContext,
+    ) -> String {
+        match &self.expression {
+            Some(expression) if is_wrapped(&expression.sql.text) && is_pretty => {
+                format!("({})", expression.sql.shown(true, cx))
+            }
+            Some(expression) => expression.sql.shown(is_pretty, cx),
+            None => self.text(table, is_pretty, cx),
+        }
+    }
+
     /// The key as CREATE INDEX has it, without operator class and ordering.
     pub(crate) fn text(&self, table: &TableDesc, is_pretty: bool, cx: &dyn EvalContext) -> String {
         let Some(expression) = &self.expression else {
@@ -173,8 +189,8 @@ impl IndexDesc {
     }
 }
 
-/// Holds the bound form of an index's expressions, whose type the binder owns. A copy is empty, because
-/// descriptors are copied in order to be changed.
+/// Holds a bound form, such as that of an index's expressions, whose type the binder owns. A copy is empty,
+/// because descriptors and snapshots are copied in order to be changed.
 #[derive(Default)]
 pub struct BoundCache(pub(crate) OnceLock<Arc<dyn Any + Send + Sync>>);
 

@@ -3,6 +3,7 @@
 //!
 //! * `desc`: the descriptors and the snapshot. `descriptor`: how each kind is stored, loaded and removed.
 //! * `index`: the keys of an index, and the predicate of a partial one.
+//! * `inheritance`: parents, children and partition bounds. `partition_map`: finds a partition by key.
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types and extensions. `advisory`: encodes the key of an advisory lock
@@ -21,9 +22,12 @@ mod domain;
 pub mod extension;
 pub mod foreign_key;
 pub mod index;
+pub mod inheritance;
 pub(crate) mod named_relations;
 pub(crate) mod names;
 pub(crate) mod oids;
+pub(crate) mod partition_hash;
+pub(crate) mod partition_map;
 pub(crate) mod placement;
 pub(crate) mod pretty;
 pub(crate) mod rows;

@@ -490,7 +490,7 @@ pub(crate) fn copy_in(
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
     runner.shared.catalog.require_unchanged(&context.txn);
-    let related = catalog.foreign_key_closure(&table).into_iter();
+    let related = catalog.tables_of_write(&table).into_iter();
     let descriptor_keys: Vec<_> = related
         .map(|oid| RowKind::Table.key(catalog.database, oid))
         .collect();

@@ -108,12 +108,21 @@ impl Ddl {
             let Some(relation) = self.catalog().relation(oid) else {
                 break;
             };
-            self.alter_one(relation, action).await?;
+            match (relation, action) {
+                (relation, AlterAction::Relink(action)) => {
+                    Box::pin(self.relink(&relation, action)).await?
+                }
+                (Relation::Table(table), _) if table.is_in_tree() => {
+                    Box::pin(self.alter_in_tree(table, action, alter.only)).await?;
+                }
+                (relation, _) => self.alter_one(relation, action).await?,
+            }
         }
         Ok(tag)
     }
 
-    async fn alter_one(
+    /// Runs an action on one relation, without its children.
+    pub(super) async fn alter_one(
         &mut self,
         relation: Relation,
         action: &AlterAction,
@@ -228,29 +237,21 @@ impl Ddl {
             }
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        // The hidden row id, the key of a table not stored by a primary key, stays the last column.
-        let place = table.row_id().unwrap_or(table.columns.len());
+
         let mut new_sequences = Vec::new();
         let mut column = self
             .new_column(&table.name, &table.columns, def, &mut new_sequences)
             .await?;
-        for sequence in &mut new_sequences {
-            sequence.column = place;
-        }
+
         let needs_rewrite = match &def.default {
             // The rewrite tests the domain's constraints.
             _ if column.domain.is_some() => true,
             Some(expr) => !self.set_missing(&mut column, expr)?,
             None => !new_sequences.is_empty() || def.generated.is_some(),
         };
-        let fills_existing_rows = column.missing.is_some() || needs_rewrite;
-        let mut new = TableDesc::clone(table);
-        let not_null = std::mem::replace(&mut column.not_null, false);
-        new.columns.insert(place, column);
-        for position in &mut new.storage_key {
-            if *position >= place {
-                *position += 1;
-            }
+        let (mut new, place) = with_column(table, column);
+        for sequence in &mut new_sequences {
+            sequence.column = place;
         }
         if let Some(expr) = &def.generated {
             let text = self.bind_generated(expr, &new.name, place, &new.columns)?;
@@ -259,23 +260,35 @@ impl Ddl {
             }
         }
         self.add_sequences(&mut new, new_sequences).await?;
-        if not_null && !fills_existing_rows {
-            self.check_no_rows(table, def).await?;
-        }
-        if let Some(column) = new.columns.get_mut(place) {
-            column.not_null = not_null;
-        }
-        if needs_rewrite {
-            let source = self.column_source(&new, place)?;
-            self.rewrite(table, new, &[(place, source)]).await?;
-        } else {
-            self.change.put_table(new)?;
-        }
+        self.fill_column(table, new, place, needs_rewrite).await?;
         for constraint in &def.constraints {
             let now = self.table_now(table.oid)?;
             self.add_constraint(&now, constraint).await?;
         }
         Ok(())
+    }
+
+    /// Replaces `table` with `new`, which has a new column at `place`. Without a rewrite, existing rows have
+    /// the column's `missing` value.
+    pub(super) async fn fill_column(
+        &mut self,
+        table: &Arc<TableDesc>,
+        new: TableDesc,
+        place: usize,
+        needs_rewrite: bool,
+    ) -> Result<(), SqlError> {
+        if needs_rewrite {
+            let source = self.column_source(&new, place)?;
+            return self.rewrite(table, new, &[(place, source)]).await;
+        }
+        if let Some(column) = new
+            .columns
+            .get(place)
+            .filter(|c| c.not_null && c.missing.is_none())
+        {
+            self.check_no_rows(table, &column.name).await?;
+        }
+        self.change.put_table(new).map(drop)
     }
 
     /// Evaluates a new column's default once, as the value of the existing rows (PostgreSQL's
@@ -297,9 +310,9 @@ impl Ddl {
     }
 
     /// Fails if a new NOT NULL column without a default would hold a NULL.
-    async fn check_no_rows(&mut self, table: &TableDesc, def: &ColumnDef) -> Result<(), SqlError> {
+    async fn check_no_rows(&mut self, table: &TableDesc, column: &str) -> Result<(), SqlError> {
         let sql = format!(
-            "SELECT 1 FROM {} LIMIT 1",
+            "SELECT 1 FROM ONLY {} LIMIT 1",
             names::quote_qualified(&table.schema_name, &table.name)
         );
         if self.any_row(&sql).await? {
@@ -307,12 +320,12 @@ impl Ddl {
                 SqlState::NOT_NULL_VIOLATION,
                 format!(
                     "column \"{}\" of relation \"{}\" contains null values",
-                    def.name.value, table.name
+                    column, table.name
                 ),
             );
             error.0.schema = Some(table.schema_name.clone());
             error.0.table = Some(table.name.clone());
-            error.0.column = Some(def.name.value.clone());
+            error.0.column = Some(column.to_owned());
             return Err(error);
         }
         Ok(())
@@ -351,6 +364,7 @@ impl Ddl {
             }
             Err(error) => return Err(error),
         };
+        super::alter_tree::check_not_in_partition_key(table, position, "drop")?;
         self.drop_views_of_column(table, name, cascade).await?;
         // A view's alias list, t(a, b), is positional and would shift.
         self.check_not_aliased(table, position)?;
@@ -477,6 +491,21 @@ impl Ddl {
         let column = format!("column {} of table {}", name.value, table.name);
         self.drop_views_of(&column, &using, cascade)
     }
+}
+
+/// A copy of `table` with a new column, and that column's position. The hidden row id, the key of a table not
+/// stored by a primary key, stays the last column.
+pub(super) fn with_column(table: &TableDesc, column: ColumnDesc) -> (TableDesc, usize) {
+    let (mut new, place) = (table.clone(), table.row_id().unwrap_or(table.columns.len()));
+    new.columns.insert(place, column);
+    for position in new
+        .storage_key
+        .iter_mut()
+        .filter(|position| **position >= place)
+    {
+        *position += 1;
+    }
+    (new, place)
 }
 
 pub(crate) fn not_a_table(relation: &Relation) -> SqlError {

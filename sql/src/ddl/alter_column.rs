@@ -199,6 +199,7 @@ impl Ddl {
         using: Option<&Expr>,
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
+        super::alter_tree::check_not_in_partition_key(table, position, "alter")?;
         let (written, (ty, domain)) = (ty, resolve_with_domain(ty, self)?);
         check_column_type(&name.value, ty)?;
         let Some(old) = table.columns.get(position) else {

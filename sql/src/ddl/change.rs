@@ -218,7 +218,8 @@ impl CatalogChange {
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
         self.check_no_type(table.schema, &table.name)?;
         table.version += 1;
-        table.children = self.referencing_tables(&table);
+        table.trim_inheritance();
+        table.referencing_tables = self.referencing_tables(&table);
         let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
         table
             .constraint_comments
@@ -258,7 +259,7 @@ impl CatalogChange {
     fn update_referenced_tables(&mut self, child: &TableDesc) -> Result<(), SqlError> {
         for key in &child.foreign_keys {
             if let Some(parent) = self.snapshot.tables.get(&key.parent)
-                && parent.children != self.referencing_tables(parent)
+                && parent.referencing_tables != self.referencing_tables(parent)
             {
                 self.put_table(TableDesc::clone(parent))?;
             }
@@ -305,10 +306,27 @@ impl CatalogChange {
         }
     }
 
+    /// Removes a table from the children of `parent`, unless that is dropped.
+    pub(crate) fn remove_child(&mut self, parent: Oid, child: Oid) -> Result<(), SqlError> {
+        let Some(mut parent) = self
+            .snapshot
+            .tables
+            .get(&parent)
+            .map(|t| TableDesc::clone(t))
+        else {
+            return Ok(());
+        };
+        parent.inheritance.children.retain(|oid| *oid != child);
+        self.put_table(parent).map(drop)
+    }
+
     /// Removes a table or view, and records a permanent table's name so that UNDROP TABLE can restore it.
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.erase_table(table)?;
         self.update_referenced_tables(table)?;
+        for parent in &table.inheritance.parents {
+            self.remove_child(*parent, table.oid)?;
+        }
         if table.view.is_none() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
             let dropped_name = DroppedName {

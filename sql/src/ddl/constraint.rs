@@ -116,6 +116,10 @@ impl Ddl {
                 }
                 ConstraintKind::Check(expr) => {
                     let check = self.new_check(table, constraint, expr).await?;
+                    table
+                        .inheritance
+                        .no_inherit_checks
+                        .extend(constraint.no_inherit.then_some(check.oid));
                     table.checks.push(check);
                 }
                 ConstraintKind::Exclude(definition) => {
@@ -289,7 +293,11 @@ impl Ddl {
                     self.validate_check(table, &check).await?;
                 }
                 let mut new = TableDesc::clone(table);
+                new.inheritance
+                    .no_inherit_checks
+                    .extend(constraint.no_inherit.then_some(check.oid));
                 new.checks.push(check);
+                super::partition::check_all_inherited(&new)?;
                 self.change.put_table(new)?;
                 return Ok(());
             }
@@ -330,13 +338,13 @@ impl Ddl {
     }
 
     /// Fails with 23514 when a row breaks a CHECK.
-    async fn validate_check(
+    pub(super) async fn validate_check(
         &mut self,
         table: &TableDesc,
         check: &CheckDesc,
     ) -> Result<(), SqlError> {
         let sql = format!(
-            "SELECT 1 FROM {} WHERE NOT ({}) LIMIT 1",
+            "SELECT 1 FROM ONLY {} WHERE NOT ({}) LIMIT 1",
             names::quote_qualified(&table.schema_name, &table.name),
             check.expr
         );
@@ -405,6 +413,7 @@ impl Ddl {
         mut new: TableDesc,
         index: IndexDesc,
     ) -> Result<(), SqlError> {
+        super::partition::check_partitioned_index(old, &index)?;
         self.backfill(old, &index).await?;
         new.indexes.push(Arc::new(index));
         self.change.put_table(new)?;
@@ -503,7 +512,7 @@ impl Ddl {
             return Ok(());
         };
         let sql = format!(
-            "SELECT 1 FROM {} WHERE {} IS NULL LIMIT 1",
+            "SELECT 1 FROM ONLY {} WHERE {} IS NULL LIMIT 1",
             names::quote_qualified(&table.schema_name, &table.name),
             names::always_quoted(&column.name)
         );

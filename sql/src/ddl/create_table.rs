@@ -8,13 +8,15 @@ use super::change::{choose_relation_name, creation_target};
 use super::execute::Ddl;
 use super::expression::serial_default;
 use super::options;
+use super::partition::{check_all_inherited, check_partitioned_index, check_persistence};
 use super::temporary::on_commit_in;
 use crate::bind::tree::OutputColumn;
 use crate::bind::{check_collation, resolve_with_domain};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{
-    ColumnDesc, Identity, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
+    ColumnDesc, Identity, IndexDesc, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
 };
+use crate::catalog::inheritance::PartitionBound;
 use crate::catalog::names;
 use crate::catalog::temporary::storage_id;
 use crate::catalog::tuning::{ColumnTuning, TableTuning};
@@ -31,7 +33,7 @@ use crate::types::{Oid, PgType, Representation, format_type};
 /// Maximum number of columns in a table.
 const COLUMNS_MAX: usize = 1_600;
 /// Names of PostgreSQL's system columns.
-const SYSTEM_COLUMNS: &[&str] = &["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
+pub(super) const SYSTEM_COLUMNS: &[&str] = &["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
 /// A sequence to create for a new serial or identity column.
 pub(crate) struct WantedSequence {
@@ -43,16 +45,20 @@ pub(crate) struct WantedSequence {
     pub(crate) identity: Option<Identity>,
 }
 
+fn duplicate_column(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_COLUMN,
+        format!("column \"{name}\" specified more than once"),
+    )
+}
+
 /// Fails with `42701` for the name of an existing column or of a system column.
 pub(crate) fn check_column_name(columns: &[ColumnDesc], name: &ast::Ident) -> Result<(), SqlError> {
     if columns
         .iter()
         .any(|c| !c.dropped && c.attnum != 0 && c.name == name.value)
     {
-        return Err(SqlError::new(
-            SqlState::DUPLICATE_COLUMN,
-            format!("column \"{}\" specified more than once", name.value),
-        ));
+        return Err(duplicate_column(&name.value));
     }
     if SYSTEM_COLUMNS.contains(&name.value.as_str()) {
         return Err(SqlError::new(
@@ -87,7 +93,7 @@ pub(crate) fn check_column_type(name: &str, ty: PgType) -> Result<(), SqlError> 
     Ok(())
 }
 
-fn check_column_count(count: usize) -> Result<(), SqlError> {
+pub(super) fn check_column_count(count: usize) -> Result<(), SqlError> {
     if count > COLUMNS_MAX {
         return Err(SqlError::new(
             SqlState::TOO_MANY_COLUMNS,
@@ -129,7 +135,7 @@ fn check_clause_conflicts(def: &ColumnDef, table: &str) -> Result<(), SqlError> 
 }
 
 /// The attnum of an appended column; those of dropped columns are not reused.
-fn next_attnum(columns: &[ColumnDesc]) -> Result<i16, SqlError> {
+pub(super) fn next_attnum(columns: &[ColumnDesc]) -> Result<i16, SqlError> {
     let last = columns.iter().map(|c| c.attnum).max().unwrap_or(0);
     let next = last.saturating_add(1);
     check_column_count(usize::try_from(next).unwrap_or(0))?;
@@ -168,10 +174,7 @@ pub(crate) fn query_columns(
             check_column_type(&name, ty)?;
         }
         if columns.iter().any(|c| c.name == name) {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_COLUMN,
-                format!("column \"{name}\" specified more than once"),
-            ));
+            return Err(duplicate_column(&name));
         }
         let attnum = i16::try_from(i + 1).map_err(|_| {
             let what = match kind {
@@ -222,48 +225,145 @@ impl Ddl {
             options: options::of_new_table(&create.options)?,
             ..TableDesc::default()
         };
-        let mut constraints: Vec<Constraint> = Vec::new();
-        let mut wanted = Vec::new();
-        let mut generated = Vec::new();
+        let parents = self.parents_of_new(&table, create)?;
+        let mut constraints = self.define_columns(&mut table, create, &parents).await?;
+        let mut bound = None;
+        if let (Some(clause), Some(parent)) = (&create.bound, parents.first()) {
+            bound = Some((
+                parent.oid,
+                self.partition_bound(parent, &table.name, clause)?,
+            ));
+            // The rows of a partition are stored by its parent's primary key.
+            constraints.extend(
+                parent
+                    .primary_key()
+                    .and_then(|key| key_constraint(parent, key)),
+            );
+        }
+        if let Some(by) = &create.partition_by {
+            table.inheritance.key = Some(self.partition_key(&table, by)?);
+        }
+        self.add_initial_constraints(&mut table, &constraints)
+            .await?;
+        self.inherit_checks(&mut table, &parents).await?;
+        self.copy_indexes(&mut table, &create.elements).await?;
+        check_all_inherited(&table)?;
+        table
+            .indexes
+            .iter()
+            .try_for_each(|index| check_partitioned_index(&table, index))?;
+        self.put_new_table(table, &parents, bound).await?;
+        for constraint in &constraints {
+            if let ConstraintKind::ForeignKey(def) = &constraint.kind {
+                self.add_foreign_key(oid, constraint, def, false).await?;
+            }
+        }
+        self.warn_if_unplaceable(&*self.table_now(oid)?);
+        Ok(TAG)
+    }
+
+    /// The tables of INHERITS or PARTITION OF.
+    fn parents_of_new(
+        &self,
+        table: &TableDesc,
+        create: &CreateTable,
+    ) -> Result<Vec<Arc<TableDesc>>, SqlError> {
+        if let (Some(option), Some(_)) = (
+            create.options.iter().find(|o| o.name != "oids"),
+            &create.partition_by,
+        ) {
+            return Err(options::invalid(format!(
+                "unrecognized parameter \"{}\"",
+                option.name
+            )));
+        }
+        match (
+            create.parents.as_slice(),
+            &create.bound,
+            &create.partition_by,
+        ) {
+            ([name], Some(_), _) => {
+                let parent = self.parent_named(name)?;
+                check_persistence(table, &parent, "create")?;
+                Ok(vec![parent])
+            }
+            ([_, ..], None, Some(_)) => Err(SqlError::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                "cannot create partitioned table as inheritance child",
+            )),
+            (names, ..) => self.inherited_tables(table, names),
+        }
+    }
+
+    /// Writes a new table with its links. `bound` has the parent and the bound of a partition.
+    async fn put_new_table(
+        &mut self,
+        table: TableDesc,
+        parents: &[Arc<TableDesc>],
+        bound: Option<(Oid, PartitionBound)>,
+    ) -> Result<(), SqlError> {
+        if let Some((parent, bound)) = bound {
+            return Box::pin(self.attach(table, parent, bound)).await;
+        }
+        let oid = self.change.put_table(table)?.oid;
+        for parent in parents {
+            self.link(Arc::unwrap_or_clone(self.table_now(oid)?), parent.oid)?;
+        }
+        Ok(())
+    }
+
+    /// Gives a new table its own and its inherited columns, and their sequences. Returns the constraints of the
+    /// statement.
+    async fn define_columns(
+        &mut self,
+        table: &mut TableDesc,
+        create: &CreateTable,
+        parents: &[Arc<TableDesc>],
+    ) -> Result<Vec<Constraint>, SqlError> {
+        let (mut constraints, mut wanted, mut defs) =
+            (Vec::new(), Vec::new(), Vec::<&ColumnDef>::new());
         for element in &create.elements {
             match element {
+                TableElement::Column(def) if create.bound.is_some() => {
+                    if defs.iter().any(|other| other.name.value == def.name.value) {
+                        return Err(duplicate_column(&def.name.value));
+                    }
+                    defs.push(def);
+                    constraints.extend(def.constraints.iter().cloned());
+                }
                 TableElement::Column(def) => {
-                    let position = table.columns.len();
                     let mut column = self
                         .new_column(&table.name, &table.columns, def, &mut wanted)
                         .await?;
                     // A placeholder until bound below, so that a use by another generated column is refused.
                     column.generated = def.generated.as_ref().map(|_| String::new());
                     table.columns.push(column);
-                    if let Some(expr) = &def.generated {
-                        generated.push((position, expr.clone()));
-                    }
+                    defs.push(def);
                     constraints.extend(def.constraints.iter().cloned());
                 }
                 TableElement::Constraint(constraint) => constraints.push(constraint.clone()),
                 TableElement::Like(like) => {
-                    self.like(&mut table, like, &mut wanted, &mut constraints)?;
+                    self.like(table, like, &mut wanted, &mut constraints)?;
                 }
             }
         }
-        for (position, expr) in generated {
-            let text = self.bind_generated(&expr, &table.name, position, &table.columns)?;
-            if let Some(column) = table.columns.get_mut(position) {
-                column.generated = Some(text);
+        if !parents.is_empty() {
+            self.inherit_columns(table, parents, &mut wanted)?;
+        }
+        for def in defs {
+            if create.bound.is_some() {
+                self.set_partition_column(table, def)?;
+            } else if let Some(expr) = &def.generated
+                && let Some(position) = table.position_of(&def.name.value)
+            {
+                let text = self.bind_generated(expr, &table.name, position, &table.columns)?;
+                if let Some(column) = table.columns.get_mut(position) {
+                    column.generated = Some(text);
+                }
             }
         }
-        self.add_sequences(&mut table, wanted).await?;
-        self.add_initial_constraints(&mut table, &constraints)
-            .await?;
-        self.copy_indexes(&mut table, &create.elements).await?;
-        let table = self.change.put_table(table)?;
-        for constraint in &constraints {
-            if let ConstraintKind::ForeignKey(def) = &constraint.kind {
-                self.add_foreign_key(oid, constraint, def, false).await?;
-            }
-        }
-        self.warn_if_unplaceable(&table);
-        Ok(TAG)
+        self.add_sequences(table, wanted).await?;
+        Ok(constraints)
     }
 
     /// Gives the columns of [`query_columns`] the domains of the columns that they are copies of.
@@ -448,41 +548,54 @@ fn like_constraints(
                 kind: ConstraintKind::Check(Box::new(crate::parse::expression(&check.expr)?)),
                 deferral: Deferral::Never,
                 not_valid: false,
+                no_inherit: !source.passes_on_check(&check.name),
                 options: Vec::new(),
             });
         }
     }
     if like.indexes {
-        for index in &source.indexes {
-            let mut add = |kind| {
-                constraints.push(Constraint {
-                    name: None,
-                    kind,
-                    not_valid: false,
-                    options: Vec::new(),
-                    deferral: index.deferral,
-                });
-            };
-            let name = |p: &usize| source.columns.get(*p).map(|c| ident(&c.name));
-            let columns = index
-                .columns
+        // `copy_indexes` adds the other indexes.
+        constraints.extend(
+            source
+                .indexes
                 .iter()
-                .filter_map(|c| name(&c.column))
-                .collect();
-            let include = index.include.iter().filter_map(name).collect();
-            match index.kind {
-                IndexKind::Primary => add(ConstraintKind::PrimaryKey { columns, include }),
-                IndexKind::UniqueConstraint => add(ConstraintKind::Unique {
-                    columns,
-                    include,
-                    nulls_not_distinct: index.nulls_not_distinct,
-                }),
-                // `copy_indexes` adds these.
-                IndexKind::Unique | IndexKind::Plain => {}
-            }
-        }
+                .filter_map(|index| key_constraint(source, index)),
+        );
     }
     Ok(())
+}
+
+/// The unnamed PRIMARY KEY or UNIQUE constraint that defines an index of `source`, if it has one.
+pub(super) fn key_constraint(source: &TableDesc, index: &IndexDesc) -> Option<Constraint> {
+    let name = |p: &usize| {
+        source
+            .columns
+            .get(*p)
+            .map(|c| ast::Ident::with_quote('"', &c.name))
+    };
+    let columns = index
+        .columns
+        .iter()
+        .filter_map(|c| name(&c.column))
+        .collect();
+    let include = index.include.iter().filter_map(name).collect();
+    let kind = match index.kind {
+        IndexKind::Primary => ConstraintKind::PrimaryKey { columns, include },
+        IndexKind::UniqueConstraint => ConstraintKind::Unique {
+            columns,
+            include,
+            nulls_not_distinct: index.nulls_not_distinct,
+        },
+        IndexKind::Unique | IndexKind::Plain => return None,
+    };
+    Some(Constraint {
+        name: None,
+        kind,
+        not_valid: false,
+        no_inherit: false,
+        options: Vec::new(),
+        deferral: index.deferral,
+    })
 }
 
 /// The options that define a sequence like this one.

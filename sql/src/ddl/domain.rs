@@ -266,7 +266,7 @@ impl Ddl {
                 names::always_quoted(&column),
                 names::quote_qualified(&schema, &table),
             );
-            let values = format!("SELECT {value} AS {VALUE} FROM {from}");
+            let values = format!("SELECT {value} AS {VALUE} FROM ONLY {from}");
             if self
                 .any_row(&format!(
                     "SELECT 1 FROM ({values}) v WHERE NOT ({condition}) LIMIT 1"

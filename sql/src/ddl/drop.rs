@@ -162,12 +162,24 @@ impl Ddl {
     }
 
     /// The dependents of the dropped `roots` in discovery order, excluding objects that are dropped anyway.
-    /// Returns each with what it depends on, as ("view v", "table t"), and the OIDs of the views among them.
+    /// Returns each with what it depends on, as ("view v", "table t"), and the OIDs of the relations that go with
+    /// the roots: views, inheriting tables, and partitions, which have no line.
     fn dependents(&self, roots: &[Relation]) -> (Vec<(String, String)>, Vec<Oid>) {
         let mut dropped_oids: BTreeSet<Oid> = roots.iter().map(Relation::oid).collect();
         let mut queue: Vec<Relation> = roots.to_vec();
-        let mut lines = Vec::new();
-        let mut views = Vec::new();
+        let (mut lines, mut views) = (Vec::new(), Vec::new());
+        for root in roots {
+            if let Relation::Table(table) = root
+                && table.is_partitioned()
+            {
+                for partition in self.catalog().descendants(table) {
+                    if dropped_oids.insert(partition.oid) {
+                        views.push(partition.oid);
+                        queue.push(Relation::Table(Arc::clone(partition)));
+                    }
+                }
+            }
+        }
         let mut i = 0;
         while let Some(relation) = queue.get(i).cloned() {
             i += 1;
@@ -196,15 +208,17 @@ impl Ddl {
                         .into_iter()
                         .map(Relation::Sequence),
                 );
-                for (child, key) in self.catalog().references_to(table) {
-                    if !dropped_oids.contains(&child.oid) {
+                for (child, key) in self.catalog().references_to_rows(table) {
+                    let is_listed_above =
+                        key.parent != table.oid && dropped_oids.contains(&key.parent);
+                    let is_own = child.inheritance.attached_to(key.oid).is_none();
+                    if !dropped_oids.contains(&child.oid) && is_own && !is_listed_above {
                         lines.push((self.constraint_text(child, &key.name), on.clone()));
                     }
                 }
             }
-            for view in self.dependent_views(relation.oid()) {
-                if dropped_oids.insert(view.oid) {
-                    let view = Relation::View(view);
+            for view in self.views_and_children(&relation) {
+                if dropped_oids.insert(view.oid()) {
                     lines.push((
                         format!("{} {}", view.kind_name(), self.display_name(&view)),
                         on.clone(),
@@ -215,6 +229,22 @@ impl Ddl {
             }
         }
         (lines, views)
+    }
+
+    fn views_and_children(&self, relation: &Relation) -> Vec<Relation> {
+        let views = self
+            .dependent_views(relation.oid())
+            .into_iter()
+            .map(Relation::View);
+        let table = self.catalog().tables.get(&relation.oid());
+        let children = table
+            .into_iter()
+            .flat_map(|table| self.catalog().children_of(table));
+        children
+            .cloned()
+            .map(Relation::Table)
+            .chain(views)
+            .collect()
     }
 
     pub(crate) fn drop_relations(
@@ -384,7 +414,7 @@ impl Ddl {
         match self.catalog().relation(oid) {
             Some(Relation::Table(table) | Relation::View(table)) => {
                 self.check_nothing_deferred(&table, "DROP TABLE")?;
-                let references = self.catalog().references_to(&table);
+                let references = self.catalog().references_to_rows(&table);
                 let references: Vec<_> = references
                     .map(|(child, key)| (child.oid, key.oid))
                     .collect();

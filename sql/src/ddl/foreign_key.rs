@@ -74,7 +74,10 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
     };
     let deferrable = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
     if named.is_empty() {
-        return match parent.primary_key() {
+        return match parent
+            .primary_key()
+            .filter(|key| parent.is_valid_index(key))
+        {
             Some(key) if key.is_unique_not_deferrable() => Ok((key.positions(), key.oid)),
             Some(_) => Err(refusal(deferrable, "cannot use a deferrable primary key")),
             None => Err(refusal(
@@ -95,6 +98,7 @@ fn referenced_key(parent: &TableDesc, named: &[Ident]) -> Result<(Vec<usize>, Oi
     }
     let fits = |index: &&Arc<IndexDesc>| {
         index.is_unique()
+            && parent.is_valid_index(index)
             && !index.is_partial_or_has_expressions()
             && sorted(index.positions()) == wanted
     };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr, Ident};
 
+use super::alter_tree::Reach;
 use super::change::choose_relation_name;
 use super::create_table::check_column_type;
 use super::execute::Ddl;
@@ -51,7 +52,7 @@ fn key_type(table: &TableDesc, key: &IndexColumn) -> Oid {
 }
 
 /// A copy of an index of `source`, over the columns of the same names in `table`.
-fn over_columns_of(
+pub(super) fn over_columns_of(
     table: &TableDesc,
     source: &TableDesc,
     index: &IndexDesc,
@@ -83,7 +84,7 @@ fn distinct_name(name: &str, taken: &[String]) -> String {
 
 impl Ddl {
     /// An ascending key of the default operator class. `name` is its name if it is not a column.
-    fn index_key(
+    pub(super) fn index_key(
         &mut self,
         table: &TableDesc,
         expr: &Expr,
@@ -235,6 +236,13 @@ impl Ddl {
         const TAG: &str = "CREATE INDEX";
         let table = self.table(&create.table)?;
         self.check_nothing_deferred(&table, TAG)?;
+        if create.concurrently && table.is_partitioned() {
+            let message = format!(
+                "cannot create index on partitioned table \"{}\" concurrently",
+                table.name
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let mut index = self
             .new_index(&table, create.name.as_ref(), &create.definition)
             .await?;
@@ -248,6 +256,14 @@ impl Ddl {
         let mut new = TableDesc::clone(&table);
         index.id = new.take_index_id();
         self.publish_index(&table, new, index).await?;
+        Box::pin(self.propagate(
+            table,
+            Reach {
+                only: create.only,
+                cascade: false,
+            },
+        ))
+        .await?;
         Ok(TAG)
     }
 
@@ -285,27 +301,40 @@ impl Ddl {
             for index in indexes.filter(|index| {
                 like.indexes && (index.constraint.is_none() || index.is_exclusion())
             }) {
-                let mut copy = over_columns_of(table, &source, index)?;
-                let keys = copy
-                    .columns
-                    .iter()
-                    .filter_map(|key| key.name_and_type(table));
-                let included = table.columns_at(&copy.include).map(|column| &*column.name);
-                let mut column_names = Vec::new();
-                for name in keys.map(|(name, _)| name).chain(included) {
-                    column_names.push(distinct_name(name, &column_names));
-                }
-                copy.name = self.default_index_name(table, &copy, &column_names);
-                if copy.constraint.is_some() {
-                    copy.constraint = Some(self.new_oid().await?);
-                }
-                (copy.oid, copy.id) = (self.new_oid().await?, table.take_index_id());
-                copy.comment = copy.comment.filter(|_| like.comments);
-
+                let copy = self
+                    .copy_of_index(table, &source, index, like.comments)
+                    .await?;
                 table.indexes.push(Arc::new(copy));
             }
         }
         Ok(())
+    }
+
+    /// A new index for `table` like one of `source`. It takes its id from `table`.
+    pub(super) async fn copy_of_index(
+        &mut self,
+        table: &mut TableDesc,
+        source: &TableDesc,
+        index: &IndexDesc,
+        with_comment: bool,
+    ) -> Result<IndexDesc, SqlError> {
+        let mut copy = over_columns_of(table, source, index)?;
+        let keys = copy
+            .columns
+            .iter()
+            .filter_map(|key| key.name_and_type(table));
+        let included = table.columns_at(&copy.include).map(|column| &*column.name);
+        let mut column_names = Vec::new();
+        for name in keys.map(|(name, _)| name).chain(included) {
+            column_names.push(distinct_name(name, &column_names));
+        }
+        copy.name = self.default_index_name(table, &copy, &column_names);
+        if copy.constraint.is_some() {
+            copy.constraint = Some(self.new_oid().await?);
+        }
+        (copy.oid, copy.id) = (self.new_oid().await?, table.take_index_id());
+        copy.comment = copy.comment.filter(|_| with_comment);
+        Ok(copy)
     }
 
     fn default_index_name(
@@ -338,6 +367,15 @@ impl Ddl {
         index: &IndexDesc,
         cascade: bool,
     ) -> Result<(), SqlError> {
+        let above = table.inheritance.attached_to(index.oid);
+        if let Some(above) = above.and_then(|oid| self.catalog().relation(oid)) {
+            let (name, above) = (&index.name, above.name());
+            let message = format!("cannot drop index {name} because index {above} requires it");
+            return Err(
+                SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop index {above} instead.")),
+            );
+        }
         if index.constraint.is_some() {
             return Err(SqlError::new(
                 SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
@@ -351,6 +389,14 @@ impl Ddl {
                 index.name, table.name
             )));
         }
-        self.remove_index(table, index, cascade).await
+        self.remove_index(table, index, cascade).await?;
+        Box::pin(self.propagate(
+            Arc::clone(table),
+            Reach {
+                only: false,
+                cascade,
+            },
+        ))
+        .await
     }
 }

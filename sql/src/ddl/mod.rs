@@ -5,6 +5,7 @@
 //! rewritten tables and indexes is marked for deletion in the same transaction and deleted after the commit.
 //!
 //! * `change`: the catalog writes of one statement. `options`: storage parameters.
+//! * `inherit`, `partition`: link a table to a parent. `alter_tree`: carries a change down to its children.
 //! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
 //! * `dependents`: drops types and extensions with the columns, indexes and other objects that use them.
 //! * `expression`: defaults, checks and generated columns, which descriptors hold as text.
@@ -14,6 +15,7 @@
 
 pub(crate) mod alter;
 mod alter_column;
+mod alter_tree;
 mod change;
 mod comment;
 mod constraint;
@@ -29,7 +31,10 @@ mod extension;
 mod foreign_key;
 mod index;
 mod index_method;
+mod inherit;
 mod options;
+mod partition;
+mod partition_bound;
 mod reindex;
 mod rename;
 mod rewrite;

@@ -53,14 +53,26 @@ impl Ddl {
                     .find(name)?
                     .ok_or_else(|| self.missing("relation", name))?
                 {
-                    Relation::Index(_, index) => Ok(vec![index.oid]),
+                    Relation::Index(table, index) => {
+                        let tables = self.with_descendants(table.oid)?;
+                        let own = |table| self.catalog().index_in_partition(table, index.oid);
+                        Ok(tables
+                            .iter()
+                            .map(Arc::as_ref)
+                            .filter_map(own)
+                            .map(|own| own.oid)
+                            .collect())
+                    }
                     other => Err(SqlError::new(
                         SqlState::WRONG_OBJECT_TYPE,
                         format!("\"{}\" is not an index", other.name()),
                     )),
                 };
             }
-            ReindexScope::Table => vec![self.table(name)?],
+            ReindexScope::Table => match self.table(name)? {
+                table if table.is_partitioned() => self.with_descendants(table.oid)?,
+                table => vec![table],
+            },
             ReindexScope::Schema => {
                 let schema = self.schema(&text)?.oid;
                 all.filter(|table| table.schema == schema).collect()

@@ -106,6 +106,14 @@ impl Ddl {
                 sql.text = rename_in_text(&sql.text, &from.value, &to.value)?;
             }
         }
+        let keys = new
+            .inheritance
+            .key
+            .iter_mut()
+            .flat_map(|key| &mut key.columns);
+        for expression in keys.flat_map(|key| &mut key.expression) {
+            expression.sql.text = rename_in_text(&expression.sql.text, &from.value, &to.value)?;
+        }
         for column in &mut new.columns {
             if let Some(text) = &column.generated {
                 column.generated = Some(rename_in_text(text, &from.value, &to.value)?);

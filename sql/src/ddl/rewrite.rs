@@ -12,10 +12,11 @@ use crate::exec;
 use crate::types::{PgType, typmod};
 
 /// `table` without the constraints that copied rows need not satisfy: the domains of the columns that are not
-/// `changed`, and NOT VALID checks.
+/// `changed`, NOT VALID checks, and its partition bound.
 pub(super) fn for_copied_rows(table: &TableDesc, changed: &[(usize, String)]) -> Arc<TableDesc> {
     let mut table = table.clone();
     table.checks.retain(|check| !check.not_valid);
+    table.inheritance.bound = None;
     for (position, column) in table.columns.iter_mut().enumerate() {
         if changed.iter().all(|(other, _)| *other != position) {
             column.domain = None;
@@ -49,7 +50,7 @@ impl Ddl {
             column.missing = None;
         }
         let sql = format!(
-            "SELECT {} FROM {}",
+            "SELECT {} FROM ONLY {}",
             exprs.join(", "),
             names::quote_qualified(&old.schema_name, &old.name)
         );

@@ -41,7 +41,7 @@ pub(super) fn changes_only_temporary(
         SchemaChange::CreateIndex(s) => is_temporary(&s.table),
         SchemaChange::AlterTable(s) => is_temporary(&s.name),
         SchemaChange::AlterSequence(s) => is_temporary(&s.name),
-        SchemaChange::Truncate(s) => s.tables.iter().all(is_temporary),
+        SchemaChange::Truncate(s) => s.tables.iter().all(|(name, _)| is_temporary(name)),
         SchemaChange::Drop(s) => {
             !matches!(
                 s.kind,

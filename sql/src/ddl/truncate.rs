@@ -1,9 +1,11 @@
 //! TRUNCATE: the table gets a new storage id (key prefix), and the old keys are deleted after the commit.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::alter::not_a_table;
 use super::execute::Ddl;
+use super::inherit::wrong_type;
 use crate::catalog::desc::{Relation, SequenceDesc, TableDesc};
 use crate::catalog::temporary::storage_id;
 use crate::engine::sequences::Position;
@@ -13,9 +15,17 @@ use crate::parse::statement::Truncate;
 impl Ddl {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<&'static str, SqlError> {
         let mut tables = Vec::with_capacity(truncate.tables.len());
-        for name in &truncate.tables {
+        for (name, only) in &truncate.tables {
             match self.find(name)? {
-                Some(Relation::Table(table)) if !table.is_materialized() => tables.push(table),
+                Some(Relation::Table(table)) if *only && table.is_partitioned() => {
+                    return Err(wrong_type("cannot truncate only a partitioned table").with_hint(
+                        "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
+                    ));
+                }
+                Some(Relation::Table(table)) if !table.is_materialized() => match only {
+                    true => tables.push(table),
+                    false => tables.extend(self.with_descendants(table.oid)?),
+                },
                 Some(other) => return Err(not_a_table(&other)),
                 None => {
                     let error = self.missing("relation", name);
@@ -24,6 +34,8 @@ impl Ddl {
                 }
             }
         }
+        let mut seen = BTreeSet::new();
+        tables.retain(|table| seen.insert(table.oid));
         self.add_referencing_tables(&mut tables, truncate.cascade)?;
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
@@ -66,7 +78,8 @@ impl Ddl {
         let mut next = 0;
         while let Some(parent) = tables.get(next).map(Arc::clone) {
             next += 1;
-            for oid in &parent.children {
+            let references = self.catalog().references_to_rows(&parent);
+            for oid in &Vec::from_iter(references.map(|(child, _)| child.oid)) {
                 if tables.iter().any(|table| table.oid == *oid) {
                     continue;
                 }

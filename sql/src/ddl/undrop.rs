@@ -10,6 +10,7 @@ use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 use super::execute::Ddl;
 use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
+use crate::catalog::inheritance::Inheritance;
 use crate::catalog::names;
 use crate::catalog::rows::{self, DroppedName};
 use crate::engine::run::Runner;
@@ -41,6 +42,12 @@ impl Ddl {
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
+        // It returns without parents and children.
+        table.inheritance = Inheritance {
+            key: table.inheritance.key,
+            no_inherit_checks: table.inheritance.no_inherit_checks,
+            ..Inheritance::default()
+        };
         // The schema may have been renamed since.
         if let Some(schema) = self.catalog().schemas.get(&table.schema) {
             table.schema_name.clone_from(&schema.name);

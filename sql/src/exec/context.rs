@@ -12,9 +12,13 @@ use parking_lot::{Mutex, RwLock};
 use pontoon_kv::{Db, Txn};
 
 use crate::bind::BindContext;
+use crate::bind::table_tree::TableTree;
 use crate::bind::tree::Expr;
 use crate::catalog::desc::{CatalogSnapshot, CheckDesc, ColumnDesc, TableDesc};
 use crate::error::SqlError;
+use crate::eval::{NoRow, Row, eval};
+use crate::plan::append::Pruning;
+use crate::plan::node::Plan;
 use crate::table::Layout;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, TypeDesc};
@@ -62,6 +66,7 @@ impl ExecContext {
     /// end with [`super::integrity::run_actions_and_checks`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
         let is_checked = table.has_checks_after_write() && !self.eval.is_replica()
+            || table.is_in_tree()
             || table.indexes.iter().any(|index| index.is_exclusion());
         self.changes_to_check = is_checked.then(Arc::default);
     }
@@ -75,6 +80,30 @@ impl ExecContext {
             eval: self.eval.as_ref(),
             virtual_table: |_, _| None,
         }
+    }
+
+    /// A table with its partitions or inheriting tables.
+    pub(crate) fn tree(&self, root: &Arc<TableDesc>) -> Result<Arc<TableTree>, SqlError> {
+        TableTree::of(&self.for_stored_expressions(), root)
+    }
+
+    /// The branches of an `Append` that this execution reads. `outer` has the columns of enclosing rows.
+    pub(crate) fn selected_branches<'p>(
+        &self,
+        branches: &'p [Plan],
+        pruning: Option<&Pruning>,
+        outer: Option<&(dyn Row + Sync)>,
+    ) -> Vec<&'p Plan> {
+        let Some(pruning) = pruning else {
+            return branches.iter().collect();
+        };
+        let outer = outer.unwrap_or(&NoRow);
+        // An error ignored here recurs in the conditions of a branch.
+        let value = |operand: &Expr| eval(operand, outer, self.eval.as_ref(), &self.params).ok();
+        let flagged = branches.iter().zip(pruning.selects(&value));
+        flagged
+            .filter_map(|(branch, is_selected)| is_selected.then_some(branch))
+            .collect()
     }
 
     /// The layout of a table's rows.

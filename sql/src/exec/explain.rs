@@ -418,6 +418,21 @@ impl Printer<'_> {
             }
             Op::Limit { .. } => self.line(depth, "Limit".to_owned(), rows),
             Op::Lock { .. } => self.line(depth, "LockRows".to_owned(), rows),
+            Op::Append { branches, pruning } => {
+                self.line(depth, "Append".to_owned(), rows);
+                let selected = self
+                    .cx
+                    .selected_branches(branches, pruning.as_deref(), None);
+                if selected.len() < branches.len() {
+                    self.note(
+                        depth,
+                        format!("Subplans Removed: {}", branches.len() - selected.len()),
+                    );
+                }
+                return selected
+                    .into_iter()
+                    .for_each(|branch| self.plan(branch, depth + 1));
+            }
             Op::SetOp { op, all, .. } => {
                 let name = match (op, all) {
                     (SetOp::Union, true) => "Append",

@@ -47,7 +47,9 @@ pub use explain::{ExplainOptions, explain};
 pub use prepared::Executable;
 pub use spill::SpillFiles;
 pub use vector::cache::ColumnCache;
-pub use write::{backfill_index, delete_storage, insert_in_batches, insert_rows};
+pub use write::{
+    backfill_index, delete_storage, has_row_out_of_bounds, insert_in_batches, insert_rows,
+};
 
 use crate::error::SqlError;
 

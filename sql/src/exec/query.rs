@@ -93,6 +93,7 @@ pub fn is_scan(plan: &Plan) -> bool {
         // A plan fragment's scan (`Part`) reports how many rows it read; only DataFusion's scan counts them.
         Op::Scan(scan) => !matches!(scan.access, Access::Part(_)),
         Op::Project { input, .. } => is_scan(input),
+        Op::Append { branches, .. } => branches.iter().all(is_scan),
         _ => false,
     }
 }

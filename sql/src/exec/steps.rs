@@ -44,13 +44,16 @@ pub struct StepState {
 }
 
 impl StepState {
-    fn new(steps: &BoundSteps, txn: &Txn) -> Self {
+    fn new(steps: &BoundSteps, cx: &ExecContext) -> Self {
         let mut seen = HashSet::new();
-        let repeated = steps
-            .target_tables()
-            .filter(|table| !seen.insert(table.storage));
+        let with_descendants = |table| {
+            let below = cx.catalog.descendants(table).into_iter();
+            below.map(Arc::as_ref).chain([table])
+        };
+        let written = steps.target_tables().flat_map(with_descendants);
+        let repeated = written.filter(|table| !seen.insert(table.storage));
         Self {
-            reader: txn.with_current_writes(),
+            reader: cx.txn.with_current_writes(),
             results: Mutex::default(),
             written: Mutex::new(
                 repeated
@@ -159,7 +162,7 @@ async fn run_each(
     cx: &ExecContext,
     changes: &mut VecDeque<Option<Arc<Events>>>,
 ) -> Result<Returned, SqlError> {
-    let state = Arc::new(StepState::new(steps, &cx.txn));
+    let state = Arc::new(StepState::new(steps, cx));
     let mut for_client = Returned::default();
     for step in &steps.steps {
         scheduling::yield_if_long().await;

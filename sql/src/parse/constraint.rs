@@ -173,34 +173,36 @@ pub(super) fn of_column(
         };
         (kind, index_options(p)?)
     } else if p.eat(&["check"]) {
-        let condition = p.parens(expr)?;
-        p.eat(&["no", "inherit"]);
-        (ConstraintKind::Check(Box::new(condition)), Vec::new())
+        (ConstraintKind::Check(Box::new(p.parens(expr)?)), Vec::new())
     } else if p.eat(&["references"]) {
         (references(p, columns)?, Vec::new())
     } else {
         return Ok(None);
     };
-    let deferral = match kind {
-        ConstraintKind::Check(_) => Deferral::Never,
-        _ => deferral(p)?,
+    let (no_inherit, deferral) = match kind {
+        ConstraintKind::Check(_) => (p.eat(&["no", "inherit"]), Deferral::Never),
+        _ => (false, deferral(p)?),
     };
     Ok(Some(Constraint {
         name,
         kind,
         not_valid: false,
+        no_inherit,
         options,
         deferral,
     }))
 }
 
-/// NOT VALID and the deferral of a table constraint.
-fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, Deferral)> {
-    let (position, mut attributes, mut not_valid) = (p.position(), Attributes::default(), false);
+/// NOT VALID, NO INHERIT and the deferral of a table constraint.
+fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, bool, Deferral)> {
+    let (position, mut attributes) = (p.position(), Attributes::default());
+    let (mut not_valid, mut no_inherit) = (false, false);
     loop {
         if p.eat(&["not", "valid"]) {
             not_valid = true;
-        } else if !attributes.eat(p)? && !p.eat(&["no", "inherit"]) {
+        } else if p.eat(&["no", "inherit"]) {
+            no_inherit = true;
+        } else if !attributes.eat(p)? {
             break;
         }
     }
@@ -217,7 +219,7 @@ fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parse<(bool, D
             ("UNIQUE", "NOT VALID")
         }
         ConstraintKind::Exclude(_) if not_valid => ("EXCLUDE", "NOT VALID"),
-        _ => return Ok((not_valid, deferral)),
+        _ => return Ok((not_valid, no_inherit, deferral)),
     };
     let message = format!("{what} constraints cannot be marked {mark}");
     fail(SqlState::FEATURE_NOT_SUPPORTED, message, position)
@@ -258,11 +260,12 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parse<Constraint> {
     } else {
         return p.unexpected();
     };
-    let (not_valid, deferral) = table_attributes(p, &kind)?;
+    let (not_valid, no_inherit, deferral) = table_attributes(p, &kind)?;
     Ok(Constraint {
         name,
         kind,
         not_valid,
+        no_inherit,
         options,
         deferral,
     })

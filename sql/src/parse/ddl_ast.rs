@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::{DataType, Expr, Ident, Query};
 
+use super::inheritance::{BoundClause, PartitionBy, Relink};
 use super::statement::{Name, SetValue};
 use crate::parse::OnCommit;
 
@@ -17,6 +18,12 @@ pub struct CreateTable {
     pub if_not_exists: bool,
     /// Columns, constraints and LIKE clauses in the order written.
     pub elements: Vec<TableElement>,
+    /// The tables of INHERITS, or the one of PARTITION OF.
+    pub parents: Vec<Name>,
+    /// The bound of PARTITION OF. The columns among `elements` then have no type.
+    pub bound: Option<BoundClause>,
+    /// PARTITION BY.
+    pub partition_by: Option<PartitionBy>,
     /// ON COMMIT.
     pub on_commit: Option<OnCommit>,
     /// WITH (fillfactor = ...) and so on.
@@ -103,6 +110,8 @@ pub struct Constraint {
     pub kind: ConstraintKind,
     /// NOT VALID: existing rows are not checked.
     pub not_valid: bool,
+    /// NO INHERIT of a check.
+    pub no_inherit: bool,
     /// WITH (...) of its index.
     pub options: Vec<StorageOption>,
     /// DEFERRABLE, INITIALLY.
@@ -241,6 +250,8 @@ pub struct AlterTable {
     pub kind: ObjectKind,
     /// The relation.
     pub name: Name,
+    /// ONLY: the actions do not apply to its children.
+    pub only: bool,
     /// IF EXISTS.
     pub if_exists: bool,
     /// Actions.
@@ -358,6 +369,8 @@ pub enum AlterAction {
     ResetOptions(Vec<StorageOption>),
     /// Sets a property that only PostgreSQL acts on.
     Tune(super::tuning::Tune),
+    /// ATTACH, DETACH, INHERIT or NO INHERIT.
+    Relink(Relink),
     /// SET WITHOUT OIDS, or SET LOGGED or UNLOGGED of a sequence.
     Ignored,
 }
@@ -384,6 +397,8 @@ pub struct CreateIndex {
     pub name: Option<Ident>,
     /// On which table.
     pub table: Name,
+    /// ONLY: its partitions get no index.
+    pub only: bool,
     /// The index.
     pub definition: IndexDefinition,
 }
@@ -498,8 +513,8 @@ pub struct CreateSchema {
 /// TRUNCATE.
 #[derive(Debug, Clone)]
 pub struct Truncate {
-    /// Which tables.
-    pub tables: Vec<Name>,
+    /// Which tables, each with true for ONLY.
+    pub tables: Vec<(Name, bool)>,
     /// RESTART IDENTITY.
     pub restart_identity: bool,
     /// CASCADE.

@@ -30,15 +30,13 @@ fn alias(p: &mut Parser<'_>, clause_keywords: &[&str]) -> Parse<Option<Ident>> {
     }
 }
 
-/// Parses the target table of UPDATE, DELETE or MERGE, and its [`alias`].
+/// Parses the target table of UPDATE, DELETE or MERGE, whether it has ONLY, and its [`alias`].
 pub(super) fn target(
     p: &mut Parser<'_>,
     clause_keywords: &[&str],
-) -> Parse<(ObjectName, Option<Ident>)> {
-    p.eat(&["only"]);
-    let table = p.qualified()?;
-    let _ = p.eat_token(&Token::Mul);
-    Ok((table, alias(p, clause_keywords)?))
+) -> Parse<(ObjectName, bool, Option<Ident>)> {
+    let (table, only) = super::inheritance::table_name(p)?;
+    Ok((table, only, alias(p, clause_keywords)?))
 }
 
 fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
@@ -194,7 +192,7 @@ fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {
 /// Parses UPDATE after its WITH clause.
 pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.expect_words(&["update"])?;
-    let (table, alias) = target(p, &["set"])?;
+    let (table, only, alias) = target(p, &["set"])?;
     p.expect_words(&["set"])?;
     let set = p.commas(set_clause)?;
     let from = if p.eat(&["from"]) {
@@ -208,6 +206,7 @@ pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         with,
         table,
         alias,
+        only,
         set,
         from,
         filter,
@@ -218,7 +217,7 @@ pub(super) fn update(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
 /// Parses DELETE after its WITH clause.
 pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.expect_words(&["delete", "from"])?;
-    let (table, alias) = target(p, &[])?;
+    let (table, only, alias) = target(p, &[])?;
     let using = if p.eat(&["using"]) {
         table_list(p)?
     } else {
@@ -230,6 +229,7 @@ pub(super) fn delete(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
         with,
         table,
         alias,
+        only,
         using,
         filter,
         returning,

@@ -15,20 +15,21 @@ use super::query::{paren_is_query, query, table_alias};
 use super::special;
 use crate::error::SqlError;
 
-/// A table by name.
-pub(crate) fn plain_table(name: ObjectName, alias: Option<TableAlias>) -> TableWithJoins {
+/// A table by name, without an alias.
+pub(crate) fn plain_table(name: ObjectName, only: bool) -> TableWithJoins {
     TableWithJoins {
-        relation: table(name, alias),
+        relation: table(name, only, None),
         joins: Vec::new(),
     }
 }
 
-fn table(name: ObjectName, alias: Option<TableAlias>) -> TableFactor {
+/// sqlparser's syntax has no ONLY, so it is the table's one hint.
+fn table(name: ObjectName, only: bool, alias: Option<TableAlias>) -> TableFactor {
     TableFactor::Table {
         name,
         alias,
         args: None,
-        with_hints: Vec::new(),
+        with_hints: Vec::from_iter(only.then(|| Expr::Identifier(Ident::new("only")))),
         version: None,
         with_ordinality: false,
         partitions: Vec::new(),
@@ -174,7 +175,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     let only = p.eat(&["only"]);
     if only && matches!(p.peek().token, Token::LParen) {
         let name = p.parens(Parser::qualified)?;
-        return Ok(table(name, table_alias(p, false)?));
+        return Ok(table(name, true, table_alias(p, false)?));
     }
     let token = p.peek().clone();
     if let Token::Word(w) = &token.token
@@ -200,7 +201,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     if p.at(&["tablesample"]) {
         return Err(SqlError::unsupported("TABLESAMPLE").at(p.position()).into());
     }
-    Ok(table(name, alias))
+    Ok(table(name, only, alias))
 }
 
 /// Whether a keyword starts a function with special SQL syntax. `paren`: a parenthesis follows it.

@@ -37,8 +37,7 @@ pub(super) fn create(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = (!p.at(&["on"])).then(|| p.column_id()).transpose()?;
     p.expect_words(&["on"])?;
-    p.eat(&["only"]);
-    let table = p.qualified()?;
+    let (table, only) = super::inheritance::table_name(p)?;
     let mut definition = definition(p, index_element)?;
     definition.unique = unique;
     definition.filter = p.eat(&["where"]).then(|| expr(p)).transpose()?;
@@ -47,6 +46,7 @@ pub(super) fn create(p: &mut Parser<'_>, unique: bool) -> Parse<Statement> {
         if_not_exists,
         name,
         table,
+        only,
         definition,
     };
     Ok(Statement::Ddl(SchemaChange::CreateIndex(Box::new(create))))
@@ -92,7 +92,8 @@ fn definition(
     }
 }
 
-fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
+/// Parses a key of an index or a partition key, without an ordering.
+pub(super) fn index_key(p: &mut Parser<'_>) -> Parse<IndexElement> {
     let e = match p.peek().token {
         Token::LParen => p.parens(expr)?,
         // A function call, perhaps qualified or with special syntax.
@@ -114,18 +115,20 @@ fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
     if class.is_some() && matches!(p.peek().token, Token::LParen) {
         return refuse(p, "a parameter of an operator class");
     }
-    let descending = if p.eat(&["desc"]) {
-        true
-    } else {
-        p.eat(&["asc"]);
-        false
-    };
-    let nulls_first = nulls_first(p);
     Ok(IndexElement {
         expr: e,
         class,
-        descending,
-        nulls_first,
+        descending: false,
+        nulls_first: None,
+    })
+}
+
+fn index_element(p: &mut Parser<'_>) -> Parse<IndexElement> {
+    let key = index_key(p)?;
+    Ok(IndexElement {
+        descending: !p.eat(&["asc"]) && p.eat(&["desc"]),
+        nulls_first: nulls_first(p),
+        ..key
     })
 }
 

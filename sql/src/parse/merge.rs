@@ -14,6 +14,7 @@ use crate::error::{SqlError, SqlState};
 pub struct Merge {
     pub(crate) with: Option<With>,
     pub(crate) table: Name,
+    pub(crate) only: bool,
     pub(crate) alias: Option<Ident>,
     pub(crate) source: TableWithJoins,
     pub(crate) on: Expr,
@@ -44,7 +45,7 @@ pub(crate) enum MergeAction {
 /// Parses MERGE after its WITH clause.
 pub(super) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> {
     p.expect_words(&["merge", "into"])?;
-    let (table, alias) = target(p, &[])?;
+    let (table, only, alias) = target(p, &[])?;
     p.expect_words(&["using"])?;
     let source = joined(p)?;
     p.expect_words(&["on"])?;
@@ -64,6 +65,7 @@ pub(super) fn merge(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement> 
     Ok(Statement::Merge(Box::new(Merge {
         with,
         table,
+        only,
         alias,
         source,
         on,

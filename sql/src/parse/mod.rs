@@ -23,6 +23,7 @@ mod expr;
 pub mod extension;
 mod from;
 pub mod index;
+pub mod inheritance;
 pub(crate) mod keywords;
 pub(crate) mod lexer;
 pub(crate) mod merge;

@@ -130,6 +130,7 @@ pub(super) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
             AlterTable {
                 kind: ObjectKind::Sequence,
                 name,
+                only: false,
                 if_exists,
                 actions: vec![action],
             },
@@ -281,12 +282,7 @@ pub(super) fn drop_objects(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statem
 pub(super) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
     p.expect_words(&["truncate"])?;
     p.eat(&["table"]);
-    let tables = p.commas(|p| {
-        p.eat(&["only"]);
-        let name = p.qualified()?;
-        let _ = p.eat_token(&Token::Mul);
-        Ok(name)
-    })?;
+    let tables = p.commas(super::inheritance::table_name)?;
     let restart_identity = p.eat(&["restart", "identity"]);
     if !restart_identity {
         p.eat(&["continue", "identity"]);

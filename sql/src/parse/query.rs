@@ -297,11 +297,10 @@ fn simple_query(p: &mut Parser<'_>) -> Parse<SetExpr> {
         }
         Some("table") => {
             let wildcard = wildcard_at(p.next_token());
-            p.eat(&["only"]);
-            let name = p.qualified()?;
+            let (name, only) = super::inheritance::table_name(p)?;
             let mut out = bare_select(AttachedToken::empty());
             out.projection = vec![SelectItem::Wildcard(wildcard)];
-            out.from = vec![super::from::plain_table(name, None)];
+            out.from = vec![super::from::plain_table(name, only)];
             Ok(SetExpr::Select(Box::new(out)))
         }
         _ if matches!(p.peek().token, Token::LParen) => Ok(SetExpr::Query(p.parens(query)?)),

@@ -8,6 +8,7 @@ use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins,
 use super::domain::AlterDomain;
 use super::extension::{AlterExtension, CreateExtension};
 use super::index::{Reindex, ReindexScope};
+use super::inheritance::Relink;
 use super::merge::Merge;
 use super::user_type::AlterType;
 use super::with::WithWrites;
@@ -267,8 +268,21 @@ pub enum SchemaChange {
 impl SchemaChange {
     /// The name of the command, if PostgreSQL refuses it in a transaction block.
     pub(crate) fn refused_in_block(&self) -> Option<&'static str> {
-        let Self::Reindex(reindex) = self else {
-            return None;
+        let detaches = |action: &AlterAction| {
+            matches!(
+                action,
+                AlterAction::Relink(Relink::Detach {
+                    concurrently: true,
+                    ..
+                })
+            )
+        };
+        let reindex = match self {
+            Self::Reindex(reindex) => reindex,
+            Self::AlterTable(alter) if alter.actions.iter().any(detaches) => {
+                return Some("ALTER TABLE ... DETACH CONCURRENTLY");
+            }
+            _ => return None,
         };
         match reindex.scope {
             _ if reindex.concurrently => Some("REINDEX CONCURRENTLY"),
@@ -391,6 +405,8 @@ pub struct Update {
     pub table: Name,
     /// Its alias.
     pub alias: Option<Ident>,
+    /// ONLY.
+    pub only: bool,
     /// SET.
     pub set: Vec<SetClause>,
     /// FROM.
@@ -410,6 +426,8 @@ pub struct Delete {
     pub table: Name,
     /// Its alias.
     pub alias: Option<Ident>,
+    /// ONLY.
+    pub only: bool,
     /// USING.
     pub using: Vec<TableWithJoins>,
     /// WHERE.

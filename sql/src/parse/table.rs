@@ -6,12 +6,13 @@ use sqlparser::tokenizer::Token;
 use super::constraint::{self, table_constraint};
 use super::cursor::{Parse, Parser};
 use super::expr::{b_expr, expr};
+use super::inheritance::{self, BoundClause};
 use super::object::{sequence_options, with_data};
 use super::query::query;
 use super::statement::{
     AlterAction, AlterSplitPoints, AlterTable, ColumnDef, CreateTable, CreateTableAs, IdentityDef,
-    LikeClause, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement, TableElement,
-    Triggers,
+    LikeClause, Name, ObjectKind, SchemaChange, SequenceOptions, SplitPoints, Statement,
+    TableElement, Triggers,
 };
 use super::storage::{as_temporary, on_commit, parenthesized, storage_options};
 use super::tuning::{self, Tune};
@@ -30,9 +31,7 @@ pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
     if p.at(&["of"]) {
         return refuse(p, "CREATE TABLE OF");
     }
-    if p.at(&["partition", "of"]) {
-        return refuse(p, "PARTITION OF");
-    }
+
     // `(a, b) AS SELECT` names columns only.
     let names_only = matches!(p.peek().token, Token::LParen)
         && matches!(p.ahead(2), Token::Comma | Token::RParen)
@@ -65,29 +64,47 @@ pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
             },
         ))));
     }
-    let elements = p.parens(|p| {
-        if matches!(p.peek().token, Token::RParen) {
-            return Ok(Vec::new());
-        }
-        p.commas(element)
+    let (elements, parents, bound) = structure(p)?;
+    let create = CreateTable {
+        is_unlogged,
+        name,
+        if_not_exists,
+        elements,
+        parents,
+        bound,
+        partition_by: inheritance::partition_by(p)?,
+        options: storage_options(p)?,
+        on_commit: on_commit(p)?,
+    };
+    Ok(Statement::Ddl(SchemaChange::CreateTable(Box::new(create))))
+}
+
+/// Parses the elements of a table and its INHERITS, or PARTITION OF with its bound.
+fn structure(p: &mut Parser<'_>) -> Parse<(Vec<TableElement>, Vec<Name>, Option<BoundClause>)> {
+    if p.eat(&["partition", "of"]) {
+        let parent = p.qualified()?;
+        let elements = match p.peek().token {
+            Token::LParen => p.parens(|p| p.commas(partition_element))?,
+            _ => Vec::new(),
+        };
+        return Ok((elements, vec![parent], Some(inheritance::bound(p)?)));
+    }
+    let elements = p.parens(|p| match p.peek().token {
+        Token::RParen => Ok(Vec::new()),
+        _ => p.commas(element),
     })?;
-    if p.at(&["inherits"]) {
-        return refuse(p, "INHERITS");
+    Ok((elements, inheritance::inherits(p)?, None))
+}
+
+/// A constraint, or a column without a type.
+fn partition_element(p: &mut Parser<'_>) -> Parse<TableElement> {
+    if starts_constraint(p) {
+        return Ok(TableElement::Constraint(table_constraint(p)?));
     }
-    if p.at(&["partition", "by"]) {
-        return refuse(p, "PARTITION BY");
-    }
-    let (options, on_commit) = (storage_options(p)?, on_commit(p)?);
-    Ok(Statement::Ddl(SchemaChange::CreateTable(Box::new(
-        CreateTable {
-            is_unlogged,
-            name,
-            if_not_exists,
-            elements,
-            on_commit,
-            options,
-        },
-    ))))
+    let name = p.column_id()?;
+    p.eat(&["with", "options"]);
+    let column = column_clauses(p, name, DataType::Unspecified, false)?;
+    Ok(TableElement::Column(Box::new(column)))
 }
 
 fn element(p: &mut Parser<'_>) -> Parse<TableElement> {
@@ -192,10 +209,15 @@ pub(super) fn column_after_name(p: &mut Parser<'_>, name: Ident) -> Parse<Column
             Vec::new(),
         );
     }
+    column_clauses(p, name, ty, serial.is_some())
+}
+
+/// Parses what follows the type of a column.
+fn column_clauses(p: &mut Parser<'_>, name: Ident, ty: DataType, serial: bool) -> Parse<ColumnDef> {
     let mut out = ColumnDef {
         name,
         ty,
-        serial: serial.is_some(),
+        serial,
         collation: None,
         not_null: None,
         default: None,
@@ -291,9 +313,7 @@ fn generated(p: &mut Parser<'_>, out: &mut ColumnDef) -> Parse<()> {
 /// Parses the rest of ALTER TABLE | VIEW | MATERIALIZED VIEW | INDEX.
 pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Statement> {
     let if_exists = p.eat(&["if", "exists"]);
-    p.eat(&["only"]);
-    let name = p.qualified()?;
-    let _ = p.eat_token(&Token::Mul);
+    let (name, only) = inheritance::table_name(p)?;
     if matches!(kind, ObjectKind::Table | ObjectKind::Index) {
         let points = if p.eat(&["split", "at"]) {
             Some(SplitPoints::Split(query(p)?))
@@ -313,11 +333,17 @@ pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Stateme
             })));
         }
     }
-    let actions = p.commas(action)?;
+    let actions = p.commas(
+        |p| match inheritance::relink(p, kind == ObjectKind::Index)? {
+            Some(relink) => Ok(AlterAction::Relink(relink)),
+            None => action(p),
+        },
+    )?;
     Ok(Statement::Ddl(SchemaChange::AlterTable(Box::new(
         AlterTable {
             kind,
             name,
+            only,
             if_exists,
             actions,
         },
@@ -437,9 +463,9 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             };
             Ok(AlterAction::EnableTriggers(triggers, enabled))
         }
-        Some(
-            "attach" | "detach" | "inherit" | "no" | "enable" | "disable" | "force" | "of" | "not",
-        ) => refuse(p, "this form of ALTER TABLE"),
+        Some("no" | "enable" | "disable" | "force" | "of" | "not") => {
+            refuse(p, "this form of ALTER TABLE")
+        }
         _ => p.unexpected(),
     }
 }

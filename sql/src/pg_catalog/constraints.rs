@@ -58,6 +58,10 @@ struct Constraint<'a> {
     exclusion: &'a [Oid],
     /// The domain of a check that belongs to no table.
     domain: Option<&'a TypeDesc>,
+    /// `conparentid`: the constraint of a partitioned table that this one of a partition belongs to.
+    attached_to: Option<Oid>,
+    /// The number of parents that pass on a check.
+    sources: usize,
 }
 
 /// The foreign keys of a table, each with the table that it references.
@@ -111,7 +115,7 @@ fn equalities(
 }
 
 fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
-    let key = c.reference.map(|(key, _)| key);
+    let (key, links) = (c.reference.map(|(key, _)| key), &table.inheritance);
     let operators = |sides| c.reference.map_or(NULL, |r| equalities(table, r, sides));
     let delete_sets = key
         .map(|key| &key.delete_sets)
@@ -128,14 +132,18 @@ fn constraint_row(table: &TableDesc, c: Constraint<'_>) -> Row {
         c.domain
             .map_or(INVALID_OID, |domain| Datum::Oid(domain.oid)),
         Datum::Oid(c.index),
-        INVALID_OID,
+        c.attached_to.map_or(INVALID_OID, Datum::Oid),
         key.map_or(INVALID_OID, |key| Datum::Oid(key.parent)),
         Datum::text(key.map_or(" ", |key| action_code(key.on_update))),
         Datum::text(key.map_or(" ", |key| action_code(key.on_delete))),
         Datum::text(key.map_or(" ", |key| if key.match_full { "f" } else { "s" })),
-        Datum::Bool(true),
-        Datum::Int4(0),
-        Datum::Bool(c.kind != "c"),
+        Datum::Bool(c.attached_to.is_none() && !links.inherited_checks.contains(&c.oid)),
+        count_int4(c.sources + usize::from(c.attached_to.is_some())),
+        Datum::Bool(match c.kind {
+            "c" => links.no_inherit_checks.contains(&c.oid),
+            "f" if table.is_partitioned() => false,
+            _ => c.attached_to.is_none(),
+        }),
         c.domain.map_or(int2s(c.columns), |_| NULL),
         c.reference.map_or(NULL, |(key, parent)| {
             int2s(attnums(parent, key.parent_columns.clone()))
@@ -166,6 +174,30 @@ pub(super) fn key_constraints(table: &TableDesc) -> impl Iterator<Item = (&Index
 }
 
 impl<'a> Constraint<'a> {
+    fn of_index(s: &CatalogSnapshot, table: &TableDesc, index: &'a IndexDesc, oid: Oid) -> Self {
+        let attnum = |key: &IndexColumn| table.columns.get(key.column).map_or(0, |c| c.attnum);
+        let above = table.inheritance.attached_to(index.oid);
+        let mut of_parent = s.parents_of(table).flat_map(|parent| &parent.indexes);
+        Self {
+            oid,
+            name: &index.name,
+            kind: match index.kind {
+                IndexKind::Primary => "p",
+                IndexKind::Plain => "x",
+                _ => "u",
+            },
+            index: index.oid,
+            columns: index.columns.iter().map(attnum).collect(),
+            valid: true,
+            deferral: index.deferral,
+            exclusion: &index.exclusion,
+            attached_to: of_parent
+                .find(|i| Some(i.oid) == above)
+                .and_then(|i| i.constraint),
+            ..Self::default()
+        }
+    }
+
     fn of_check(check: &'a CheckDesc) -> Self {
         Self {
             oid: check.oid,
@@ -190,28 +222,14 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         for check in &table.checks {
             let mut c = Constraint::of_check(check);
             c.columns = attnums(table, referenced_columns(table, &check.expr));
+            c.sources = s.check_sources(table, &check.name);
             rows.push(constraint_row(table, c));
         }
         for (index, oid) in index_constraints(table) {
-            let kind = match index.kind {
-                IndexKind::Primary => "p",
-                IndexKind::Plain => "x",
-                _ => "u",
-            };
-            let attnum = |key: &IndexColumn| table.columns.get(key.column).map_or(0, |c| c.attnum);
-            let columns = index.columns.iter().map(attnum).collect();
-            let c = Constraint {
-                oid,
-                name: &index.name,
-                kind,
-                index: index.oid,
-                columns,
-                valid: true,
-                deferral: index.deferral,
-                exclusion: &index.exclusion,
-                ..Constraint::default()
-            };
-            rows.push(constraint_row(table, c));
+            rows.push(constraint_row(
+                table,
+                Constraint::of_index(s, table, index, oid),
+            ));
         }
         for (key, parent) in foreign_keys(s, table) {
             let c = Constraint {
@@ -220,7 +238,7 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 kind: "f",
                 index: key.parent_index,
                 columns: attnums(table, key.columns.clone()),
-
+                attached_to: table.inheritance.attached_to(key.oid),
                 valid: !key.not_valid,
                 deferral: key.deferral,
                 reference: Some((key, parent)),
@@ -370,6 +388,9 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
 /// `depends` lists relations, and the primary key indexes that its GROUP BY relies on.
 fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
     edges.push((PG_CLASS, table.oid, 0, PG_NAMESPACE, table.schema, 0, "n"));
+    let deptype = if table.is_partition() { "a" } else { "n" };
+    let parents = table.inheritance.parents.iter();
+    edges.extend(parents.map(|parent| (PG_CLASS, table.oid, 0, PG_CLASS, *parent, 0, deptype)));
     if table.view.is_some() {
         let rule = derived_oid(table.oid, 0);
         edges.push((PG_REWRITE, rule, 0, PG_CLASS, table.oid, 0, "i"));

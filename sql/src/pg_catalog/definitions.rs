@@ -70,7 +70,7 @@ fn column_name(table: &TableDesc, position: usize) -> String {
 }
 
 /// A key of an index with its non-default operator class and ordering.
-fn index_key(
+pub(super) fn index_key(
     table: &TableDesc,
     key: &IndexColumn,
     is_pretty: bool,
@@ -174,9 +174,14 @@ pub(super) fn index_definition(
         format!(" WHERE {}", p.shown(is_pretty, cx))
     });
     format!(
-        "CREATE {}INDEX {} ON {} USING {} ({}){}{}{}{predicate}",
+        "CREATE {}INDEX {} ON {}{} USING {} ({}){}{}{}{predicate}",
         if index.is_unique() { "UNIQUE " } else { "" },
         quoted(&index.name),
+        if table.is_partitioned() && !is_pretty {
+            "ONLY "
+        } else {
+            ""
+        },
         name,
         index.method.name(),
         keys.join(", "),
@@ -254,14 +259,17 @@ pub(super) fn foreign_key_constraint(
 }
 
 /// A CHECK. The canonical text already parenthesizes every operator; the pretty form only where needed.
-pub(super) fn check_constraint(check: &CheckDesc, is_pretty: bool, cx: &dyn EvalContext) -> String {
+pub(super) fn check_constraint(
+    check: &CheckDesc,
+    no_inherit: bool,
+    is_pretty: bool,
+    cx: &dyn EvalContext,
+) -> String {
     let expr = with_type_names(&check.expr, cx);
+    let expr = if is_pretty { pretty(&expr) } else { expr };
+    let inherit = if no_inherit { " NO INHERIT" } else { "" };
     let valid = if check.not_valid { " NOT VALID" } else { "" };
-    if is_pretty {
-        format!("CHECK ({}){valid}", pretty(&expr))
-    } else {
-        format!("CHECK ({expr}){valid}")
-    }
+    format!("CHECK ({expr}){inherit}{valid}")
 }
 
 /// `expr` with parentheses around it, unless they are there.
@@ -353,10 +361,13 @@ mod tests {
             not_valid: false,
         };
         let cx = &crate::types::testing::FixedContext::UTC;
-        assert_eq!(check_constraint(&check, false, cx), "CHECK ((a > 0))");
+        assert_eq!(
+            check_constraint(&check, false, false, cx),
+            "CHECK ((a > 0))"
+        );
         check.not_valid = true;
         assert_eq!(
-            check_constraint(&check, true, cx),
+            check_constraint(&check, false, true, cx),
             "CHECK (a > 0) NOT VALID"
         );
     }

@@ -9,6 +9,7 @@ use super::definitions::{
 };
 use super::extension::PG_EXTENSION;
 use super::objects::PG_DATABASE;
+use super::partitions;
 use super::registered::PG_TYPE;
 use super::registered::arguments;
 use super::relations::PG_CLASS;
@@ -49,6 +50,28 @@ pub fn describe(
     Ok(match function {
         "pg_get_userbyid" => Datum::text(role_name(oid(0))),
         "to_regrole" => text(0).and_then(role_oid).map_or(NULL, Datum::Oid),
+        // A partition bound is no expression.
+        "pg_get_expr" if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) => {
+            text_or_null(text(0))
+        }
+        "pg_get_partkeydef" => {
+            text_or_null(table(s, oid(0)).and_then(|t| partitions::key_definition(t, cx)))
+        }
+        "pg_get_partition_constraintdef" => {
+            text_or_null(table(s, oid(0)).and_then(|t| partitions::constraint_definition(s, t, cx)))
+        }
+        "pg_partition_root" => partitions::ancestors(s, oid(0))
+            .pop()
+            .map_or(NULL, Datum::Oid),
+        "pg_partition_ancestors" => array(
+            Oid::OID,
+            partitions::ancestors(s, oid(0))
+                .into_iter()
+                .map(Datum::Oid)
+                .collect(),
+        ),
+        // The values of all rows, in turn.
+        "pg_partition_tree" => array(Oid::ANYELEMENT, partitions::tree(s, oid(0)).concat()),
         "pg_get_expr" => {
             let shown =
                 text(0).map(|expr| for_search_path(&with_type_names(expr, cx), s, search_path));
@@ -112,14 +135,12 @@ pub fn describe(
         "pg_relation_filepath" => NULL,
         // Kinds of objects that do not exist here.
         "pg_get_triggerdef"
-        | "pg_get_partkeydef"
         | "pg_get_statisticsobjdef"
         | "pg_get_statisticsobjdef_columns"
         | "pg_get_statisticsobjdef_expressions"
         | "pg_get_functiondef"
         | "pg_get_function_sqlbody"
-        | "pg_get_function_arg_default"
-        | "pg_get_partition_constraintdef" => NULL,
+        | "pg_get_function_arg_default" => NULL,
         other => return Err(SqlError::unsupported(format!("function {other}"))),
     })
 }
@@ -183,7 +204,7 @@ fn constraintdef(
 ) -> Option<String> {
     let mut of_domains = s.domains().flat_map(|(_, domain)| &domain.checks);
     if let Some(check) = of_domains.find(|check| check.oid == oid) {
-        return Some(check_constraint(check, is_pretty, cx));
+        return Some(check_constraint(check, false, is_pretty, cx));
     }
     s.tables.values().find_map(|x| {
         if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
@@ -193,7 +214,7 @@ fn constraintdef(
         let check = x.checks.iter().find(|c| c.oid == oid);
         let key = || x.indexes.iter().find(|i| i.constraint == Some(oid));
         check
-            .map(|c| check_constraint(c, is_pretty, cx))
+            .map(|c| check_constraint(c, !x.passes_on_check(&c.name), is_pretty, cx))
             .or_else(|| key().map(|i| key_constraint(x, i, is_pretty, cx)))
     })
 }

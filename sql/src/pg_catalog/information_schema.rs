@@ -597,7 +597,7 @@ fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     for (ty, domain) in s.domains() {
         for check in &domain.checks {
             let [database, schema, _] = domains::full_name(s, ty.oid);
-            let clause = check_constraint(check, false, cx).replacen("CHECK ", "", 1);
+            let clause = check_constraint(check, false, false, cx).replacen("CHECK ", "", 1);
             rows.push(vec![
                 database,
                 schema,

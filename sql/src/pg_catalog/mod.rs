@@ -27,6 +27,7 @@ mod information_schema;
 mod key_text;
 mod locks;
 mod objects;
+mod partitions;
 mod registered;
 mod relations;
 mod roles;

@@ -47,6 +47,7 @@ pub(super) fn virtual_schema(snapshot: &CatalogSnapshot, table: &VirtualTable) -
 }
 
 /// The non-constant fields of a pg_class row.
+#[derive(Default)]
 struct Class<'a> {
     oid: Oid,
     name: &'a str,
@@ -61,7 +62,11 @@ struct Class<'a> {
     has_rules: bool,
     /// The table has constraints that PostgreSQL enforces with triggers, such as foreign keys.
     has_triggers: bool,
-    is_populated: bool,
+    is_unpopulated: bool,
+    has_children: bool,
+    is_partition: bool,
+    /// `relpartbound`.
+    bound: Option<String>,
     options: &'a [String],
     /// That of the table, also for an index.
     tuning: TableTuning,
@@ -89,7 +94,7 @@ fn options_array(options: &[String]) -> Datum {
 
 fn class_row(c: &Class<'_>) -> Row {
     let stored = matches!(c.kind, "r" | "m" | "i" | "S");
-    let is_table = matches!(c.kind, "r" | "m");
+    let is_table = matches!(c.kind, "r" | "m" | "p");
     vec![
         Datum::Oid(c.oid),
         Datum::text(c.name),
@@ -121,26 +126,74 @@ fn class_row(c: &Class<'_>) -> Row {
         count_int2(c.checks),
         Datum::Bool(c.has_rules),
         Datum::Bool(c.has_triggers),
+        Datum::Bool(c.has_children),
         Datum::Bool(false),
         Datum::Bool(false),
-        Datum::Bool(false),
-        Datum::Bool(c.is_populated),
+        Datum::Bool(!c.is_unpopulated),
         if is_table {
             code_or(c.tuning.replica_identity, "d")
         } else {
             Datum::text("n")
         },
-        Datum::Bool(false),
+        Datum::Bool(c.is_partition),
         INVALID_OID,
         INVALID_OID,
         INVALID_OID,
         NULL,
         options_array(c.options),
-        NULL,
+        text_or_null(c.bound.as_deref()),
     ]
 }
 
-pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+impl<'a> Class<'a> {
+    fn of_table(s: &CatalogSnapshot, table: &'a TableDesc, cx: &dyn EvalContext) -> Self {
+        let kind = match table.kind {
+            RelationKind::View => "v",
+            RelationKind::Table if table.is_materialized() => "m",
+            RelationKind::Table if table.is_partitioned() => "p",
+            RelationKind::Table => "r",
+        };
+        Self {
+            oid: table.oid,
+            name: &table.name,
+            schema: table.schema,
+            owner: table.owner,
+            access_method: if matches!(kind, "r" | "m") { 2 } else { 0 },
+            has_index: !table.indexes.is_empty(),
+            kind,
+            columns: table.columns.iter().filter(|c| c.attnum > 0).count(),
+            checks: table.checks.len(),
+            has_rules: table.view.is_some(),
+            has_triggers: table.has_checks_after_write()
+                || s.references_to_rows(table).next().is_some(),
+            is_unpopulated: table.is_unpopulated,
+            has_children: table.has_children(),
+            is_partition: table.is_partition(),
+            bound: super::partitions::bound_definition(s, table, cx),
+            options: &table.options,
+            tuning: table.tuning,
+        }
+    }
+
+    fn of_index(table: &TableDesc, index: &'a IndexDesc) -> Self {
+        Self {
+            oid: index.oid,
+            name: &index.name,
+            schema: table.schema,
+            owner: table.owner,
+            access_method: index.method.oid().0,
+            kind: if table.is_partitioned() { "I" } else { "i" },
+            columns: index.columns.len() + index.include.len(),
+            has_children: table.is_partitioned() && table.has_children(),
+            is_partition: table.inheritance.attached_to(index.oid).is_some(),
+            options: &index.options,
+            tuning: table.tuning,
+            ..Self::default()
+        }
+    }
+}
+
+pub(super) fn pg_class(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for v in TABLES.iter() {
         rows.push(class_row(&Class {
@@ -149,57 +202,20 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             schema: virtual_schema(s, v),
             owner: Oid(10),
             access_method: if v.kind == 'r' { 2 } else { 0 },
-            has_index: false,
             kind: if v.kind == 'r' { "r" } else { "v" },
             columns: v.columns.len(),
-            checks: 0,
             has_rules: v.kind == 'v',
-            has_triggers: false,
-            is_populated: true,
-            options: &[],
-            tuning: TableTuning::default(),
+            ..Class::default()
         }));
     }
     for table in s.tables.values() {
-        let view = table.kind == RelationKind::View;
-        rows.push(class_row(&Class {
-            oid: table.oid,
-            name: &table.name,
-            schema: table.schema,
-            owner: table.owner,
-            access_method: if view { 0 } else { 2 },
-            has_index: !table.indexes.is_empty(),
-            kind: match view {
-                true => "v",
-                false if table.is_materialized() => "m",
-                false => "r",
-            },
-            columns: table.columns.iter().filter(|c| c.attnum > 0).count(),
-            checks: table.checks.len(),
-            has_rules: table.view.is_some(),
-            is_populated: !table.is_unpopulated,
-            has_triggers: table.has_checks_after_write(),
-            options: &table.options,
-            tuning: table.tuning,
-        }));
-        for index in &table.indexes {
-            rows.push(class_row(&Class {
-                oid: index.oid,
-                name: &index.name,
-                schema: table.schema,
-                owner: table.owner,
-                access_method: index.method.oid().0,
-                has_index: false,
-                kind: "i",
-                columns: index.columns.len() + index.include.len(),
-                checks: 0,
-                has_rules: false,
-                has_triggers: false,
-                is_populated: true,
-                options: &index.options,
-                tuning: table.tuning,
-            }));
-        }
+        rows.push(class_row(&Class::of_table(s, table, cx)));
+        rows.extend(
+            table
+                .indexes
+                .iter()
+                .map(|index| class_row(&Class::of_index(table, index))),
+        );
     }
     for seq in s.sequences.values() {
         rows.push(class_row(&Class {
@@ -207,16 +223,9 @@ pub(super) fn pg_class(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             name: &seq.name,
             schema: seq.schema,
             owner: seq.owner,
-            access_method: 0,
-            has_index: false,
             kind: "S",
             columns: 3,
-            checks: 0,
-            has_rules: false,
-            has_triggers: false,
-            is_populated: true,
-            options: &[],
-            tuning: TableTuning::default(),
+            ..Class::default()
         }));
     }
     Ok(rows)
@@ -237,6 +246,10 @@ struct Attribute<'a> {
     declared: PgType,
     tuning: ColumnTuning,
     dropped: bool,
+    /// Only a parent defines it.
+    is_inherited: bool,
+    /// The number of parents that have it.
+    sources: usize,
 }
 
 impl<'a> Attribute<'a> {
@@ -254,6 +267,8 @@ impl<'a> Attribute<'a> {
             declared: ty,
             tuning: ColumnTuning::default(),
             dropped: false,
+            is_inherited: false,
+            sources: 0,
         }
     }
 
@@ -288,8 +303,8 @@ impl<'a> Attribute<'a> {
             Datum::text(self.identity),
             Datum::text(self.generated),
             Datum::Bool(self.dropped),
-            Datum::Bool(true),
-            Datum::Int4(0),
+            Datum::Bool(!self.is_inherited),
+            count_int4(self.sources),
             fixed_oid(if self.dropped {
                 0
             } else {
@@ -312,7 +327,7 @@ pub(super) fn identity_code(column: &ColumnDesc) -> &'static str {
     }
 }
 
-fn column_row(table: &TableDesc, column: &ColumnDesc) -> Row {
+fn column_row(s: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> Row {
     let dropped_name = format!("........pg.dropped.{}........", column.attnum);
     Attribute {
         relation: table.oid,
@@ -339,6 +354,8 @@ fn column_row(table: &TableDesc, column: &ColumnDesc) -> Row {
             ""
         },
         dropped: column.dropped,
+        is_inherited: table.inheritance.inherited_columns.contains(&column.attnum),
+        sources: s.column_sources(table, &column.name),
     }
     .row()
 }
@@ -394,7 +411,7 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
                 .columns
                 .iter()
                 .filter(|c| c.attnum > 0)
-                .map(|c| column_row(table, c)),
+                .map(|c| column_row(s, table, c)),
         );
         for index in &table.indexes {
             for (attnum, (name, ty)) in numbered(index_columns(table, index)) {
@@ -476,7 +493,7 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
         Datum::Bool(index.is_exclusion()),
         Datum::Bool(!index.deferral.is_deferrable()),
         Datum::Bool(table.tuning.clustered_index == Some(index.oid)),
-        Datum::Bool(true),
+        Datum::Bool(table.is_valid_index(index)),
         Datum::Bool(false),
         Datum::Bool(true),
         Datum::Bool(true),

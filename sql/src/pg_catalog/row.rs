@@ -28,6 +28,11 @@ pub(super) fn number(value: u64) -> Datum {
     Datum::Int8(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
+/// A count as int4.
+pub(super) fn count_int4(value: usize) -> Datum {
+    Datum::Int4(i32::try_from(value).unwrap_or(i32::MAX))
+}
+
 /// A count as int2.
 pub(super) fn count_int2(value: usize) -> Datum {
     Datum::Int2(i16::try_from(value).unwrap_or(i16::MAX))

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use super::row::Row;
 use super::{
     access_methods, activity, cluster, constraints, extension, information_schema, locks, objects,
-    registered, relations, roles, session_views, sizes, statements,
+    partitions, registered, relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::virtual_tables::{CatalogRowsFn, VirtualRowSource, VirtualTable};
@@ -124,6 +124,8 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_attribute" => relations::pg_attribute,
         "pg_attrdef" => relations::pg_attrdef,
         "pg_index" => relations::pg_index,
+        "pg_inherits" => partitions::pg_inherits,
+        "pg_partitioned_table" => partitions::pg_partitioned_table,
         "pg_sequence" => relations::pg_sequence,
         "pg_rewrite" => relations::pg_rewrite,
         "pg_tables" => relations::pg_tables,

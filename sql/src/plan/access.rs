@@ -39,7 +39,8 @@ const PARTIAL_INDEX_SHARE: f64 = 0.1;
 const SEARCH_SHARE: f64 = 0.03;
 
 /// The constraint that a condition puts on one column. A bound's flag is true if it is inclusive.
-enum ColumnConstraint {
+#[derive(Debug)]
+pub(super) enum ColumnConstraint {
     Term(KeyTerm),
     Low(Expr, bool),
     High(Expr, bool),
@@ -54,7 +55,7 @@ pub(super) fn is_constant_in_scan(e: &Expr, scan_columns: &BTreeMap<ColId, usize
 
 /// The key that a condition constrains, and how, if an index on it can enforce the condition. `key_of` gives
 /// the number of the key that an expression is.
-fn recognise(
+pub(super) fn recognise(
     condition: &Expr,
     scan_columns: &BTreeMap<ColId, usize>,
     key_of: &dyn Fn(&Expr) -> Option<usize>,

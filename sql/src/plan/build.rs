@@ -206,6 +206,9 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) ->
             table.check_populated().unwrap_or_else(interrupt::unwind);
             table_scan(table, columns, indexes, conditions, sizes)
         }
+        Rel::TreeScan { tree, columns } => {
+            super::append::tree_scan(tree, columns, conditions, sizes)
+        }
         Rel::Virtual { table, columns } => {
             let op = Op::Virtual {
                 table,
@@ -314,7 +317,7 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) ->
 
 /// Builds a scan with key access derived from the conditions. Volatile conditions and subqueries stay above
 /// it.
-fn table_scan(
+pub(super) fn table_scan(
     table: &Arc<TableDesc>,
     columns: &[(usize, Column)],
     indexes: &[Arc<BoundIndex>],

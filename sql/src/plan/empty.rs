@@ -50,6 +50,7 @@ fn is_empty(op: &Op, left: bool, right: bool) -> bool {
         | Op::Virtual { .. }
         | Op::Values(_)
         | Op::Function { .. }
+        | Op::Append { .. }
         | Op::With { .. }
         | Op::CteRef { .. }
         | Op::ExchangeInput(_) => false,

@@ -284,7 +284,10 @@ fn combine(
     sizes: &RowEstimates<'_>,
 ) -> Plan {
     // Look-up: the right side's scan takes its key from the left row.
-    if matches!(rel, Rel::Scan { .. }) && !join_conditions.is_empty() && current.rows <= 100.0 {
+    if matches!(rel, Rel::Scan { .. } | Rel::TreeScan { .. })
+        && !join_conditions.is_empty()
+        && current.rows <= 100.0
+    {
         leaf_filter.extend(join_conditions.iter().cloned());
         let lookup = build(rel, leaf_filter, sizes);
         if is_lookup(&lookup) && lookup.rows * current.rows < right.rows {
@@ -371,7 +374,7 @@ pub(super) fn join(
     let mut lateral = lateral;
     if kind == JoinKind::Left
         && !lateral
-        && matches!(right, Rel::Scan { .. })
+        && matches!(right, Rel::Scan { .. } | Rel::TreeScan { .. })
         && left_plan.rows <= 100.0
         && on_conditions
             .iter()
@@ -415,8 +418,11 @@ pub(super) fn join(
 
 /// Whether `plan` is a scan by primary or index key, as the right side of a lookup join must be.
 fn is_lookup(plan: &Plan) -> bool {
-    let Op::Scan(scan) = &plan.op else {
-        return false;
+    let scan = match &plan.op {
+        Op::Scan(scan) => scan,
+        Op::Append { branches, .. } => return branches.iter().all(is_lookup),
+        Op::Project { input, .. } => return is_lookup(input),
+        _ => return false,
     };
     // Without conditions it reads the whole of a partial index.
     matches!(&scan.access, Access::Key(key) if !key.conditions.is_empty())

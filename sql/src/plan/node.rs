@@ -187,6 +187,13 @@ pub enum Op {
         /// Right input.
         right: Box<Plan>,
     },
+    /// The rows of the tables of an inheritance tree, in turn.
+    Append {
+        /// One for each table. Each is a projection to the same columns, with the same ids.
+        branches: Vec<Plan>,
+        /// Selects the branches for an execution; `None` if all run.
+        pruning: Option<Arc<super::append::Pruning>>,
+    },
     /// Materializes a CTE, then runs the body.
     With {
         /// Its number.

@@ -73,6 +73,7 @@ macro_rules! inputs {
                 | Op::Limit { input, .. }
                 | Op::Lock { input, .. } => vec![input],
                 Op::Join { left, right, .. } | Op::SetOp { left, right, .. } => vec![left, right],
+                Op::Append { branches, .. } => branches.$iter().collect(),
                 Op::With {
                     query,
                     recursive,
@@ -96,7 +97,8 @@ inputs!(children_mut, iter_mut, as_mut, mut);
 pub fn for_each_expr<'a>(plan: &'a Plan, f: &mut dyn FnMut(&'a Expr)) {
     match &plan.op {
         Op::Unit | Op::Empty | Op::Virtual { .. } | Op::SetOp { .. } | Op::With { .. } => {}
-        Op::CteRef { .. } | Op::ExchangeInput(_) => {}
+        // The operands that prune the branches of an `Append` are in their conditions too.
+        Op::Append { .. } | Op::CteRef { .. } | Op::ExchangeInput(_) => {}
         Op::Scan(scan) => {
             scan.filter.iter().for_each(&mut *f);
             access_exprs(&scan.access).into_iter().for_each(f);
@@ -253,6 +255,10 @@ fn pruned(plan: &mut Plan, needed: &Needed) {
                 add(&mut used, &call.filter);
             }
             prune(input, &used);
+        }
+        Op::Append { branches, .. } => {
+            branches.iter_mut().for_each(|branch| prune(branch, needed));
+            columns.retain(|column| needed.contains(&column.id));
         }
         Op::SetOp { left, right, .. } => {
             for side in [left, right] {

@@ -34,6 +34,11 @@ impl Session {
             CopySubject::Table(name, columns) => {
                 let (runner, catalog) = self.catalog_for_lookup().await?;
                 let table = copied_table(&catalog, &runner, name, "from")?;
+                if table.is_partitioned() {
+                    let message = format!("cannot copy from partitioned table \"{}\"", table.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                        .with_hint("Try the COPY (SELECT ...) TO variant."));
+                }
                 let positions = copy_columns(&table, columns)?;
                 let list: Vec<String> = positions
                     .iter()
@@ -41,7 +46,7 @@ impl Session {
                     .map(|c| names::always_quoted(&c.name))
                     .collect();
                 let sql = format!(
-                    "SELECT {} FROM {}",
+                    "SELECT {} FROM ONLY {}",
                     list.join(", "),
                     names::quote_qualified(&table.schema_name, &table.name)
                 );

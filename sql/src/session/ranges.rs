@@ -149,6 +149,14 @@ impl Target {
                 Err(names::missing(catalog, "relation", schema, &name)
                     .at(names::position(&split.name)))
             }
+            (Some(Relation::Table(table) | Relation::Index(table, _)), _)
+                if table.is_partitioned() =>
+            {
+                Err(
+                    SqlError::unsupported("a split point in a partitioned table")
+                        .with_hint("Split its partitions."),
+                )
+            }
             (Some(Relation::Table(table)), ObjectKind::Table) => match table.row_id() {
                 Some(_) => Err(not_ordered_by_a_key(&table)),
                 None => Ok(Some(Self { table, index: None })),

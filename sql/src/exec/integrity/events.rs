@@ -3,12 +3,13 @@
 //! For a foreign key, a *parent* is a referenced row, a *child* a referencing one, and an *action* is
 //! CASCADE, SET NULL or SET DEFAULT.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_kv::Key;
 
-use super::link::Link;
+use super::link::{Link, key_to};
 use super::parents;
 use crate::catalog::desc::{IndexDesc, IndexKind, TableDesc};
 use crate::error::SqlError;
@@ -74,7 +75,11 @@ struct EventList {
 
 /// The events of one statement or action.
 #[derive(Default)]
-pub struct Events(Mutex<BTreeMap<Subject, EventList>>);
+pub struct Events {
+    lists: Mutex<BTreeMap<Subject, EventList>>,
+    /// By its key, the new values of each row that an update is about to move to another partition.
+    moved: Mutex<HashMap<Key, Vec<Datum>>>,
+}
 
 /// Encodes the values of these columns as an equality key; NULL equals NULL.
 pub(super) fn equality_key(table: &TableDesc, positions: &[usize], values: &[Datum]) -> Vec<u8> {
@@ -147,7 +152,7 @@ impl Events {
             {
                 let link = Link::new(table.oid, foreign_key, cx)?;
                 let unresolved = parents::pending_children(&link, events).boxed().await?;
-                let mut lists = self.0.lock();
+                let mut lists = self.lists.lock();
                 let list = lists.entry(subject).or_default();
                 list.events.extend(unresolved);
                 list.looked_up = list.events.len();
@@ -156,20 +161,49 @@ impl Events {
         Ok(())
     }
 
+    /// Announces that the deletion of a row is part of an update. A foreign key to a partitioned table above
+    /// it then takes its ON UPDATE action.
+    pub(crate) fn note_move(&self, row_key: Key, new: Vec<Datum>) {
+        self.moved.lock().insert(row_key, new);
+    }
+
+    /// For each change, the new values of its row if it moves.
+    fn take_moves(
+        &self,
+        table: &TableDesc,
+        changes: &[RowChange],
+    ) -> Result<Vec<Option<Vec<Datum>>>, SqlError> {
+        let mut moved = self.moved.lock();
+        if moved.is_empty() {
+            return Ok(Vec::new());
+        }
+        let new_values = |change: &RowChange| match &change.old {
+            Some(old) => Ok(moved.remove(&key::row_key(table, old)?)),
+            None => Ok(None),
+        };
+        changes.iter().map(new_values).collect()
+    }
+
     fn note_parents(
         &self,
         table: &TableDesc,
         changes: &[RowChange],
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
-        let references = cx.catalog.references_to(table);
-        for (child, foreign_key) in
-            references.filter(|(_, key)| table.is_constraint_enabled(key.oid))
-        {
-            let positions = &foreign_key.parent_columns;
-            for change in changes {
+        let moves = self.take_moves(table, changes)?;
+        for (child, foreign_key) in cx.catalog.references_to_rows(table) {
+            if !table.is_constraint_enabled(foreign_key.oid) || child.is_partitioned() {
+                continue;
+            }
+            let to_table = key_to(table, foreign_key, cx)?;
+            let positions = &to_table.parent_columns;
+            for (n, change) in changes.iter().enumerate() {
                 let Some(old) = &change.old else { continue };
-                let (cause, new) = match &change.new {
+                let moved = moves
+                    .get(n)
+                    .and_then(Option::as_ref)
+                    .filter(|_| foreign_key.parent != table.oid);
+                let (cause, new) = match change.new.as_ref().or(moved) {
                     Some(new) if keeps_key(old, new, positions) => continue,
                     Some(new) => (Cause::ParentUpdated, values_at(new, positions)),
                     None => (Cause::ParentDeleted, Vec::new()),
@@ -230,7 +264,7 @@ impl Events {
         related_key: Vec<Datum>,
     ) -> Result<(), SqlError> {
         let bytes = values.iter().chain(&related_key).map(Datum::memory).sum();
-        let mut lists = self.0.lock();
+        let mut lists = self.lists.lock();
         let events = &mut lists.entry(subject).or_default().events;
         memory_limit::push(
             events,
@@ -244,7 +278,7 @@ impl Events {
 
     /// Drains the children whose parents are not looked up yet, once there are enough of them.
     fn take_lookup_batch(&self, subject: Subject) -> Option<Vec<Event>> {
-        let mut lists = self.0.lock();
+        let mut lists = self.lists.lock();
         let list = lists.get_mut(&subject)?;
         let are_many = list.events.len() >= list.looked_up + UNCHECKED_MAX;
         are_many.then(|| list.events.split_off(list.looked_up))
@@ -252,7 +286,7 @@ impl Events {
 
     /// Drains all events in processing order.
     pub(super) fn take(&self) -> impl Iterator<Item = (Subject, Vec<Event>)> + use<> {
-        let lists = std::mem::take(&mut *self.0.lock());
+        let lists = std::mem::take(&mut *self.lists.lock());
         lists
             .into_iter()
             .map(|(subject, list)| (subject, list.events))

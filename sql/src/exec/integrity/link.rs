@@ -2,6 +2,7 @@
 //!
 //! The *child* is the referencing table or row, the *parent* the referenced one.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use pontoon_kv::{ForeignKeyMarkerPrefixes, Key, ScanOptions, Span};
@@ -14,7 +15,7 @@ use crate::error::{SqlError, SqlState};
 use crate::eval::{NoRow, eval};
 use crate::exec::context::ExecContext;
 use crate::exec::reader::RowReader;
-use crate::exec::write::values_text;
+use crate::exec::write::{descend, values_text};
 use crate::plan::access::Keys;
 use crate::table::key;
 use crate::types::{Datum, Oid, PgType, sort_key};
@@ -121,12 +122,25 @@ impl<'a> IndexPath<'a> {
     }
 }
 
+/// A foreign key as one to `table`, which is its referenced table or a partition of that.
+pub(super) fn key_to<'k>(
+    table: &TableDesc,
+    key: &'k ForeignKeyDesc,
+    cx: &ExecContext,
+) -> Result<Cow<'k, ForeignKeyDesc>, SqlError> {
+    if key.parent == table.oid {
+        return Ok(Cow::Borrowed(key));
+    }
+    let to_partition = cx.catalog.key_to_partition(key, table).map(Cow::Owned);
+    to_partition.ok_or_else(|| SqlError::internal("a partition lacks a referenced index"))
+}
+
 /// A foreign key, ready for one check. Lists of values are in the order of its columns.
 pub(super) struct Link<'a> {
     pub(super) cx: &'a ExecContext,
     pub(super) desc: &'a ForeignKeyDesc,
     pub(super) child: &'a Arc<TableDesc>,
-    pub(super) parent: &'a TableDesc,
+    pub(super) parent: &'a Arc<TableDesc>,
     /// The key prefixes by which the KV layer detects a parent's removal concurrent with a child's insertion.
     /// A transaction writes a valueless *marker* key, which the other validates at commit: under `r` for a
     /// removed parent, and under `a` for an added child unless an index covers all referencing columns.
@@ -204,12 +218,42 @@ impl<'a> Link<'a> {
 
     /// The key that a child refers to; `None` if no parent can match.
     pub(super) fn referenced_key(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
-        let value = |key_position| match (values.get(key_position), self.casts_at(key_position)) {
+        self.parent_path.start(self.parent, |key_position| {
+            self.parent_value(values, key_position)
+        })
+    }
+
+    /// One of a child's values in the type of the referenced column; `None` if no parent can match.
+    fn parent_value(
+        &self,
+        values: &[Datum],
+        key_position: usize,
+    ) -> Result<Option<Datum>, SqlError> {
+        match (values.get(key_position), self.casts_at(key_position)) {
             (None | Some(Datum::Null), _) => Ok(None),
             (Some(value), None) => Ok(Some(value.clone())),
             (Some(value), Some(casts)) => casts.parent_value(value, self.cx),
-        };
-        self.parent_path.start(self.parent, value)
+        }
+    }
+
+    /// The table that would store a child's parent: a partition of the referenced table, or else that table. A
+    /// unique key includes the partition key, so the child's values determine it.
+    pub(super) fn table_of_parent(&self, values: &[Datum]) -> Result<Arc<TableDesc>, SqlError> {
+        if !self.parent.is_partitioned() {
+            return Ok(Arc::clone(self.parent));
+        }
+        let mut row = vec![Datum::Null; self.parent.columns.len()];
+        for (key_position, position) in self.desc.parent_columns.iter().enumerate() {
+            match (
+                row.get_mut(*position),
+                self.parent_value(values, key_position)?,
+            ) {
+                (Some(place), Some(value)) => *place = value,
+                _ => return Ok(Arc::clone(self.parent)),
+            }
+        }
+        let tree = self.cx.tree(self.parent)?;
+        Ok(Arc::clone(&descend(&tree, &row, self.cx)?.1.table))
     }
 
     /// Spans that hold all children with one of these lists of values, and perhaps other rows. With

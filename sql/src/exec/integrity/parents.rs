@@ -1,12 +1,12 @@
 //! Checks a foreign key: each new child (referencing row) has a parent (referenced row).
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use futures::FutureExt;
 use pontoon_kv::{Key, ParentLookup, ScanOptions};
 
 use super::events::{Event, equality_key};
-use super::link::Link;
+use super::link::{Link, key_to};
 use super::run::{ATTEMPTS_MAX, conflict};
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::error::SqlError;
@@ -32,6 +32,46 @@ async fn look_up<'e>(
     link: &Link<'_>,
     children: &'e [Event],
 ) -> Result<Option<Vec<&'e Event>>, SqlError> {
+    match link.parent.is_partitioned() {
+        true => look_up_in_partitions(link, children).boxed().await,
+        false => look_up_in_table(link, &Vec::from_iter(children)).await,
+    }
+}
+
+/// [`look_up`] for a partitioned table. A partitioned table's own storage is empty, so a child without a
+/// partition for its parent is found to be an orphan there.
+async fn look_up_in_partitions<'e>(
+    link: &Link<'_>,
+    children: &'e [Event],
+) -> Result<Option<Vec<&'e Event>>, SqlError> {
+    let mut groups = BTreeMap::new();
+    for child in children {
+        let table = link.table_of_parent(&child.values)?;
+        groups
+            .entry(table.oid)
+            .or_insert((table, Vec::new()))
+            .1
+            .push(child);
+    }
+    let mut orphans = Vec::new();
+    for (partition, children) in groups.into_values() {
+        let key = key_to(&partition, link.desc, link.cx)?;
+        let mut own = Link::new(link.child.oid, &key, link.cx)?;
+        own.relationship
+            .additions
+            .clone_from(&link.relationship.additions);
+        match look_up_in_table(&own, &children).await? {
+            Some(found) => orphans.extend(found),
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(orphans))
+}
+
+async fn look_up_in_table<'e>(
+    link: &Link<'_>,
+    children: &[&'e Event],
+) -> Result<Option<Vec<&'e Event>>, SqlError> {
     let keys = children
         .iter()
         .map(|child| link.referenced_key(&child.values));
@@ -52,7 +92,7 @@ async fn look_up<'e>(
         .iter()
         .zip(&keys)
         .filter(|(_, key)| key.as_ref().is_none_or(|key| missing.contains(key)));
-    Ok(Some(orphans.map(|(child, _)| child).collect()))
+    Ok(Some(orphans.map(|(child, _)| *child).collect()))
 }
 
 /// Looks parents up before the statement ends. Returns the children to check again at its end: the orphans,
@@ -89,7 +129,9 @@ pub(super) async fn check(link: &Link<'_>, children: &[Event]) -> Result<(), Sql
     };
     // Add the parent's key to the read set: the error reveals that it is missing, and the client may roll
     // back to a savepoint and still commit.
-    if let Some(parent) = link.referenced_key(&values)? {
+    let key = key_to(&*link.table_of_parent(&values)?, link.desc, link.cx)?;
+    let parent = Link::new(link.child.oid, &key, link.cx)?.referenced_key(&values)?;
+    if let Some(parent) = parent {
         txn.get(&parent).await?;
     }
     Err(link.orphan_error(&values))

@@ -11,7 +11,7 @@ use pontoon_kv::ConflictReason;
 use super::children::{self, action_of};
 use super::events::{Cause, Event, Subject};
 use super::exclusion::Exclusion;
-use super::link::Link;
+use super::link::{Link, key_to};
 use super::{parents, unique};
 use crate::error::SqlError;
 use crate::exec::context::ExecContext;
@@ -83,10 +83,11 @@ async fn handle(
         } else if let Some(index) = index {
             unique::check(table, index, &events, cx).boxed().await?;
         } else if let Some(foreign_key) = foreign_key {
-            let link = Link::new(table.oid, foreign_key, cx)?;
             if cause == Cause::ChildWritten {
-                parents::check(&link, &events).await?;
-            } else {
+                parents::check(&Link::new(table.oid, foreign_key, cx)?, &events).await?;
+            } else if let Some(written) = cx.catalog.tables.get(&subject.written_table) {
+                let key = key_to(written, foreign_key, cx)?;
+                let link = Link::new(table.oid, &key, cx)?;
                 let caused = children::handle(&link, cause, &events).boxed().await?;
                 queue.extend(caused.take());
             }

@@ -181,7 +181,7 @@ fn select(query: &BoundQuery) -> Option<PointPlan> {
 }
 
 fn values(insert: &BoundInsert) -> Option<PointPlan> {
-    if insert.on_conflict.is_some() {
+    if insert.on_conflict.is_some() || insert.table.is_partitioned() {
         return None;
     }
     let rows = rows_of(&insert.source, insert)?;

@@ -180,7 +180,7 @@ impl PointPlan {
         let (read, lock) = match self {
             Self::Select { read, .. } => (read, PrefetchLock::None),
             // Foreign keys refer to the table: the weaker lock does not block inserts of referencing rows.
-            Self::Update { read, .. } if !read.table.children.is_empty() => {
+            Self::Update { read, .. } if !read.table.referencing_tables.is_empty() => {
                 (read, PrefetchLock::NoKeyUpdate)
             }
             Self::Update { read, .. } | Self::Delete { read, .. } => (read, PrefetchLock::Update),

@@ -46,6 +46,10 @@ impl HistoricalScan {
         let Some(table) = catalog.tables.get(&table).map(Arc::clone) else {
             return Ok(None);
         };
+        if table.is_partitioned() {
+            return Err(SqlError::unsupported("pontoon_diff of a partitioned table")
+                .with_hint("Compare its partitions."));
+        }
         let span = key::index_span(table.storage, key::PRIMARY);
         Ok(Some(Self {
             layout: Layout::new(&table, eval)?,

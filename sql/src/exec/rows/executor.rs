@@ -300,6 +300,13 @@ impl Executor {
                 left,
                 right,
             } => self.set_operation(*op, *all, left, right, outer).await,
+            Op::Append { branches, pruning } => {
+                let outer_row = outer.map(|env| env as &(dyn Row + Sync));
+                let selected = self
+                    .cx
+                    .selected_branches(branches, pruning.as_deref(), outer_row);
+                self.append(selected, outer, wanted).await
+            }
             Op::With {
                 cte,
                 query,

@@ -16,6 +16,7 @@ use crate::exec::error::rerun;
 use crate::exec::write::lock_wait;
 use crate::plan::node::{Op, Plan};
 use crate::table::key;
+use crate::types::Datum;
 
 impl Executor {
     /// Runs [`Op::Lock`]. At most `wanted` rows are needed. Only those are locked,
@@ -99,8 +100,20 @@ impl Executor {
 
     /// The key that `lock` locks for a row; `None` where an outer join has found no row of the table.
     fn locked_key(&self, lock: &RowLock, row: &Env<'_>) -> Result<Option<Key>, SqlError> {
-        let mut bytes = key::prefix(lock.table.storage, key::PRIMARY);
-        for column in &lock.key {
+        let (mut table, mut columns) = (&lock.table, Vec::from_iter(&lock.key));
+        if let (Some(tree), Some(table_oid)) = (&lock.tree, lock.key.first()) {
+            let Datum::Oid(oid) = self.eval(table_oid, row)? else {
+                return Ok(None);
+            };
+            let ((_, member), positions) = (tree.member(oid)?, &tree.key_positions);
+            let column = |at| lock.key.get(positions.iter().position(|own| *own == at)?);
+            (table, columns) = (
+                &member.table,
+                member.storage_key().filter_map(column).collect(),
+            );
+        }
+        let mut bytes = key::prefix(table.storage, key::PRIMARY);
+        for column in columns {
             let value = self.eval(column, row)?;
             if value.is_null() {
                 return Ok(None);

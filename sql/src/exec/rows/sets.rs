@@ -26,6 +26,26 @@ fn is_use_of(plan: &Plan, cte: u32) -> bool {
 }
 
 impl Executor {
+    /// The rows of `branches` in turn, until there are `wanted` of them.
+    pub(super) async fn append(
+        &self,
+        branches: Vec<&Plan>,
+        outer: Option<&Env<'_>>,
+        wanted: Option<u64>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let mut out = Vec::new();
+        for branch in branches {
+            let missing = wanted.map(|wanted| wanted.saturating_sub(out.len() as u64));
+            if missing == Some(0) {
+                break;
+            }
+            let rows = self.run(branch, outer, missing).await?;
+            self.reserve_rows(rows.len(), branch.columns.len())?;
+            out.extend(rows);
+        }
+        Ok(out)
+    }
+
     pub(super) async fn distinct(
         &self,
         input: &Plan,

@@ -17,6 +17,7 @@ pub(crate) fn insert(table: &Arc<TableDesc>, rows: Vec<Vec<Expr>>) -> BoundInser
         .map(|(p, c)| (p, ids.column(&c.name, c.ty)))
         .collect();
     BoundInsert {
+        table_oid: None,
         table: Arc::clone(table),
         source: Rel::Values {
             rows,
@@ -119,6 +120,7 @@ fn update(t: &Arc<TableDesc>, set: usize, value: Expr, where_a: Option<Expr>) ->
     let value = crate::plan::free::substitute(&value, &|id| columns.get(id.0 as usize).map(col));
     exprs.push((value.expect("value"), new.clone()));
     BoundUpdate {
+        tree: None,
         table: Arc::clone(t),
         source: Rel::Project {
             input: Box::new(source),
@@ -187,6 +189,7 @@ async fn delete_removes_index_entries() {
         let mut ids = Ids::new();
         let (scan, columns) = ids.scan(&t);
         let delete = BoundStatement::Delete(BoundDelete {
+            tree: None,
             table: Arc::clone(&t),
             source: filter(scan, op("=", col(&columns[0]), int(3))),
             old: columns.clone().into_iter().enumerate().collect(),

@@ -39,7 +39,7 @@ use super::filter::filter;
 use super::interruptible::interruptible;
 use super::join::join;
 use super::scan::scan;
-use super::sets::{distinct_on, distinct_rows, key_positions, set_operation};
+use super::sets::{append, distinct_on, distinct_rows, key_positions, set_operation};
 use super::sort::{sort, sort_lowered};
 use super::stream::rows_of;
 
@@ -68,6 +68,7 @@ pub fn lower<'a>(
             | Op::Distinct { .. }
             | Op::Sort { .. }
             | Op::Limit { .. }
+            | Op::Append { .. }
             | Op::SetOp { .. } => interruptible(&executor.cx, exec),
             _ => exec,
         };
@@ -161,6 +162,16 @@ fn operator<'a>(
                 let left = lower(executor, left).await?;
                 let right = lower(executor, right).await?;
                 set_operation(executor, &plan.columns, *op, *all, [left, right])
+            }
+            Op::Append { branches, pruning } => {
+                let mut inputs = Vec::new();
+                for branch in executor
+                    .cx
+                    .selected_branches(branches, pruning.as_deref(), None)
+                {
+                    inputs.push(lower(executor, branch).await?);
+                }
+                Ok(append(&plan.columns, inputs))
             }
             Op::With {
                 cte,

@@ -90,7 +90,7 @@ pub(super) fn distinct_on(
 }
 
 /// The rows of all `inputs`, one after the other, as `columns`.
-fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
+pub(super) fn append(columns: &[Column], inputs: Vec<Lowered>) -> Lowered {
     let schema = schema_of(columns);
     let output_schema = Arc::clone(&schema);
     let start = move |streams: Vec<SendableRecordBatchStream>| {

@@ -30,7 +30,7 @@ const READ_AHEAD_ROWS: usize = 16_384;
 /// Whether a plan returns each table row at most once.
 pub(super) fn reads_once(plan: &Plan) -> bool {
     match &plan.op {
-        Op::Scan(_) => true,
+        Op::Scan(_) | Op::Append { .. } => true,
         Op::Project { input, .. } | Op::Filter { input, .. } => reads_once(input),
         _ => false,
     }

@@ -324,6 +324,16 @@ fn key_text(
     values: &[Datum],
     eval: &dyn EvalContext,
 ) -> String {
+    let (names, shown) = listed_values(keys, values, eval);
+    format!("Key ({names})=({shown})")
+}
+
+/// The names of keys and their values, each as a list for an error detail.
+pub(super) fn listed_values(
+    keys: impl Iterator<Item = (String, PgType)>,
+    values: &[Datum],
+    eval: &dyn EvalContext,
+) -> (String, String) {
     let (mut names, mut shown) = (String::new(), String::new());
     for ((name, ty), value) in keys.zip(values) {
         if !names.is_empty() {
@@ -337,7 +347,7 @@ fn key_text(
             io::output(value, ty, eval, &mut shown);
         }
     }
-    format!("Key ({names})=({shown})")
+    (names, shown)
 }
 
 /// The error for a second row with these values in the columns of a unique index.

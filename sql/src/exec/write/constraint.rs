@@ -49,7 +49,7 @@ fn bind_text(text: &str, table: &TableDesc, cx: &ExecContext) -> Result<Expr, Sq
     bind_stored_expression(&cx.for_stored_expressions(), text, &columns)
 }
 
-/// Fails if `row`, which has a value for each of `table.columns`, violates NOT NULL or CHECK.
+/// Fails if `row`, which has a value for each of `table.columns`, violates NOT NULL, CHECK or its partition bound.
 pub fn check_row(
     table: &Arc<TableDesc>,
     checks: &[BoundCheck],
@@ -87,13 +87,13 @@ pub fn check_row(
             .with_constraint(&table.schema_name, &table.name, &check.name));
         }
     }
-    Ok(())
+    super::partition::check_bounds(table, row, cx)
 }
 
 /// Bytes after which a value is cut off in "Failing row contains", as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 64;
 
-fn failing_row(table: &TableDesc, row: &[Datum], eval: &dyn EvalContext) -> String {
+pub(super) fn failing_row(table: &TableDesc, row: &[Datum], eval: &dyn EvalContext) -> String {
     let mut out = String::from("Failing row contains (");
     for (i, (position, column)) in table.live_columns().enumerate() {
         if i > 0 {

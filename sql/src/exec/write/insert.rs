@@ -21,6 +21,7 @@ use super::batches::BatchedWrite;
 use super::change::{RowChange, apply, lock};
 use super::constraint::check_row;
 use super::entries::indexed_row;
+use super::partition::{all_or_nothing, is_within_bounds};
 use super::returning::Returned;
 use super::row_id::RowIds;
 
@@ -30,15 +31,33 @@ pub async fn insert(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    let write = in_batches(insert, executable, cx);
+    match insert.table.is_partitioned() {
+        true => all_or_nothing(cx, write.boxed()).await,
+        false => write.await,
+    }
+}
+
+async fn in_batches(
+    insert: &BoundInsert,
+    executable: &Executable,
+    cx: &ExecContext,
+) -> Result<Returned, SqlError> {
     let (plan, wanted) = executable.plan(cx)?;
     let in_one_batch = insert.on_conflict.is_some();
     let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(&insert.table).await? {
-        let changes = changes_of(insert, sources, cx).await?;
-        batches.apply(&insert.table, &changes).await?;
-        returned.count += changes.len();
-        returned.rows.extend(return_inserted(insert, &changes, cx)?);
+        if insert.table.is_partitioned() {
+            super::tree::insert_batch(insert, sources, &mut batches, &mut returned, cx)
+                .boxed()
+                .await?;
+        } else {
+            let changes = changes_of(insert, sources, cx).await?;
+            batches.apply(&insert.table, &changes).await?;
+            returned.count += changes.iter().flat_map(|change| &change.new).count();
+            returned.rows.extend(return_inserted(insert, &changes, cx)?);
+        }
         batches.check_returning_memory(returned.rows.len(), wanted.len())?;
     }
     batches.end()?;
@@ -59,8 +78,8 @@ pub async fn insert_all(
     })
 }
 
-/// Computes the changes for the proposed rows.
-async fn changes_of(
+/// Computes one change for each proposed row; an empty one if ON CONFLICT skips the row.
+pub(super) async fn changes_of(
     insert: &BoundInsert,
     sources: Vec<Vec<Datum>>,
     cx: &ExecContext,
@@ -97,6 +116,9 @@ async fn changes_of(
                 .await?;
             for change in changes.iter().filter(|c| c.old.is_some()) {
                 if let Some(new) = &change.new {
+                    if !is_within_bounds(table, new, cx)? {
+                        return Err(moving_update());
+                    }
                     check_row(table, &checks, new, cx)?;
                 }
             }
@@ -106,7 +128,7 @@ async fn changes_of(
 }
 
 /// Evaluates RETURNING on the written rows.
-fn return_inserted(
+pub(super) fn return_inserted(
     insert: &BoundInsert,
     changes: &[RowChange],
     cx: &ExecContext,
@@ -117,8 +139,7 @@ fn return_inserted(
     let columns: Vec<_> = insert.columns.iter().map(|(_, c)| c.clone()).collect();
     let slots = Slots::new(&columns);
     let mut rows = Vec::with_capacity(changes.len());
-    for change in changes {
-        let new = change.new.as_deref().unwrap_or_default();
+    for new in changes.iter().flat_map(|change| &change.new) {
         let row: Vec<Datum> = insert
             .columns
             .iter()
@@ -274,6 +295,7 @@ impl<'a> Arbiter<'a> {
                 continue;
             }
             let Some(update) = &self.conflict.update else {
+                changes.push(RowChange::default());
                 continue;
             };
             let row_key =
@@ -289,6 +311,8 @@ impl<'a> Arbiter<'a> {
                     old: Some(old),
                     new: Some(new),
                 });
+            } else {
+                changes.push(RowChange::default());
             }
         }
         Ok(changes)
@@ -373,6 +397,14 @@ fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
         .map(|(p, column)| (column.clone(), value(p)))
         .unzip();
     (Slots::new(&columns), values)
+}
+
+fn moving_update() -> SqlError {
+    SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        "invalid ON UPDATE specification",
+    )
+    .with_detail("The result tuple would appear in a different partition than the original tuple.")
 }
 
 fn second_update() -> SqlError {

@@ -6,6 +6,8 @@
 //!   splits a list of rows into several.
 //! * `ByPosition`: a row as the input of a stored expression, such as a check, which identifies each column
 //!   by its position in the table. `entries`: a row's values in partial and expression indexes.
+//! * `tree`: writes of a table with partitions or inheriting tables. `partition`: routes rows; `descend` finds
+//!   a row's partition.
 //! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
@@ -16,9 +18,11 @@ mod change;
 mod constraint;
 mod entries;
 mod insert;
+mod partition;
 mod returning;
 mod row_id;
 mod storage;
+mod tree;
 mod update;
 
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
@@ -27,6 +31,8 @@ pub(crate) use constraint::ByPosition;
 pub use constraint::{bind_checks, check_row};
 pub(crate) use entries::indexed_row;
 pub use insert::{insert, insert_all};
+pub(crate) use partition::descend;
+pub use partition::has_row_out_of_bounds;
 pub use returning::{Returned, outcome};
 pub use storage::{backfill_index, delete_storage, insert_in_batches, insert_rows};
 pub use update::{delete, update};

@@ -17,6 +17,7 @@ use crate::types::Datum;
 use super::change::{RowChange, apply, index_values_text, rows_per_batch};
 use super::constraint::check_row;
 use super::entries::indexed_row;
+use super::partition::{all_or_nothing, grouped};
 use super::row_id::RowIds;
 
 /// Inserts complete rows: one value per live column, in descriptor order and of the column's type. Returns
@@ -26,13 +27,37 @@ pub async fn insert_rows(
     rows: Vec<Vec<Datum>>,
     cx: &ExecContext,
 ) -> Result<u64, SqlError> {
-    let checks = cx.node_resources.checks(table, cx)?;
     let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+    if !table.is_partitioned() {
+        return insert_at(table, &positions, rows, cx).await;
+    }
+    let (tree, count) = (cx.tree(table)?, rows.len() as u64);
+    let groups = grouped(&tree, rows, cx)?.into_iter();
+    let groups = groups.filter_map(|(number, (_, rows))| Some((tree.members.get(number)?, rows)));
+    let groups: Vec<_> = groups.collect();
+    let write = async {
+        for (partition, rows) in groups {
+            let own = partition.table.positions_like(table, &positions);
+            insert_at(&partition.table, &own, rows, cx).await?;
+        }
+        Ok(count)
+    };
+    all_or_nothing(cx, Box::pin(write)).await
+}
+
+/// Inserts rows that have the values of the columns at `positions`.
+async fn insert_at(
+    table: &Arc<TableDesc>,
+    positions: &[usize],
+    rows: Vec<Vec<Datum>>,
+    cx: &ExecContext,
+) -> Result<u64, SqlError> {
+    let checks = cx.node_resources.checks(table, cx)?;
     let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
     let mut changes = Vec::with_capacity(rows.len());
     for source in rows {
         let mut row = vec![Datum::Null; table.columns.len()];
-        for (value, position) in source.into_iter().zip(&positions) {
+        for (value, position) in source.into_iter().zip(positions) {
             if let Some(place) = row.get_mut(*position) {
                 *place = value;
             }

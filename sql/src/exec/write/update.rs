@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use pontoon_kv::Key;
 
 use crate::bind::tree::{BoundDelete, BoundUpdate, Column, Expr};
@@ -19,17 +20,18 @@ use crate::types::Datum;
 use super::batches::{BatchedWrite, reads_once};
 use super::change::RowChange;
 use super::constraint::check_row;
+use super::partition::all_or_nothing;
 use super::returning::Returned;
 
-/// Extracts the table's row from a source row. `columns` pairs a position in the table with the source column
+/// Extracts a row of `width` values from a source row. `columns` pairs a position in the table with the source column
 /// that holds its value; other positions are NULL.
-fn row_of(
-    table: &TableDesc,
+pub(super) fn row_of(
+    width: usize,
     columns: &[(usize, Column)],
     slots: &Slots,
     row: &[Datum],
 ) -> Vec<Datum> {
-    let mut out = vec![Datum::Null; table.columns.len()];
+    let mut out = vec![Datum::Null; width];
     for (position, column) in columns {
         let value = slots.get(column.id).and_then(|s| row.get(s));
         if let (Some(place), Some(value)) = (out.get_mut(*position), value) {
@@ -41,11 +43,11 @@ fn row_of(
 
 /// The keys of the rows that a statement has changed, so that a row which a join returns twice changes once.
 /// `None` if the source cannot repeat a row.
-struct ChangedRows(Option<HashSet<Key>>);
+pub(super) struct ChangedRows(pub(super) Option<HashSet<Key>>);
 
 impl ChangedRows {
     /// Whether a row is seen for the first time.
-    fn insert_if_new(
+    pub(super) fn insert_if_new(
         &mut self,
         table: &TableDesc,
         row: &[Datum],
@@ -71,14 +73,25 @@ impl ChangedRows {
 
 /// Whether an UPDATE may change a unique key. Its rows are then checked in one batch, because one may take a
 /// key that another frees.
-fn changes_unique_key(update: &BoundUpdate) -> bool {
-    let table = &update.table;
-    let is_unique = |position: &usize| {
+pub(super) fn changes_unique_key(
+    table: &TableDesc,
+    mut changed: impl Iterator<Item = usize>,
+) -> bool {
+    let is_unique = |position| {
         let mut unique = table.indexes.iter().filter(|index| index.is_unique());
-        unique.any(|index| index.depends_on(*position))
+        unique.any(|index| index.depends_on(position))
     };
-    let mut changed = update.set.iter().map(|(position, _)| position);
-    changed.any(|position| table.storage_key.contains(position) || is_unique(position))
+    changed.any(|position| table.storage_key.contains(&position) || is_unique(position))
+}
+
+/// Copies the new values from a source row into `row`.
+pub(super) fn assign(update: &BoundUpdate, row: &mut [Datum], slots: &Slots, source: &[Datum]) {
+    for (position, column) in &update.set {
+        let value = slots.get(column.id).and_then(|s| source.get(s));
+        if let (Some(place), Some(value)) = (row.get_mut(*position), value) {
+            *place = value.clone();
+        }
+    }
 }
 
 /// Runs UPDATE.
@@ -87,12 +100,20 @@ pub async fn update(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    if let Some(tree) = &update.tree {
+        return all_or_nothing(
+            cx,
+            super::tree::update(update, tree, executable, cx).boxed(),
+        )
+        .await;
+    }
     let table = &update.table;
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
     let slots = Slots::new(&wanted);
     let checks = cx.node_resources.checks(table, cx)?;
-    let mut batches = BatchedWrite::start(plan, &wanted, cx, changes_unique_key(update)).await?;
+    let in_one_batch = changes_unique_key(table, update.set.iter().map(|(position, _)| *position));
+    let mut batches = BatchedWrite::start(plan, &wanted, cx, in_one_batch).await?;
     let mut returned = Returned::default();
     while let Some(sources) = batches.next(table).await? {
         let (changes, source_rows) = changes_of(update, sources, &slots, &checks, &mut seen, cx)?;
@@ -126,17 +147,12 @@ fn changes_of(
     let mut steps = InterruptCounter::default();
     for source in sources {
         steps.steps(source.len())?;
-        let old = row_of(table, &update.old, slots, &source);
+        let old = row_of(table.columns.len(), &update.old, slots, &source);
         if !seen.insert_if_new(table, &old, cx)? {
             continue;
         }
         let mut new = old.clone();
-        for (position, column) in &update.set {
-            let value = slots.get(column.id).and_then(|s| source.get(s));
-            if let (Some(place), Some(value)) = (new.get_mut(*position), value) {
-                *place = value.clone();
-            }
-        }
+        assign(update, &mut new, slots, &source);
         check_row(table, checks, &new, cx)?;
         changes.push(RowChange {
             old: Some(old),
@@ -150,7 +166,7 @@ fn changes_of(
 }
 
 /// Evaluates RETURNING on the changed rows and appends the results.
-fn return_updated(
+pub(super) fn return_updated(
     update: &BoundUpdate,
     changes: &[RowChange],
     source_rows: &[Vec<Datum>],
@@ -183,6 +199,13 @@ pub async fn delete(
     executable: &Executable,
     cx: &ExecContext,
 ) -> Result<Returned, SqlError> {
+    if let Some(tree) = &delete.tree {
+        return all_or_nothing(
+            cx,
+            super::tree::delete(delete, tree, executable, cx).boxed(),
+        )
+        .await;
+    }
     let table = &delete.table;
     let (plan, wanted) = executable.plan(cx)?;
     let mut seen = ChangedRows((!reads_once(&plan)).then(HashSet::new));
@@ -192,7 +215,7 @@ pub async fn delete(
     while let Some(sources) = batches.next(table).await? {
         let mut changes = Vec::with_capacity(sources.len());
         for source in sources {
-            let old = row_of(table, &delete.old, &slots, &source);
+            let old = row_of(table.columns.len(), &delete.old, &slots, &source);
             if !seen.insert_if_new(table, &old, cx)? {
                 continue;
             }
@@ -213,7 +236,11 @@ pub async fn delete(
     Ok(returned)
 }
 
-fn evaluated(exprs: &[Expr], env: &Env<'_>, cx: &ExecContext) -> Result<Vec<Datum>, SqlError> {
+pub(super) fn evaluated(
+    exprs: &[Expr],
+    env: &Env<'_>,
+    cx: &ExecContext,
+) -> Result<Vec<Datum>, SqlError> {
     exprs
         .iter()
         .map(|e| eval(e, env, cx.eval.as_ref(), &cx.params))

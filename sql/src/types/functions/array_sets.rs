@@ -40,9 +40,23 @@ fn expandarray(_: &dyn EvalContext, a: &[Datum]) -> Rows {
     memory_limit::collect_rows(items.map(|(v, n)| vec![v.clone(), Datum::Int4(n)]))
 }
 
-/// `pg_partition_ancestors`: there are no partitions.
-fn no_rows(_: &dyn EvalContext, _: &[Datum]) -> Rows {
-    Ok(Vec::new())
+/// The rows of a catalog function, which the catalog returns as one array of their values.
+fn catalog_rows(cx: &dyn EvalContext, function: &str, a: &[Datum], width: usize) -> Rows {
+    let values = [cx.catalog().describe(function, a)?];
+    Ok(values
+        .array(0)?
+        .items
+        .chunks(width)
+        .map(<[Datum]>::to_vec)
+        .collect())
+}
+
+fn partition_ancestors(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
+    catalog_rows(cx, "pg_partition_ancestors", a, 1)
+}
+
+fn partition_tree(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
+    catalog_rows(cx, "pg_partition_tree", a, 4)
 }
 
 /// `pg_options_to_table`: "name=value" in two columns.
@@ -107,8 +121,18 @@ pub(super) const SET_FUNCTIONS: &[SetReturning] = &[
     ),
     (
         "pg_partition_ancestors",
-        no_rows,
+        partition_ancestors,
         &[("relid", Oid::REGCLASS)],
+    ),
+    (
+        "pg_partition_tree",
+        partition_tree,
+        &[
+            ("relid", Oid::REGCLASS),
+            ("parentrelid", Oid::REGCLASS),
+            ("isleaf", Oid::BOOL),
+            ("level", Oid::INT4),
+        ],
     ),
     (
         "pg_options_to_table",
