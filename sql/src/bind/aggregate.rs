@@ -80,7 +80,7 @@ impl Binder<'_> {
     /// Fails for types without an order.
     pub(crate) fn require_ordering(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
         crate::types::search::check_ordered(ty.oid)?;
-        if matches!(ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
+        if crate::types::is_unordered(ty.oid) {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!(
@@ -96,7 +96,7 @@ impl Binder<'_> {
 
     /// Fails for types without equality.
     pub(crate) fn require_equality(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
-        if matches!(ty.oid, Oid::JSON | Oid::XML | Oid::POINT) {
+        if crate::types::is_unordered(ty.oid) {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!(

@@ -9,6 +9,7 @@ use sqlparser::ast::{
 use super::coerce::{Context, is_polymorphic};
 use super::context::Binder;
 use super::from::name_parts;
+use super::named_argument::WrittenArguments;
 use super::names::{Clause, Level};
 use super::position_of;
 use super::resolve::ResolvedCall;
@@ -25,8 +26,6 @@ pub(crate) struct CallParts<'q> {
     pub(crate) args: Vec<&'q Ast>,
     pub(crate) star: bool,
     pub(crate) variadic: bool,
-    /// A named argument has been seen.
-    pub(crate) named: bool,
     pub(crate) distinct: bool,
     pub(crate) order: &'q [OrderByExpr],
     pub(crate) within_group: &'q [OrderByExpr],
@@ -114,7 +113,6 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
         args: Vec::new(),
         star: false,
         variadic: false,
-        named: false,
         distinct: false,
         order: &[],
         within_group,
@@ -139,104 +137,44 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
                     _ => return Err(SqlError::unsupported("this clause of a call").at(position)),
                 }
             }
+            let mut written = WrittenArguments::default();
             for a in args {
-                push_argument(a, &mut out)?;
+                push_argument(a, &mut written, &mut out)?;
             }
+            out.args = written.in_order(&out.name, position)?;
         }
     }
     Ok(out)
 }
 
-/// Functions that accept named arguments, with the parameter names. Those omitted in `make_interval` are 0.
-const PARAMETER_NAMES: &[(&str, &[&str])] = &[
-    (
-        "make_interval",
-        &["years", "months", "weeks", "days", "hours", "mins", "secs"],
-    ),
-    ("make_date", &["year", "month", "day"]),
-    ("make_time", &["hour", "min", "sec"]),
-    (
-        "make_timestamp",
-        &["year", "month", "mday", "hour", "min", "sec"],
-    ),
-    (
-        "make_timestamptz",
-        &["year", "month", "mday", "hour", "min", "sec", "timezone"],
-    ),
-];
-
-/// An omitted argument of `make_interval`. Its address distinguishes it from a written 0.
-static ZERO: std::sync::LazyLock<Ast> = std::sync::LazyLock::new(|| {
-    Ast::Value(sqlparser::ast::Value::Number("0".to_owned(), false).with_empty_span())
-});
-
-/// Stores a named argument at its parameter's position.
-fn push_named<'q>(name: &str, e: &'q Ast, out: &mut CallParts<'q>) -> Result<(), SqlError> {
-    let missing = || {
-        SqlError::new(
-            SqlState::UNDEFINED_FUNCTION,
-            format!("function {}({name} => unknown) does not exist", out.name),
-        )
-        .with_hint(
-            "No function matches the given name and argument types. You might need to add \
-             explicit type casts.",
-        )
-        .at(out.position)
-    };
-    let names = PARAMETER_NAMES
-        .iter()
-        .find(|(f, _)| *f == out.name)
-        .ok_or_else(missing)?
-        .1;
-    let index = names.iter().position(|n| *n == name).ok_or_else(missing)?;
-    if out.name == "make_interval" {
-        while out.args.len() < names.len() {
-            out.args.push(&ZERO);
-        }
-    }
-    let next = out.args.len();
-    match out.args.get_mut(index) {
-        Some(slot) if std::ptr::eq(*slot, &*ZERO) => *slot = e,
-        Some(_) => return Err(missing()),
-        None if index == next => out.args.push(e),
-        None => {
-            return Err(SqlError::unsupported("named arguments in another order").at(out.position));
-        }
-    }
-    Ok(())
-}
-
-/// Adds an argument to `out`. The parser encodes `VARIADIC x` as a named argument with the operator `Value`.
-fn push_argument<'q>(a: &'q FunctionArg, out: &mut CallParts<'q>) -> Result<(), SqlError> {
+/// Adds an argument to `written`, and notes `*` and VARIADIC in `out`. The parser encodes `VARIADIC x` as a
+/// named argument with the operator `Value`.
+fn push_argument<'q>(
+    a: &'q FunctionArg,
+    written: &mut WrittenArguments<'q>,
+    out: &mut CallParts<'q>,
+) -> Result<(), SqlError> {
     match a {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(_)) if out.named => {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "positional argument cannot follow named argument",
-            )
-            .at(out.position));
-        }
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(e)) => out.args.push(e),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(e)) => written.push(None, e, out.position),
         FunctionArg::Named {
             name,
             arg: FunctionArgExpr::Expr(e),
             operator: FunctionArgOperator::RightArrow,
-        } => {
-            out.named = true;
-            push_named(&name.value, e, out)?;
+        } => written.push(Some(name.value.as_str()), e, out.position),
+        FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
+            out.star = true;
+            Ok(())
         }
-        FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => out.star = true,
         FunctionArg::Named {
             name: _,
             arg: FunctionArgExpr::Expr(e),
             operator: FunctionArgOperator::Value,
         } => {
             out.variadic = true;
-            out.args.push(e);
+            written.push(None, e, out.position)
         }
-        _ => return Err(SqlError::unsupported("a named argument").at(out.position)),
+        _ => Err(SqlError::unsupported("a named argument").at(out.position)),
     }
-    Ok(())
 }
 
 impl Binder<'_> {

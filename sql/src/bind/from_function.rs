@@ -11,6 +11,7 @@ use super::call::function_name;
 use super::context::Binder;
 use super::from::{BoundFromItem, aliased_namespace, name_parts};
 use super::from_record::record_function_input;
+use super::named_argument::WrittenArguments;
 use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::resolve::ResolvedCall;
@@ -18,6 +19,32 @@ use super::tree::{Column, Expr, JoinKind, Rel};
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::FunctionBody;
 use crate::types::{Datum, Oid, PgType};
+
+/// The arguments of a call, in the order of the function's parameters.
+fn arguments<'q>(
+    function: &str,
+    args: &'q [FunctionArg],
+    position: usize,
+) -> Result<Vec<&'q Ast>, SqlError> {
+    let mut written = WrittenArguments::default();
+    for a in args {
+        match a {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(e)) => written.push(None, e, position)?,
+            FunctionArg::Named {
+                name,
+                arg: FunctionArgExpr::Expr(e),
+                operator: FunctionArgOperator::RightArrow,
+            } => written.push(Some(name.value.as_str()), e, position)?,
+            FunctionArg::Named {
+                name: _,
+                arg: FunctionArgExpr::Expr(_),
+                operator: FunctionArgOperator::Value,
+            } => return Err(SqlError::unsupported("VARIADIC in FROM").at(position)),
+            _ => return Err(SqlError::unsupported("a named argument").at(position)),
+        }
+    }
+    written.in_order(function, position)
+}
 
 impl Binder<'_> {
     /// A FROM item of one row that holds `value`, the result of the scalar function named `function`.
@@ -67,18 +94,7 @@ impl Binder<'_> {
         let (_, ident) = name_parts(name)?;
         let label = ident.value.clone();
         let (function_name, position) = function_name(name)?;
-        let mut asts = Vec::new();
-        for a in args {
-            match a {
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(e)) => asts.push(e),
-                FunctionArg::Named {
-                    name: _,
-                    arg: FunctionArgExpr::Expr(_),
-                    operator: FunctionArgOperator::Value,
-                } => return Err(SqlError::unsupported("VARIADIC in FROM").at(position)),
-                _ => return Err(SqlError::unsupported("a named argument").at(position)),
-            }
-        }
+        let asts = arguments(&function_name, args, position)?;
         if record_function_input(&function_name).is_some() {
             if ordinality {
                 let message = "WITH ORDINALITY cannot be used with a column definition list";

@@ -8,6 +8,7 @@
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
 //! * `index`: the expressions of an index. `implication`: whether conditions imply an index's predicate.
+//! * `named_argument`: puts the named arguments of a call in order.
 //! * `comparable`: types and casts that preserve sort keys.
 //! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
@@ -38,6 +39,7 @@ mod insert;
 mod json_row;
 mod lock;
 mod merge;
+mod named_argument;
 mod names;
 pub(crate) mod output_name;
 mod query;

@@ -72,7 +72,6 @@ fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
 /// Types of PostgreSQL that are refused by name.
 const UNSUPPORTED: &[&str] = &[
     "money", "bit", "varbit", "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
-    "jsonpath",
 ];
 
 fn built_in(name: &str) -> Option<Oid> {

@@ -109,7 +109,7 @@ impl Ddl {
         if method == IndexMethod::Btree {
             crate::types::search::check_ordered(ty)?;
             // Other types of pg_catalog without a class, such as `xid`, have an order here.
-            if default.is_some() || ty != Oid::JSON && ty.extension().is_none() {
+            if default.is_some() || !crate::types::is_unordered(ty) && ty.extension().is_none() {
                 return Ok(named.filter(|_| named != default));
             }
         }

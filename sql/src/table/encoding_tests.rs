@@ -47,6 +47,7 @@ const VALUES: &[(&str, &str)] = &[
     ("numrange", "(,1.50]"),
     ("daterange", "empty"),
     ("int8multirange", "{[1,2),[4,)}"),
+    ("jsonpath", "strict $.a ? (@ > 1)"),
 ];
 
 /// A value for each kind of terms, the byte strings under which an inverted index lists a row.

@@ -41,6 +41,24 @@ pub(super) fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], SqlError> {
     })
 }
 
+/// Reads the fields of a binary format from left to right.
+pub(super) struct BinaryReader<'a>(pub(super) &'a [u8]);
+
+impl BinaryReader<'_> {
+    pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
+        fixed(self.0.split_off(..N).unwrap_or_default())
+    }
+}
+
+/// The body of the `_send` function of a type that [`TypeOps`] describes.
+pub(super) fn send_function(cx: &dyn EvalContext, args: &[Datum]) -> Result<Datum, SqlError> {
+    let mut out = Vec::new();
+    if let [Datum::Other(value)] = args {
+        value.send(cx.types(), &mut out);
+    }
+    Ok(Datum::Bytea(out.into()))
+}
+
 pub(super) fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     let text = std::str::from_utf8(bytes).map_err(|e| invalid_utf8(bytes, e.valid_up_to()))?;
     if text.contains('\0') {

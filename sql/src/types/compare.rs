@@ -5,6 +5,14 @@ use std::cmp::Ordering;
 use super::array::ArrayValue;
 use super::datum::Datum;
 use super::json;
+use super::oid::Oid;
+use super::registry::registry;
+
+/// Whether a type has no order and no equality by which its values could be sorted, grouped or made a key.
+pub(crate) fn is_unordered(ty: Oid) -> bool {
+    let element = registry().element_of(ty).unwrap_or(ty);
+    matches!(element, Oid::JSON | Oid::JSONPATH | Oid::XML)
+}
 
 /// PostgreSQL's order of floats: NaN is the greatest and equal to itself, -0 equals 0.
 pub(crate) fn float(a: f64, b: f64) -> Ordering {

@@ -4,13 +4,14 @@
 use super::arrow::{build_array, datum_at};
 use super::datetime::Zone;
 use super::oid::{Oid, PgType};
-use super::registry::{FunctionBody, registry};
+use super::registry::{FunctionBody, SetBody, registry};
 use super::sort_key;
 use super::testing::FixedContext;
 use super::{Datum, call, compare, io};
 
 /// Checks the function calls in `table`, one per line: `function oid \t argument type,... \t result type \t
 /// argument ... \t = \t expected`. A value is its text or `\N` for NULL; an error is `!SQLSTATE message`.
+/// Each row of a set ends with `;`.
 fn check(name: &str, table: &str) {
     let cx = FixedContext::in_zone(Zone::parse("Europe/Berlin").unwrap());
     let (mut good, mut bad) = (0, Vec::new());
@@ -36,6 +37,14 @@ fn check(name: &str, table: &str) {
                 } else {
                     io::input(text, PgType::new(*ty), &cx)?
                 });
+            }
+            if let FunctionBody::Set {
+                body: SetBody::Computed(rows),
+                ..
+            } = &function.body
+            {
+                let rows = rows(&cx, &args)?.into_iter();
+                return Ok(rows.map(|row| row_text(row, &cx) + ";").collect());
             }
             let value = call(function, &args, &cx)?;
             // The vectorized implementation, if there is one, must give the same value.
@@ -86,6 +95,15 @@ fn check(name: &str, table: &str) {
     );
 }
 
+/// The text of a row's only column, or of the row as a record.
+fn row_text(row: Vec<Datum>, cx: &FixedContext) -> String {
+    let value = match row.as_slice() {
+        [only] => only.clone(),
+        _ => Datum::record(row.into_iter().map(|v| (io::type_of(&v), v)).collect()),
+    };
+    io::to_text(&value, io::type_of(&value), cx)
+}
+
 fn unescape(field: &str) -> String {
     if field == "\\N" {
         return field.to_owned();
@@ -108,7 +126,7 @@ fn unescape(field: &str) -> String {
 }
 
 /// `type \t text \t expected`: input and output of a type.
-fn check_io(table: &str) {
+fn check_io(name: &str, table: &str) {
     let cx = FixedContext::in_zone(Zone::parse("Europe/Berlin").unwrap());
     let mut bad = Vec::new();
     for line in table.lines().filter(|l| !l.starts_with('#')) {
@@ -136,7 +154,7 @@ fn check_io(table: &str) {
         }
     }
     if let Ok(path) = std::env::var("PONTOON_DIFFERENTIAL_REPORT") {
-        std::fs::write(format!("{path}/io.txt"), bad.join("\n")).unwrap();
+        std::fs::write(format!("{path}/{name}.txt"), bad.join("\n")).unwrap();
     }
     assert!(
         bad.is_empty(),
@@ -163,7 +181,13 @@ fn operators_give_postgresql_results() {
 
 #[test]
 fn types_read_and_write_as_postgresql() {
-    check_io(include_str!("testdata/io.tsv"));
+    check_io("io", include_str!("testdata/io.tsv"));
+}
+
+#[test]
+fn json_paths_give_postgresql_results() {
+    check_io("jsonpath_io", include_str!("testdata/jsonpath_io.tsv"));
+    check("jsonpath", include_str!("testdata/jsonpath.tsv"));
 }
 
 #[test]

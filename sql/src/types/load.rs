@@ -11,7 +11,7 @@ use super::registry::{
     Cast, CastContext, CastMethod, Comparison, Function, FunctionBody, Operator, ScalarFn, SetBody,
     TypeInfo, VectorFn, Volatility,
 };
-use super::{aggregate, functions, json, range, text, vector};
+use super::{aggregate, functions, json, jsonpath, range, text, vector};
 
 /// The types, functions, operators and casts, with lookup by name and OID.
 pub struct Registry {
@@ -316,6 +316,7 @@ impl Bodies {
             .into_iter()
             .chain(text::sets())
             .chain(range::SET_FUNCTIONS.iter().copied())
+            .chain(jsonpath::SET_FUNCTIONS.iter().copied())
             .chain(json::SET_FUNCTIONS.iter().copied());
         Self {
             comparisons: comparison_functions(),

@@ -20,6 +20,7 @@
 //! * `vector`: the vectorized kernels. `in_range`: the offset comparison of RANGE window frames.
 //! * `wire`: encodes values for clients. `serialize`: encodes them for messages between nodes.
 //! * `are_identical`: whether two values are indistinguishable, which is stricter than SQL equality.
+//! * `is_unordered`: whether a type cannot be sorted or grouped, as `json` cannot.
 //! * `RowNames`: a record's column names. `SEQUENCE_COLUMNS`: the columns of a sequence that is read as a
 //!   table.
 //! * `UserTypes`: the user-defined types and extensions that a statement sees; `NoUserTypes` has none.
@@ -56,6 +57,7 @@ pub(crate) mod in_range;
 mod inet;
 pub mod io;
 pub mod json;
+mod jsonpath;
 mod load;
 mod macaddr;
 pub mod numeric;
@@ -86,6 +88,7 @@ pub(crate) use array::check_dimensions;
 pub use call::call;
 pub(crate) use compare::are_identical;
 pub use compare::compare;
+pub(crate) use compare::is_unordered;
 pub use datum::{Datum, Interval};
 pub use format_type::format_type;
 pub(crate) use functions::SEQUENCE_COLUMNS;

@@ -4,8 +4,8 @@
 //! A built-in type of this kind needs only its [`TypeOps`], an entry in [`TYPES`], and catalog rows from
 //! `scripts/catalog`. Storage, keys, arrays, comparisons, `min` and `max` work on the bytes alone.
 //!
-//! Invariant: the bytes of two values compare as the values do in PostgreSQL. These bytes are stored in rows and
-//! keys, so their layout is part of the data format.
+//! Invariant: if a type has an order, the bytes of two values compare as the values do in PostgreSQL. These
+//! bytes are stored in rows and keys, so their layout is part of the data format.
 //!
 //! Where equal values can print differently, as in `citext`, a *spelling* follows the compared bytes:
 //!
@@ -32,6 +32,7 @@ const TYPES: &[&TypeOps] = &[
     &super::inet::CIDR,
     &super::macaddr::MACADDR,
     &super::macaddr::MACADDR8,
+    &super::jsonpath::JSONPATH,
     &extension::citext::CITEXT,
     &extension::hstore::HSTORE,
     &extension::intarray::QUERY_INT,

@@ -5,7 +5,8 @@
 //! and written in ISO form.
 //!
 //! * `Civil`: a Gregorian date and time of day. `fields`: `extract`, `date_part` and `date_trunc`.
-//! * A *template* is the format string of `to_char`, `to_date` or `to_timestamp`.
+//! * A *template* is the format string of `to_char`, `to_date` or `to_timestamp`. `StandardTemplate` is
+//!   one of the method `.datetime()` of a JSON path.
 //! * `words`: the tokens of date and time texts, such as month names and `ordinal` suffixes.
 //! * `template_day`: combines the fields parsed with a template into a date and time.
 //! * `follows_locale`: whether a template has day or month names that depend on `lc_time`.
@@ -28,6 +29,7 @@ pub use interval_text::{parse_interval, write_interval};
 pub use output::{write_date, write_time, write_timestamp, write_timestamptz, write_timetz};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
 pub use template::follows_locale;
+pub(super) use template_in::StandardTemplate;
 pub use template_in::{ParsedDateTime, parse_with_template};
 pub use template_out::{interval_to_char, timestamp_to_char};
 pub use words::{Unit, ordinal};

@@ -169,6 +169,8 @@ pub(super) enum Piece<'a> {
     Field(Field<'a>),
     /// A space or punctuation character outside quotes.
     Separator(char),
+    /// A character within quotes.
+    Quoted(char),
     /// Any other character.
     Text(char),
 }
@@ -179,6 +181,22 @@ pub(super) fn is_separator(c: char) -> bool {
 }
 
 impl Key {
+    /// Whether the keyword stands for a part of the time of day.
+    pub(super) fn is_of_time(self) -> bool {
+        matches!(
+            self,
+            Self::Meridiem { .. }
+                | Self::Hour
+                | Self::Hour12
+                | Self::Minute
+                | Self::Second
+                | Self::SecondsOfDay
+                | Self::Milliseconds
+                | Self::Microseconds
+                | Self::Fraction(_)
+        )
+    }
+
     /// Whether the value that the keyword stands for begins with a digit.
     pub(super) fn is_number(self) -> bool {
         !matches!(
@@ -306,8 +324,8 @@ fn quoted<'a>(text: &'a str, out: &mut Vec<Piece<'a>>) -> &'a str {
     while let Some(c) = chars.next() {
         match c {
             '"' => break,
-            '\\' => out.push(Piece::Text(chars.next().unwrap_or('\\'))),
-            c => out.push(Piece::Text(c)),
+            '\\' => out.push(Piece::Quoted(chars.next().unwrap_or('\\'))),
+            c => out.push(Piece::Quoted(c)),
         }
     }
     chars.as_str()

@@ -35,16 +35,67 @@ fn invalid_value(value: &str, word: &str, detail: impl Into<String>) -> SqlError
 
 /// Parses a text according to a template.
 pub fn parse_with_template(text: &str, template: &str) -> Result<ParsedDateTime, SqlError> {
-    let pieces = tokenize(template);
+    parse(text, &tokenize(template), false)
+}
+
+/// A template under the rules of the SQL standard: the text must have each of its pieces, and no more.
+pub(in crate::types) struct StandardTemplate<'a>(Vec<Piece<'a>>);
+
+impl<'a> StandardTemplate<'a> {
+    /// `22007` if a character outside quotes is neither in a keyword nor one of the standard's separators.
+    pub(in crate::types) fn new(template: &'a str) -> Result<Self, SqlError> {
+        let pieces = tokenize(template);
+        for piece in &pieces {
+            if let Piece::Separator(c) | Piece::Text(c) = piece
+                && !"-./,':; ".contains(*c)
+            {
+                return Err(mismatch(format!(
+                    "invalid datetime format separator: \"{c}\""
+                )));
+            }
+        }
+        Ok(Self(pieces))
+    }
+
+    pub(in crate::types) fn parse(&self, text: &str) -> Result<ParsedDateTime, SqlError> {
+        parse(text, &self.0, true)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        self.0.iter().filter_map(|piece| match piece {
+            Piece::Field(field) => Some(field.key),
+            _ => None,
+        })
+    }
+
+    pub(in crate::types) fn has_time(&self) -> bool {
+        self.keys().any(Key::is_of_time)
+    }
+
+    pub(in crate::types) fn has_date(&self) -> bool {
+        let is_neutral = |key| matches!(key, Key::Exact | Key::ZoneHour | Key::ZoneMinute);
+        self.keys().any(|key| !key.is_of_time() && !is_neutral(key))
+    }
+}
+
+fn mismatch(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
+}
+
+fn parse(text: &str, pieces: &[Piece<'_>], is_standard: bool) -> Result<ParsedDateTime, SqlError> {
     let mut reader = Reader {
         rest: text,
         skipped: 0,
-        exact: false,
+        exact: is_standard,
         after_minus: false,
     };
     let mut fields = Fields::default();
     for (i, piece) in pieces.iter().enumerate() {
-        if reader.rest.is_empty() {
+        if reader.rest.is_empty() && is_standard {
+            return Err(mismatch(
+                "input string is too short for datetime format".into(),
+            ));
+        } else if reader.rest.is_empty() {
             break;
         }
         let is_value_field = matches!(piece, Piece::Field(f) if f.key != Key::Exact);
@@ -52,13 +103,17 @@ pub fn parse_with_template(text: &str, template: &str) -> Result<ParsedDateTime,
             reader.spaces();
         }
         match piece {
+            Piece::Separator(c) if is_standard => reader.literal(*c, "separator")?,
+            Piece::Quoted(c) if is_standard => reader.literal(*c, "character")?,
             Piece::Separator(_) => reader.separator(),
-            Piece::Text(_) => reader.text(),
+            Piece::Text(_) | Piece::Quoted(_) => reader.text(),
             Piece::Field(field) => {
                 let number_follows = match pieces.get(i + 1) {
                     _ if field.ordinal.is_some() => false,
                     Some(Piece::Field(next)) => next.key.is_number(),
-                    Some(Piece::Text(c) | Piece::Separator(c)) => c.is_ascii_digit(),
+                    Some(Piece::Text(c) | Piece::Quoted(c) | Piece::Separator(c)) => {
+                        c.is_ascii_digit()
+                    }
                     None => false,
                 };
                 reader.field(*field, !number_follows, &mut fields)?;
@@ -68,6 +123,10 @@ pub fn parse_with_template(text: &str, template: &str) -> Result<ParsedDateTime,
                 }
             }
         }
+    }
+    if is_standard && !reader.rest.chars().all(is_space) {
+        let message = "trailing characters remain in input string after datetime format";
+        return Err(mismatch(message.into()));
     }
     fields.finish(text)
 }
@@ -100,6 +159,15 @@ impl Reader<'_> {
             self.skip();
             self.skipped += 1;
         }
+    }
+
+    /// Consumes exactly this character; `kind` names it in the error.
+    fn literal(&mut self, c: char, kind: &str) -> Result<(), SqlError> {
+        if self.peek() != Some(c) {
+            return Err(mismatch(format!("unmatched format {kind} \"{c}\"")));
+        }
+        self.skip();
+        Ok(())
     }
 
     /// A template separator consumes one input separator, if present.

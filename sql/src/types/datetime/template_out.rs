@@ -271,7 +271,7 @@ impl Parts {
         let mut out = String::new();
         for piece in tokenize(template) {
             match piece {
-                Piece::Separator(c) | Piece::Text(c) => out.push(c),
+                Piece::Separator(c) | Piece::Quoted(c) | Piece::Text(c) => out.push(c),
                 Piece::Field(field) => self.write(field, &mut out)?,
             }
         }

@@ -18,6 +18,7 @@ pub(super) use build::{SCALARS as BUILD_SCALARS, append_datum, datum_to_value, k
 pub(super) use ops::{SCALARS as OP_SCALARS, SET_FUNCTIONS, key_set};
 pub use parse::{Raw, parse_raw, parse_structure, parse_value};
 pub use value::Json;
+pub(super) use value::key_order;
 
 use std::cmp::Ordering;
 

@@ -28,7 +28,7 @@ pub enum Json {
 }
 
 /// The order in which jsonb keeps keys.
-pub(super) fn key_order(a: &str, b: &str) -> Ordering {
+pub(in crate::types) fn key_order(a: &str, b: &str) -> Ordering {
     a.len()
         .cmp(&b.len())
         .then_with(|| a.as_bytes().cmp(b.as_bytes()))

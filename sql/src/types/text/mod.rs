@@ -18,6 +18,7 @@ mod split;
 use super::body::{Scalar, SetReturning};
 
 pub(super) use case::lower;
+pub(super) use regex_cache::regex_matches;
 
 /// The implementations of this module's scalar functions.
 pub(super) fn scalars() -> Vec<Scalar> {

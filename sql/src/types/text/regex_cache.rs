@@ -75,6 +75,15 @@ pub(super) fn flags(text: &str) -> Result<(Options, bool), SqlError> {
     Ok((options, global))
 }
 
+/// Whether a pattern with these [`flags`] matches anywhere in a text.
+pub(in crate::types) fn regex_matches(
+    pattern: &str,
+    letters: &str,
+    text: &str,
+) -> Result<bool, SqlError> {
+    compile(pattern, flags(letters)?.0)?.is_match(text)
+}
+
 /// Start and end of a whole match.
 pub(super) fn match_span(groups: &Groups) -> (usize, usize) {
     groups.first().copied().flatten().unwrap_or_default()
