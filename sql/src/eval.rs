@@ -89,6 +89,9 @@ pub fn cast(
         CastKind::Domain(bound) => domain::check(&value, bound, bound.oid, cx).map(|()| value),
         // All cast functions are strict.
         _ if value.is_null() => Ok(Datum::Null),
+        CastKind::Function(function) if function.args.len() > 1 => {
+            call(function, &[value, Datum::Int4(ty.typmod)], cx)
+        }
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
         CastKind::InOut => {

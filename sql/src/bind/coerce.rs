@@ -201,25 +201,37 @@ impl Binder<'_> {
                 let Some(kind) = pathway(from.oid, target.oid, context) else {
                     return Err(cannot_cast(from.oid, target.oid, position, self));
                 };
-                match (target.oid, target.typmod, context) {
-                    (Oid::BPCHAR, -1, Context::Explicit) if matches!(kind, CastKind::Binary) => {
-                        Expr::Cast {
-                            arg: Box::new(e),
-                            kind,
-                            ty: PgType::with_typmod(Oid::BPCHAR, KEEPS_BLANKS_TYPMOD),
-                            explicit,
-                        }
-                    }
-                    (
-                        Oid::BPCHAR | Oid::BPCHAR_ARRAY,
-                        -1,
-                        Context::Implicit | Context::Assignment,
-                    ) => self.cast(e, trimming_cast(kind), target.oid, explicit),
-                    _ => self.cast(e, kind, target.oid, explicit),
-                }
+                self.cast_towards(e, kind, target, context)
             }
         };
         self.apply_typmod(typed, target, explicit)
+    }
+
+    /// Casts an expression to the type of `target`. The result has a typmod only if the cast depends on it.
+    fn cast_towards(&mut self, e: Expr, kind: CastKind, target: PgType, context: Context) -> Expr {
+        let explicit = context == Context::Explicit;
+        let from = e.ty().oid;
+        let ty = match (target.oid, target.typmod) {
+            (Oid::BPCHAR, -1) if explicit && matches!(kind, CastKind::Binary) => {
+                PgType::with_typmod(Oid::BPCHAR, KEEPS_BLANKS_TYPMOD)
+            }
+            (Oid::BPCHAR | Oid::BPCHAR_ARRAY, -1) if !explicit => {
+                return self.cast(e, trimming_cast(kind), target.oid, explicit);
+            }
+            // The function that casts an integer takes the length: it keeps the rightmost bits.
+            (Oid::BIT | Oid::BIT_ARRAY, 1..)
+                if category(element_of(from).unwrap_or(from)) == 'N' =>
+            {
+                target
+            }
+            _ => return self.cast(e, kind, target.oid, explicit),
+        };
+        Expr::Cast {
+            arg: Box::new(e),
+            kind,
+            ty,
+            explicit,
+        }
     }
 
     /// Coerces an expression to the type of the column or parameter that it is assigned to.

@@ -183,8 +183,11 @@ impl Binder<'_> {
             Value::SingleQuotedString(s) => Ok(self.string(s, v.span)),
             Value::Placeholder(p) => self.parameter(p, position),
             Value::Number(n, _) => self.number(n, position),
-            Value::SingleQuotedByteStringLiteral(_) | Value::HexStringLiteral(_) => {
-                Err(SqlError::unsupported("a bit string").at(position))
+            Value::SingleQuotedByteStringLiteral(s) => {
+                self.literal_of_type(&format!("b{s}"), Oid::BIT, position)
+            }
+            Value::HexStringLiteral(s) => {
+                self.literal_of_type(&format!("x{s}"), Oid::BIT, position)
             }
             _ => Err(SqlError::unsupported("this constant").at(position)),
         }
@@ -197,7 +200,12 @@ impl Binder<'_> {
         if let Ok(n) = text.parse::<i64>() {
             return Ok(Expr::Const(Datum::Int8(n), PgType::new(Oid::INT8)));
         }
-        let ty = PgType::new(Oid::NUMERIC);
+        self.literal_of_type(text, Oid::NUMERIC, position)
+    }
+
+    /// A literal whose form determines its type.
+    fn literal_of_type(&self, text: &str, ty: Oid, position: usize) -> Result<Expr, SqlError> {
+        let ty = PgType::new(ty);
         let value = crate::types::io::input(text, ty, self.cx.eval).map_err(|e| e.at(position))?;
         Ok(Expr::Const(value, ty))
     }

@@ -71,7 +71,7 @@ fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
 
 /// Types of PostgreSQL that are refused by name.
 const UNSUPPORTED: &[&str] = &[
-    "money", "bit", "varbit", "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
+    "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
 ];
 
 fn built_in(name: &str) -> Option<Oid> {
@@ -143,7 +143,11 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
             .collect()
     };
     match oid {
-        Oid::VARCHAR | Oid::BPCHAR => length_modifier(oid, &numbers()?),
+        // The typmod of a character type is its length plus 4 (PostgreSQL's `VARHDRSZ`).
+        Oid::VARCHAR => Ok(length("varchar", &numbers()?, LENGTH_MAX)? + 4),
+        Oid::BPCHAR => Ok(length("char", &numbers()?, LENGTH_MAX)? + 4),
+        Oid::BIT => length("bit", &numbers()?, 8 * LENGTH_MAX),
+        Oid::VARBIT => length("varbit", &numbers()?, 8 * LENGTH_MAX),
         Oid::NUMERIC => numeric_modifier(&numbers()?),
         Oid::TIME | Oid::TIMESTAMP | Oid::TIMESTAMPTZ | Oid::TIMETZ => {
             match numbers()?.as_slice() {
@@ -173,21 +177,16 @@ fn modifier(oid: Oid, modifiers: &[String], scope: &dyn UserTypes) -> Result<i32
     }
 }
 
-/// The typmod of char or varchar: the length plus 4 (PostgreSQL's `VARHDRSZ`).
-fn length_modifier(oid: Oid, numbers: &[i64]) -> Result<i32, SqlError> {
-    let name = if oid == Oid::VARCHAR {
-        "varchar"
-    } else {
-        "char"
-    };
+/// The length in the modifiers of the type `name`.
+fn length(name: &str, numbers: &[i64], max: i64) -> Result<i32, SqlError> {
     match numbers {
         [n] if *n < 1 => Err(invalid(format!(
             "length for type {name} must be at least 1"
         ))),
-        [n] if *n > LENGTH_MAX => Err(invalid(format!(
-            "length for type {name} cannot exceed {LENGTH_MAX}"
+        [n] if *n > max => Err(invalid(format!(
+            "length for type {name} cannot exceed {max}"
         ))),
-        [n] => Ok(to_typmod(*n + 4)),
+        [n] => Ok(to_typmod(*n)),
         _ => Err(invalid("invalid type modifier".into())),
     }
 }

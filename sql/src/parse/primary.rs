@@ -188,8 +188,8 @@ fn typed_literal(p: &mut Parser<'_>, word: &str) -> Parse<Option<Expr>> {
     }
     let parsed = p.attempt(|p| {
         let mut ty = super::type_name::simple_type(p)?;
-        // `char` without a length is `char(1)` except in a typed literal, where any length is allowed.
-        if matches!(word, "character" | "char" | "nchar" | "national")
+        // `char` and `bit` without a length have the length 1 except in a typed literal, where any is allowed.
+        if matches!(word, "character" | "char" | "nchar" | "national" | "bit")
             && p.previous().token != Token::RParen
             && let DataType::Custom(_, length) = &mut ty
         {

@@ -163,7 +163,10 @@ pub(super) fn simple_type(p: &mut Parser<'_>) -> Parse<DataType> {
             "bit" => {
                 p.advance();
                 let varying = p.eat(&["varying"]);
-                let m = modifiers(p)?;
+                let mut m = modifiers(p)?;
+                if m.is_empty() && !varying {
+                    m.push("1".to_owned());
+                }
                 return Ok(named(if varying { "varbit" } else { "bit" }, &first, m));
             }
             "timestamp" | "time" => {

@@ -96,6 +96,7 @@ fn column_type(name: &str) -> Oid {
         "interval" => Oid::INTERVAL,
         "numeric" => Oid::NUMERIC,
         "regtype" => Oid::REGTYPE,
+        "pg_lsn" => Oid::PG_LSN,
         "_bool" => Oid::BOOL_ARRAY,
         "_char" => Oid::CHAR_ARRAY,
         "_name" => Oid::NAME_ARRAY,

@@ -48,6 +48,10 @@ const VALUES: &[(&str, &str)] = &[
     ("daterange", "empty"),
     ("int8multirange", "{[1,2),[4,)}"),
     ("jsonpath", "strict $.a ? (@ > 1)"),
+    ("bit", "1000000001"),
+    ("varbit", "0111111"),
+    ("money", "-2.58"),
+    ("pg_lsn", "1/A0B"),
 ];
 
 /// A value for each kind of terms, the byte strings under which an inverted index lists a row.

@@ -48,6 +48,11 @@ impl BinaryReader<'_> {
     pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
         fixed(self.0.split_off(..N).unwrap_or_default())
     }
+
+    /// Fails if bytes remain.
+    pub(super) fn finish(self) -> Result<(), SqlError> {
+        self.0.is_empty().then_some(()).ok_or_else(incorrect)
+    }
 }
 
 /// The body of the `_send` function of a type that [`TypeOps`] describes.

@@ -80,6 +80,7 @@ fn is_large(value: &Datum) -> bool {
     match value {
         Datum::Text(text) | Datum::Json(text) => text.len() > LARGE,
         Datum::Bytea(bytes) => bytes.len() > LARGE,
+        Datum::Other(value) => value.bytes().len() > LARGE,
         Datum::Array(_) | Datum::Record(_) => value.estimated_memory() > LARGE * size_of::<Datum>(),
         _ => false,
     }

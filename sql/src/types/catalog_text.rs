@@ -61,7 +61,7 @@ pub(crate) fn parse_name(schema: &str, number: &str) -> Option<Oid> {
 pub(crate) fn type_name(ty: PgType) -> String {
     match ty.oid.underlying_user_type() {
         Some(_) => format!("{TYPE_SCHEMA}.\"{}\"", ty.oid.0),
-        None => built_in_name(ty.oid, format_type(ty, &NoUserTypes)),
+        None => built_in_name(ty.oid, format_type::exact(ty, &NoUserTypes)),
     }
 }
 

@@ -191,6 +191,12 @@ fn json_paths_give_postgresql_results() {
 }
 
 #[test]
+fn bit_strings_money_and_log_positions_give_postgresql_results() {
+    check_io("bit_money_io", include_str!("testdata/bit_money_io.tsv"));
+    check("bit_money", include_str!("testdata/bit_money.tsv"));
+}
+
+#[test]
 fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;

@@ -6,7 +6,7 @@ use super::typmod::{INTERVAL_FULL_PRECISION, interval_fields};
 use super::user::UserTypes;
 use crate::parse::keywords::quoted;
 
-/// Implements `format_type(oid, typmod)`.
+/// The name of a type in a message. [`exact`] differs only for `bit`.
 pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
     let Some(info) = registry().type_info(ty.oid) else {
         return if ty.oid == Oid::INVALID {
@@ -28,6 +28,7 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
         Oid::BPCHAR | Oid::VARCHAR if modifier >= 4 => {
             format!("{}({})", info.sql_name, modifier - 4)
         }
+        Oid::BIT | Oid::VARBIT if modifier >= 0 => format!("{}({modifier})", info.sql_name),
         Oid::NUMERIC if modifier >= 4 => {
             let (precision, scale) = super::typmod::numeric_parts(modifier);
             format!("numeric({precision},{scale})")
@@ -59,6 +60,15 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
             format!("{}.{}", quoted(schema), info.name)
         }
         _ => info.sql_name.to_owned(),
+    }
+}
+
+/// Implements `format_type(oid, typmod)`: a name that parses as the same type. Without quotes, `bit` is `bit(1)`.
+pub(crate) fn exact(ty: PgType, types: &dyn UserTypes) -> String {
+    let name = format_type(ty, types);
+    match ty.oid {
+        Oid::BIT | Oid::BIT_ARRAY if ty.typmod < 0 => name.replace("bit", "\"bit\""),
+        _ => name,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Type modifiers: the length of character types, precision and scale of numeric, fractional
+//! Type modifiers: the length of character and bit types, precision and scale of numeric, fractional
 //! digits of times, fields of intervals.
 //!
 //! [`apply`] fits a value to a modifier. The encoding is PostgreSQL's: -1 is no modifier; those of character
@@ -108,6 +108,9 @@ pub fn apply(value: Datum, ty: PgType, explicit: bool) -> Result<Datum, SqlError
             }
             _ => Datum::Text(text),
         },
+        Datum::Other(_) if matches!(ty.oid, Oid::BIT | Oid::VARBIT) => {
+            super::bit::fit(&value, ty, explicit)?
+        }
         Datum::Numeric(v) => Datum::Numeric(fit_numeric(v, ty.typmod)?),
         Datum::Time(v) => Datum::Time(round(v, ty.typmod)),
         Datum::TimeTz(v, zone) => Datum::TimeTz(round(v, ty.typmod), zone),

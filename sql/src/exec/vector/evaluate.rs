@@ -212,6 +212,8 @@ impl Evaluator {
                     let column = self.array(arg, batch)?;
                     kernel(self.cx.eval.as_ref(), &[column], batch.num_rows()).map(Value::Column)
                 }
+                // It also takes the typmod.
+                _ if function.args.len() > 1 => self.by_rows(expr, batch),
                 _ => self.call(function, std::slice::from_ref(arg.as_ref()), ty.oid, batch),
             },
             Expr::Case {

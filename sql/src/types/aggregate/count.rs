@@ -1,10 +1,12 @@
-//! The aggregates count, bool_and (every), bool_or, bit_and, bit_or and bit_xor.
+//! The aggregates count, bool_and (every), bool_or, bit_and, bit_or and bit_xor, and the sum of `money`.
 
 use super::State;
 use crate::error::SqlError;
+use crate::types::body::DatumResult;
 use crate::types::datum::Datum;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext};
+use crate::types::{bit, money};
 
 struct Count(i64);
 
@@ -35,7 +37,7 @@ fn count(_: &[PgType]) -> State {
 /// The state of an aggregate whose step function also merges partial states.
 struct Fold {
     value: Datum,
-    step: fn(&Datum, &Datum) -> Datum,
+    step: fn(&Datum, &Datum) -> DatumResult,
 }
 
 impl AggregateState for Fold {
@@ -46,7 +48,7 @@ impl AggregateState for Fold {
         self.value = if self.value.is_null() {
             next.clone()
         } else {
-            (self.step)(&self.value, next)
+            (self.step)(&self.value, next)?
         };
         Ok(())
     }
@@ -80,35 +82,27 @@ fn combine_integers(a: &Datum, b: &Datum, f: fn(i64, i64) -> i64) -> Datum {
     }
 }
 
-fn all(_: &[PgType]) -> State {
+fn fold(step: fn(&Datum, &Datum) -> DatumResult) -> State {
     Box::new(Fold {
         value: Datum::Null,
-        step: |a, b| combine_bools(a, b, |a, b| a && b),
+        step,
     })
+}
+
+fn all(_: &[PgType]) -> State {
+    fold(|a, b| Ok(combine_bools(a, b, |a, b| a && b)))
 }
 fn any(_: &[PgType]) -> State {
-    Box::new(Fold {
-        value: Datum::Null,
-        step: |a, b| combine_bools(a, b, |a, b| a || b),
-    })
+    fold(|a, b| Ok(combine_bools(a, b, |a, b| a || b)))
 }
 fn bit_and(_: &[PgType]) -> State {
-    Box::new(Fold {
-        value: Datum::Null,
-        step: |a, b| combine_integers(a, b, |a, b| a & b),
-    })
+    fold(|a, b| Ok(combine_integers(a, b, |a, b| a & b)))
 }
 fn bit_or(_: &[PgType]) -> State {
-    Box::new(Fold {
-        value: Datum::Null,
-        step: |a, b| combine_integers(a, b, |a, b| a | b),
-    })
+    fold(|a, b| Ok(combine_integers(a, b, |a, b| a | b)))
 }
 fn bit_xor(_: &[PgType]) -> State {
-    Box::new(Fold {
-        value: Datum::Null,
-        step: |a, b| combine_integers(a, b, |a, b| a ^ b),
-    })
+    fold(|a, b| Ok(combine_integers(a, b, |a, b| a ^ b)))
 }
 
 /// The implementation of the aggregate `name`; `None` if this file has none for the call. `native` names an
@@ -119,6 +113,8 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         [Oid::INT4] => &[Oid::INT4],
         [Oid::INT8] => &[Oid::INT8],
         [Oid::BOOL] => &[Oid::BOOL],
+        [Oid::BIT] => &[Oid::BIT],
+        [Oid::MONEY] => &[Oid::MONEY],
         _ => &[Oid::INT8],
     };
     let (start, native): (fn(&[PgType]) -> State, _) = match (name, args) {
@@ -135,6 +131,10 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
         ("bit_and", [Oid::INT2 | Oid::INT4 | Oid::INT8]) => (bit_and, None),
         ("bit_or", [Oid::INT2 | Oid::INT4 | Oid::INT8]) => (bit_or, None),
         ("bit_xor", [Oid::INT2 | Oid::INT4 | Oid::INT8]) => (bit_xor, None),
+        ("bit_and", [Oid::BIT]) => (|_| fold(bit::and), None),
+        ("bit_or", [Oid::BIT]) => (|_| fold(bit::or), None),
+        ("bit_xor", [Oid::BIT]) => (|_| fold(bit::xor), None),
+        ("sum", [Oid::MONEY]) => (|_| fold(money::add), None),
         _ => return None,
     };
     Some(AggregateImpl {

@@ -23,6 +23,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("ts_dist", |cx, a| distance("timestamp_mi", cx, a)),
     ("tstz_dist", |cx, a| distance("timestamptz_mi", cx, a)),
     ("interval_dist", |cx, a| distance("interval_mi", cx, a)),
+    ("cash_dist", |cx, a| distance("cash_mi", cx, a)),
     ("oid_dist", |_, a| {
         Ok(Datum::Oid(Oid(a.oid(0)?.0.abs_diff(a.oid(1)?.0))))
     }),

@@ -93,7 +93,7 @@ fn to_numeric(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 
 /// Rounds to an integer; `None` if it exceeds 64 bits. NaN and infinity are errors that name the target `ty`.
-pub(super) fn integral(v: &Numeric, ty: &'static str) -> Result<Option<i64>, SqlError> {
+pub(in crate::types) fn integral(v: &Numeric, ty: &'static str) -> Result<Option<i64>, SqlError> {
     if v.is_finite() {
         return Ok(v.to_i64());
     }

@@ -1,4 +1,5 @@
-//! Refuses the templates of `to_char` and its family whose result depends on a locale other than `C`.
+//! Refuses the templates of `to_char` and its family whose result depends on a locale other than `C`, and
+//! amounts of `money` under such a locale.
 
 use super::number_template::{NumberPattern, Template};
 use crate::error::SqlError;
@@ -46,4 +47,12 @@ pub(super) fn check_number(cx: &dyn EvalContext, template: &Template) -> Result<
         return Err(refusal("pattern \"L\"", "lc_monetary", &locale));
     }
     Ok(())
+}
+
+/// Checks that `money` has the notation of `C`, which is also that of the United States.
+pub(in crate::types) fn check_monetary(cx: &dyn EvalContext) -> Result<(), SqlError> {
+    match other_than(cx, "lc_monetary", &[PLAIN, &["en_US"]]) {
+        Some(locale) => Err(refusal("type money", "lc_monetary", &locale)),
+        None => Ok(()),
+    }
 }

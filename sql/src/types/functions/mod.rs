@@ -5,7 +5,7 @@
 //! * `access`: ACL functions. `array_sets`: set-returning functions such as `unnest`.
 //! * `cluster`: Pontoon's functions that query the cluster.
 //! * `number_read`, `number_write`: `to_number`, and `to_char` for numbers.
-//! * `locale`: rejects format strings whose result depends on a locale other than `C`.
+//! * `locale`: rejects format strings and amounts of money that depend on a locale other than `C`.
 //! * `SEQUENCE_COLUMNS`: the columns of a sequence that is read as a table.
 
 mod access;
@@ -29,9 +29,10 @@ mod series;
 mod system;
 mod system_catalog;
 
-pub(super) use cast::date_micros;
+pub(super) use cast::{date_micros, integral};
 pub(super) use cluster::cluster;
 pub(super) use comparison::comparison;
+pub(super) use locale::check_monetary;
 pub(crate) use sequence::SEQUENCE_COLUMNS;
 
 use super::body::{Scalar, SetReturning};

@@ -198,7 +198,7 @@ fn format_type(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let oid = a.oid(0)?;
     Ok(Datum::text(match a.datum(1).as_i64() {
         Some(typmod) => {
-            crate::types::format_type(PgType::with_typmod(oid, typmod as i32), cx.types())
+            crate::types::format_type::exact(PgType::with_typmod(oid, typmod as i32), cx.types())
         }
         None => crate::types::format_type::without_typmod(oid, cx.types()),
     }))

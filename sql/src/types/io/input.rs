@@ -4,6 +4,8 @@ use super::scalar::{parse_bool, parse_bytea, parse_float, parse_integer, parse_u
 use crate::error::SqlError;
 use crate::types::datum::Datum;
 use crate::types::enumeration;
+use crate::types::functions::check_monetary;
+use crate::types::money::MONEY;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
@@ -68,6 +70,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::INT2VECTOR | Oid::OIDVECTOR => array_io::parse_vector(text, ty.oid, cx)?,
         Oid::TSVECTOR => search::Vector::parse(text)?.value(),
         Oid::TSQUERY => search::parse_query(text, None)?,
+        Oid::MONEY => check_monetary(cx).and_then(|()| (MONEY.input)(text))?,
         Oid::VOID => Datum::void(),
         other if other.is_enum() => enumeration::input(text, other, cx.types())?,
         other if let Some(ops) = TypeOps::of(other) => (ops.input)(text)?,
