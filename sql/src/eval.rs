@@ -510,8 +510,15 @@ impl Interpreter<'_> {
         bounds: &[(Option<Expr>, Option<Expr>)],
         slice: bool,
     ) -> Result<Datum, SqlError> {
-        let Datum::Array(array) = self.eval(array)? else {
-            return Ok(Datum::Null);
+        let array = match (self.eval(array)?, bounds) {
+            (Datum::Array(array), _) => array,
+            (Datum::Other(shape), [(_, Some(index))]) => {
+                let index = self.eval(index)?.as_i64();
+                return Ok(index.map_or(Datum::Null, |i| {
+                    crate::types::geometry::subscript(&shape, i)
+                }));
+            }
+            _ => return Ok(Datum::Null),
         };
         let mut wanted = Vec::with_capacity(bounds.len());
         for (low, high) in bounds {

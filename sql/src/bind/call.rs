@@ -17,7 +17,7 @@ use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::types::registry::FunctionBody;
-use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType};
+use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unordered};
 
 /// The syntax of a call, split into its name, arguments and clauses.
 pub(crate) struct CallParts<'q> {
@@ -427,6 +427,11 @@ impl Binder<'_> {
         let args = self.bind_all(&parts.args, level)?;
         let what = if greatest { "GREATEST" } else { "LEAST" };
         let (args, ty) = self.unify(args, what, parts.position)?;
+        if is_unordered(ty.oid) {
+            let name = format_type(ty, self);
+            let message = format!("could not identify a comparison function for type {name}");
+            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+        }
         let less = self.type_operator("<", ty.oid, parts.position)?.function;
         Ok(Expr::Extreme {
             args,

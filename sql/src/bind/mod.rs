@@ -52,6 +52,7 @@ mod statement;
 pub mod steps;
 pub(crate) mod stored;
 mod subquery;
+mod subscript;
 mod table_oid;
 pub mod table_tree;
 pub mod tree;

@@ -70,9 +70,7 @@ fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
 }
 
 /// Types of PostgreSQL that are refused by name.
-const UNSUPPORTED: &[&str] = &[
-    "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
-];
+const UNSUPPORTED: &[&str] = &["xml", "_xml"];
 
 fn built_in(name: &str) -> Option<Oid> {
     let find = |name: &str| {

@@ -147,8 +147,8 @@ impl Ddl {
             let operator =
                 binder.type_operator(name, key.ty(table).map_or(Oid::INVALID, |ty| ty.oid), 0)?;
             let (problem, detail) = match operator.name {
-                name if name == "="
-                    || index.is_inverted() && matches!(name, "<>" | "&&" | "-|-") =>
+                name if name == "=" && !crate::types::geometry::is_geometric(operator.left)
+                    || index.is_inverted() && matches!(name, "<>" | "&&" | "-|-" | "~=") =>
                 {
                     operators.push(operator.oid);
                     continue;

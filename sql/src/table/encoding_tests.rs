@@ -52,6 +52,13 @@ const VALUES: &[(&str, &str)] = &[
     ("varbit", "0111111"),
     ("money", "-2.58"),
     ("pg_lsn", "1/A0B"),
+    ("point", "(1,-2.5)"),
+    ("line", "{1,2,3}"),
+    ("lseg", "[(1,2),(3,4)]"),
+    ("box", "(1,2),(3,4)"),
+    ("path", "[(1,2),(3,4)]"),
+    ("polygon", "((1,2),(3,4))"),
+    ("circle", "<(1,2),3>"),
 ];
 
 /// A value for each kind of terms, the byte strings under which an inverted index lists a row.

@@ -14,6 +14,11 @@ use crate::{interrupt, memory_limit};
 
 const DIMS_MAX: usize = 6;
 
+/// The character between the elements of an array. The text of a box has commas of its own.
+fn delimiter(element: Oid) -> char {
+    if element == Oid::BOX { ';' } else { ',' }
+}
+
 fn malformed(text: &str, detail: &str) -> SqlError {
     SqlError::new(
         SqlState::INVALID_TEXT_REPRESENTATION,
@@ -27,6 +32,7 @@ struct Parser<'a> {
     /// Byte offset of the next character in `text`.
     at: usize,
     element: PgType,
+    delimiter: char,
     cx: &'a dyn EvalContext,
     items: Vec<Datum>,
     steps: InterruptCounter,
@@ -50,6 +56,7 @@ pub(super) fn parse(
         text,
         at: 0,
         element,
+        delimiter: delimiter(element.oid),
         cx,
         items: Vec::new(),
         steps: InterruptCounter::default(),
@@ -212,7 +219,7 @@ impl Parser<'_> {
             count += 1;
             self.space();
             match self.peek() {
-                Some(b',') => self.at += 1,
+                Some(c) if char::from(c) == self.delimiter => self.at += 1,
                 Some(b'}') => {
                     self.at += 1;
                     return self.close(depth, count);
@@ -261,7 +268,7 @@ impl Parser<'_> {
             let mut chars = self.text.get(self.at..).unwrap_or("").char_indices();
             let end = loop {
                 match chars.next() {
-                    Some((i, ',' | '}')) => break i,
+                    Some((i, c)) if c == self.delimiter || c == '}' => break i,
                     Some((_, '{')) => {
                         return Err(malformed(self.text, "Unexpected \"{\" character."));
                     }
@@ -333,7 +340,7 @@ fn write_level(
     for i in 0..*length {
         written.checkpoint(out);
         if i > 0 {
-            out.push(',');
+            out.push(delimiter(element.oid));
         }
         if !rest.is_empty() {
             write_level(rest, items, element, cx, out);
@@ -344,7 +351,7 @@ fn write_level(
             Some(item) => {
                 let start = out.len();
                 io::output(item, element, cx, out);
-                quote_from(start, out);
+                quote_from(start, delimiter(element.oid), out);
             }
         }
     }
@@ -352,13 +359,13 @@ fn write_level(
 }
 
 /// Quotes the output from `start` on, if the array syntax requires it.
-fn quote_from(start: usize, out: &mut String) {
+fn quote_from(start: usize, delimiter: char, out: &mut String) {
     let text = out.get(start..).unwrap_or("");
     let needs_quotes = text.is_empty()
         || text.eq_ignore_ascii_case("null")
-        || text
-            .bytes()
-            .any(|b| matches!(b, b'{' | b'}' | b',' | b'"' | b'\\') || is_space(b));
+        || text.bytes().any(|b| {
+            matches!(b, b'{' | b'}' | b'"' | b'\\') || char::from(b) == delimiter || is_space(b)
+        });
     if needs_quotes {
         let mut escaped = String::with_capacity(text.len());
         let escape = |c| matches!(c, '\\' | '"').then_some('\\');

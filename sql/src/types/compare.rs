@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use super::array::ArrayValue;
 use super::datum::Datum;
+use super::geometry::is_geometric;
 use super::json;
 use super::oid::Oid;
 use super::registry::registry;
@@ -11,7 +12,7 @@ use super::registry::registry;
 /// Whether a type has no order and no equality by which its values could be sorted, grouped or made a key.
 pub(crate) fn is_unordered(ty: Oid) -> bool {
     let element = registry().element_of(ty).unwrap_or(ty);
-    matches!(element, Oid::JSON | Oid::JSONPATH | Oid::XML)
+    matches!(element, Oid::JSON | Oid::JSONPATH | Oid::XML) || is_geometric(element)
 }
 
 /// PostgreSQL's order of floats: NaN is the greatest and equal to itself, -0 equals 0.

@@ -197,6 +197,12 @@ fn bit_strings_money_and_log_positions_give_postgresql_results() {
 }
 
 #[test]
+fn geometric_types_give_postgresql_results() {
+    check_io("geometry_io", include_str!("testdata/geometry_io.tsv"));
+    check("geometry", include_str!("testdata/geometry.tsv"));
+}
+
+#[test]
 fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use super::body::SetReturning;
 use super::extension::Extension;
+use super::geometry::is_geometric;
 use super::oid::Oid;
 use super::other::has_spelling;
 use super::registry::{
@@ -274,9 +275,11 @@ fn load() -> Registry {
     }
 }
 
-/// Maps an operator name to its comparison.
-fn comparison(name: &str) -> Option<Comparison> {
+/// Maps the name of an operator on the type `left` to its comparison. Those of geometric types have none:
+/// they do not compare by an order of the values.
+fn comparison(name: &str, left: Oid) -> Option<Comparison> {
     Some(match name {
+        _ if is_geometric(left) => return None,
         "=" => Comparison::Eq,
         "<>" => Comparison::Ne,
         "<" => Comparison::Lt,
@@ -290,7 +293,9 @@ fn comparison(name: &str) -> Option<Comparison> {
 /// The pg_proc functions that implement comparison operators; they share generic bodies.
 fn comparison_functions() -> HashMap<Oid, Comparison> {
     rows(with_extensions!("operator.tsv"))
-        .filter_map(|[_, name, _, _, function, _, _]| Some((number(function), comparison(name)?)))
+        .filter_map(|[_, name, left, _, function, _, _]| {
+            Some((number(function), comparison(name, number(left))?))
+        })
         .collect()
 }
 
@@ -433,7 +438,7 @@ fn load_operators(by_oid: &HashMap<Oid, &'static Function>) -> Vec<&'static Oper
                 left,
                 right,
                 function,
-                comparison: comparison(name).filter(|_| native_pair(left, right)),
+                comparison: comparison(name, left).filter(|_| native_pair(left, right)),
                 commutator: named(commutator),
                 negator: named(negator),
             }))

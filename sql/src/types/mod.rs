@@ -12,6 +12,7 @@
 //! * `user`: user-defined types (enums, domains). `catalog_text`: how SQL text in the catalog refers to them.
 //! * `opclass`: index methods and operator classes. `terms`: splits values into the byte strings under which
 //!   an inverted index lists a row.
+//! * `geometry`: points, boxes and other shapes. `checked_float`: float arithmetic that fails on overflow.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `errors`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
@@ -55,6 +56,7 @@ pub mod errors;
 pub(crate) mod extension;
 mod format_type;
 mod functions;
+pub(crate) mod geometry;
 pub(crate) mod in_range;
 mod inet;
 pub mod io;

@@ -21,6 +21,7 @@ use super::body::Scalar;
 use super::datum::Datum;
 use super::enumeration;
 use super::extension;
+use super::geometry;
 use super::oid::Oid;
 use super::range::{RangeSet, RangeType};
 use super::registry::{CastMethod, EvalContext, registry};
@@ -37,6 +38,13 @@ const TYPES: &[&TypeOps] = &[
     &super::bit::VARBIT,
     &super::money::MONEY,
     &super::lsn::PG_LSN,
+    &geometry::POINT,
+    &geometry::LINE,
+    &geometry::LSEG,
+    &geometry::BOX,
+    &geometry::PATH,
+    &geometry::POLYGON,
+    &geometry::CIRCLE,
     &extension::citext::CITEXT,
     &extension::hstore::HSTORE,
     &extension::intarray::QUERY_INT,

@@ -1,0 +1,22 @@
+//! The geometric types: `point`, `line`, `lseg`, `box`, `path`, `polygon` and `circle`.
+//!
+//! A value is stored in its binary format. The types have no order: their comparison operators compare areas,
+//! lengths or counts, and most have a tolerance.
+//!
+//! The operations of a formula are in the order that PostgreSQL has, because the order decides the last digit
+//! of a result and whether it overflows.
+//!
+//! * `point`, `line`, `area`, `outline`: the shapes and their relations.
+//! * `text`: text input. `value`: the other formats, and the conversions from and to a datum.
+//! * `functions`: the SQL functions and operators.
+
+mod area;
+mod functions;
+mod line;
+mod outline;
+mod point;
+mod text;
+mod value;
+
+pub(super) use value::{BOX, CIRCLE, LINE, LSEG, PATH, POINT, POLYGON};
+pub(crate) use value::{is_geometric, subscript};
