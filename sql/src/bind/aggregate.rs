@@ -79,7 +79,6 @@ impl Binder<'_> {
 
     /// Fails for types without an order.
     pub(crate) fn require_ordering(&self, ty: PgType, position: usize) -> Result<(), SqlError> {
-        crate::types::search::check_ordered(ty.oid)?;
         if crate::types::is_unordered(ty.oid) {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,

@@ -106,12 +106,10 @@ impl Ddl {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
         let [named, default] = [named, default].map(|class| class.map(|class| class.oid));
-        if method == IndexMethod::Btree {
-            crate::types::search::check_ordered(ty)?;
-            // Other types of pg_catalog without a class, such as `xid`, have an order here.
-            if default.is_some() || !crate::types::is_unordered(ty) && ty.extension().is_none() {
-                return Ok(named.filter(|_| named != default));
-            }
+        // Other types of pg_catalog without a class, such as `xid`, have an order here.
+        let has_order = !crate::types::is_unordered(ty) && ty.extension().is_none();
+        if method == IndexMethod::Btree && (default.is_some() || has_order) {
+            return Ok(named.filter(|_| named != default));
         }
         named.or(default).map(Some).ok_or_else(|| {
             let method = method.name();

@@ -59,6 +59,8 @@ const VALUES: &[(&str, &str)] = &[
     ("path", "[(1,2),(3,4)]"),
     ("polygon", "((1,2),(3,4))"),
     ("circle", "<(1,2),3>"),
+    ("tsvector", "a:1,3B bb"),
+    ("tsquery", "!a <2> (bb:* | c & d)"),
 ];
 
 /// A value for each kind of terms, the byte strings under which an inverted index lists a row.

@@ -44,7 +44,14 @@ pub(super) fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], SqlError> {
 /// Reads the fields of a binary format from left to right.
 pub(super) struct BinaryReader<'a>(pub(super) &'a [u8]);
 
-impl BinaryReader<'_> {
+impl<'a> BinaryReader<'a> {
+    /// A text that a zero byte ends.
+    pub(super) fn string(&mut self) -> Result<&'a str, SqlError> {
+        let length = self.0.iter().take_while(|byte| **byte != 0).count();
+        let bytes = self.0.split_off(..length).unwrap_or_default();
+        self.take::<1>().and_then(|_| text(bytes))
+    }
+
     pub(super) fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
         fixed(self.0.split_off(..N).unwrap_or_default())
     }
@@ -171,6 +178,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
             })
         }
         Oid::UUID => Datum::Uuid(fixed(bytes)?),
+        Oid::TSVECTOR | Oid::TSQUERY => super::search::receive(bytes, ty)?,
         Oid::VOID => Datum::void(),
         other if other.is_enum() => {
             let label = receive(bytes, Oid::TEXT, cx)?;

@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 use super::array::ArrayValue;
 use super::datum::Datum;
 use super::geometry::is_geometric;
-use super::json;
 use super::oid::Oid;
 use super::registry::registry;
+use super::{json, search};
 
 /// Whether a type has no order and no equality by which its values could be sorted, grouped or made a key.
 pub(crate) fn is_unordered(ty: Oid) -> bool {
@@ -54,13 +54,26 @@ pub fn compare(a: &Datum, b: &Datum) -> Ordering {
         (D::Record(a), D::Record(b)) => a
             .iter()
             .zip(b.iter())
-            .map(|((_, a), (_, b))| compare(a, b))
+            .map(|((ty, a), (_, b))| compare_as(*ty, a, b))
             .find(|o| o.is_ne())
             .unwrap_or_else(|| a.len().cmp(&b.len())),
         _ => match (a.as_i64(), b.as_i64()) {
             (Some(a), Some(b)) => a.cmp(&b),
             _ => rank(a).cmp(&rank(b)),
         },
+    }
+}
+
+/// [`compare`] for values of a known type. It differs for the types of text search, whose datums are texts.
+pub(super) fn compare_as(ty: Oid, a: &Datum, b: &Datum) -> Ordering {
+    let key = |text| {
+        let mut key = Vec::new();
+        search::append_key(text, ty, &mut key);
+        key
+    };
+    match (a, b) {
+        (Datum::Text(a), Datum::Text(b)) if search::has_key(ty) => key(a).cmp(&key(b)),
+        _ => compare(a, b),
     }
 }
 
@@ -107,7 +120,7 @@ fn arrays(a: &ArrayValue, b: &ArrayValue) -> Ordering {
     a.items
         .iter()
         .zip(b.items.iter())
-        .map(|(a, b)| compare(a, b))
+        .map(|(x, y)| compare_as(a.element, x, y))
         .find(|o| o.is_ne())
         .unwrap_or_else(|| a.items.len().cmp(&b.items.len()))
         .then_with(|| a.dims.len().cmp(&b.dims.len()))

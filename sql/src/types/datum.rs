@@ -24,7 +24,7 @@
 //! | void | Utf8 | the empty text |
 //!
 //! Types whose Arrow bytes do not compare as PostgreSQL compares (numeric, where 1.0 equals 1.00;
-//! interval, timetz, arrays, records, jsonb) are compared, grouped, joined and sorted by their *sort key*:
+//! interval, timetz, arrays, records, jsonb, tsvector, tsquery) are compared, grouped, joined and sorted by their *sort key*:
 //! bytes that do. The DataFusion plan wraps such an expression in a function that computes the key.
 
 use std::sync::Arc;

@@ -203,6 +203,12 @@ fn geometric_types_give_postgresql_results() {
 }
 
 #[test]
+fn text_search_gives_postgresql_results() {
+    check_io("search_io", include_str!("testdata/search_io.tsv"));
+    check("search", include_str!("testdata/search.tsv"));
+}
+
+#[test]
 fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;

@@ -12,7 +12,7 @@ use super::registry::{
     Cast, CastContext, CastMethod, Comparison, Function, FunctionBody, Operator, ScalarFn, SetBody,
     TypeInfo, VectorFn, Volatility,
 };
-use super::{aggregate, functions, json, jsonpath, range, text, vector};
+use super::{aggregate, functions, json, jsonpath, range, search, text, vector};
 
 /// The types, functions, operators and casts, with lookup by name and OID.
 pub struct Registry {
@@ -314,7 +314,7 @@ impl Bodies {
             .chain(text::scalars())
             .chain(super::other::scalars())
             .chain(super::enumeration::SCALARS.iter().copied())
-            .chain(super::search::SCALARS.iter().copied())
+            .chain(search::scalars())
             .chain(json::OP_SCALARS.iter().copied())
             .chain(json::BUILD_SCALARS.iter().copied());
         let sets = functions::sets()
@@ -322,6 +322,7 @@ impl Bodies {
             .chain(text::sets())
             .chain(range::SET_FUNCTIONS.iter().copied())
             .chain(jsonpath::SET_FUNCTIONS.iter().copied())
+            .chain(search::SET_FUNCTIONS.iter().copied())
             .chain(json::SET_FUNCTIONS.iter().copied());
         Self {
             comparisons: comparison_functions(),

@@ -75,7 +75,7 @@ pub mod record;
 mod regclass;
 pub mod registry;
 mod representation;
-pub(crate) mod search;
+mod search;
 pub mod serialize;
 pub mod sort_key;
 pub mod statistics;

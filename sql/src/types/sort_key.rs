@@ -1,11 +1,11 @@
 //! Sort keys: an encoding of any type that preserves PostgreSQL's order and equality. Keys are
 //! self-delimiting, so they can be concatenated.
 //!
-//! Invariant: `append(a) < append(b)` exactly when `compare(a, b)` is less.
+//! Invariant: `append(a) < append(b)` exactly when `compare_as(ty, a, b)` is less.
 
 use super::datum::Datum;
-use super::json;
 use super::oid::Oid;
+use super::{json, search};
 
 /// Whether values of the type must be compared through their sort keys, because their Arrow form
 /// does not compare as PostgreSQL compares.
@@ -15,7 +15,7 @@ pub fn needs_key(ty: Oid) -> bool {
         // Arrow differs only on -0 and negative NaN, so canonicalizing those suffices.
         Oid::FLOAT4 | Oid::FLOAT8 => false,
         Oid::INT2VECTOR | Oid::OIDVECTOR => true,
-        _ if super::other::has_spelling(ty) => true,
+        _ if super::other::has_spelling(ty) || search::has_key(ty) => true,
         _ => super::registry::registry()
             .type_info(ty)
             .is_some_and(|t| t.category == 'A'),
@@ -29,11 +29,12 @@ pub fn append(value: &Datum, ty: Oid, out: &mut Vec<u8>) {
         Datum::Null => out.push(0xFF),
         Datum::Json(text) if ty != Oid::JSON => json::append_key(text, out),
         Datum::Text(text) if ty == Oid::JSONB => json::append_key(text, out),
+        Datum::Text(text) if search::has_key(ty) => search::append_key(text, ty, out),
         _ => append_value(value, out),
     }
 }
 
-/// [`append`] for a value that is not JSON held as text.
+/// [`append`] for a value whose datum determines its order.
 pub(super) fn append_value(value: &Datum, out: &mut Vec<u8>) {
     match value {
         Datum::Null => out.push(0xFF),
@@ -64,7 +65,7 @@ pub(super) fn append_value(value: &Datum, out: &mut Vec<u8>) {
         Datum::Other(v) => append_bytes(v.compared_bytes(), out),
         Datum::Array(array) => {
             for item in &array.items {
-                append_item(item, out);
+                append_item(item, array.element, out);
             }
             out.push(0);
             out.push(array.dims.len() as u8);
@@ -74,8 +75,8 @@ pub(super) fn append_value(value: &Datum, out: &mut Vec<u8>) {
             }
         }
         Datum::Record(fields) => {
-            for (_, item) in fields.iter() {
-                append_item(item, out);
+            for (ty, item) in fields.iter() {
+                append_item(item, *ty, out);
             }
             out.push(0);
         }
@@ -84,12 +85,12 @@ pub(super) fn append_value(value: &Datum, out: &mut Vec<u8>) {
 
 /// Appends an element or field after a marker. The markers order the end of the list (0) before a value (1),
 /// and a value before NULL (2).
-fn append_item(item: &Datum, out: &mut Vec<u8>) {
-    if item.is_null() {
-        out.push(2);
-    } else {
-        out.push(1);
-        append_value(item, out);
+fn append_item(item: &Datum, ty: Oid, out: &mut Vec<u8>) {
+    out.push(if item.is_null() { 2 } else { 1 });
+    match item {
+        Datum::Null => {}
+        Datum::Text(text) if search::has_key(ty) => search::append_key(text, ty, out),
+        _ => append_value(item, out),
     }
 }
 

@@ -1,11 +1,11 @@
-//! The six comparison operators, each implemented once for all types but `bpchar`, and the `_cmp`, `_larger`
+//! The six comparison operators, each implemented once for all types but `bpchar` and those of text search, and the `_cmp`, `_larger`
 //! and `_smaller` functions.
 
 use std::cmp::Ordering;
 
 use crate::error::SqlError;
 use crate::types::body::{Args, DatumResult, Scalar};
-use crate::types::compare::compare;
+use crate::types::compare::{compare, compare_as};
 use crate::types::datetime::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
@@ -34,6 +34,14 @@ fn char_order(args: &[Datum]) -> Ordering {
         value.as_str().unwrap_or_default().trim_end_matches(' ')
     }
     trimmed(args.datum(0)).cmp(trimmed(args.datum(1)))
+}
+
+fn vector_order(args: &[Datum]) -> Ordering {
+    compare_as(Oid::TSVECTOR, args.datum(0), args.datum(1))
+}
+
+fn query_order(args: &[Datum]) -> Ordering {
+    compare_as(Oid::TSQUERY, args.datum(0), args.datum(1))
 }
 
 /// A date or timestamp as microseconds since 1970. `zoned` means that one operand is a timestamptz, so local
@@ -87,18 +95,24 @@ fn record_eq(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
 
 /// The implementation of a comparison operator for these argument types; `None` unless there are two.
 pub(in crate::types) fn comparison(meaning: Comparison, args: &[Oid]) -> Option<ScalarFn> {
-    if args.len() != 2 {
-        return None;
+    macro_rules! by {
+        ($order:path) => {
+            match meaning {
+                Comparison::Eq => |_, args| Ok(Datum::Bool($order(args).is_eq())),
+                Comparison::Ne => |_, args| Ok(Datum::Bool($order(args).is_ne())),
+                Comparison::Lt => |_, args| Ok(Datum::Bool($order(args).is_lt())),
+                Comparison::Le => |_, args| Ok(Datum::Bool($order(args).is_le())),
+                Comparison::Gt => |_, args| Ok(Datum::Bool($order(args).is_gt())),
+                Comparison::Ge => |_, args| Ok(Datum::Bool($order(args).is_ge())),
+            }
+        };
     }
-    if *args == [Oid::BPCHAR, Oid::BPCHAR] {
-        return Some(match meaning {
-            Comparison::Eq => |_, args| Ok(Datum::Bool(char_order(args).is_eq())),
-            Comparison::Ne => |_, args| Ok(Datum::Bool(char_order(args).is_ne())),
-            Comparison::Lt => |_, args| Ok(Datum::Bool(char_order(args).is_lt())),
-            Comparison::Le => |_, args| Ok(Datum::Bool(char_order(args).is_le())),
-            Comparison::Gt => |_, args| Ok(Datum::Bool(char_order(args).is_gt())),
-            Comparison::Ge => |_, args| Ok(Datum::Bool(char_order(args).is_ge())),
-        });
+    match args {
+        [Oid::BPCHAR, Oid::BPCHAR] => return Some(by!(char_order)),
+        [Oid::TSVECTOR, _] => return Some(by!(vector_order)),
+        [Oid::TSQUERY, _] => return Some(by!(query_order)),
+        [_, _] => {}
+        _ => return None,
     }
     Some(match meaning {
         Comparison::Eq if args.contains(&Oid::RECORD) => record_eq,
@@ -135,6 +149,12 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("bitcmp", three_way),
     ("cash_cmp", three_way),
     ("pg_lsn_cmp", three_way),
+    ("tsvector_cmp", |_, args| {
+        Ok(Datum::Int4(vector_order(args) as i32))
+    }),
+    ("tsquery_cmp", |_, args| {
+        Ok(Datum::Int4(query_order(args) as i32))
+    }),
     ("btint2cmp", three_way),
     ("btint4cmp", three_way),
     ("btint8cmp", three_way),

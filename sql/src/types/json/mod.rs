@@ -16,7 +16,7 @@ mod value;
 
 pub(super) use build::{SCALARS as BUILD_SCALARS, append_datum, datum_to_value, key_text, quote};
 pub(super) use ops::{SCALARS as OP_SCALARS, SET_FUNCTIONS, key_set};
-pub use parse::{Raw, parse_raw, parse_structure, parse_value};
+pub use parse::{Raw, RawKind, parse_raw, parse_structure, parse_value};
 pub use value::Json;
 pub(super) use value::key_order;
 

@@ -1,9 +1,12 @@
 //! `tsquery`: its tree, its parser, its text and binary forms, and stop word removal.
 
 use super::configuration::Configuration;
-use super::syntax::{ValueText, WEIGHTS, quoted};
+use super::syntax::{ValueText, WEIGHTS, check_lexeme, quoted};
 use crate::error::{SqlError, SqlState};
+use crate::parse::depth::with_stack;
+use crate::types::binary::{BinaryReader, incorrect};
 use crate::types::datum::Datum;
+use crate::types::errors::invalid_parameter;
 
 /// Maximum number of operators in a query, since its tree is walked recursively.
 const NODES_MAX: usize = 1_000;
@@ -22,6 +25,16 @@ pub(super) enum Connective {
 }
 
 impl Connective {
+    pub(super) fn phrase(distance: i64) -> Result<Self, SqlError> {
+        match u16::try_from(distance) {
+            Ok(distance @ ..=DISTANCE_MAX) => Ok(Self::Phrase(distance)),
+            _ => Err(invalid_parameter(format!(
+                "distance in phrase operator must be an integer value between zero and \
+                 {DISTANCE_MAX} inclusive"
+            ))),
+        }
+    }
+
     fn precedence(self) -> u8 {
         match self {
             Self::Or => 1,
@@ -95,7 +108,8 @@ impl TextQuery {
         is_phrase: bool,
     ) -> Result<Self, SqlError> {
         let (mut query, mut last) = (Self::default(), None);
-        configuration.lexemes(document, |lexeme, position| {
+        configuration.tokens(document, &mut 0, |_, _, lexeme, position| {
+            let Some(lexeme) = lexeme else { return Ok(()) };
             let connective = match last.replace(position) {
                 Some(last) if is_phrase => Connective::Phrase(position - last),
                 _ => Connective::And,
@@ -107,19 +121,22 @@ impl TextQuery {
         Ok(query)
     }
 
-    fn term(term: Term) -> Self {
+    pub(super) fn term(term: Term) -> Self {
         Self {
             tree: Some(QueryTree::Term(term)),
             ..Self::default()
         }
     }
 
-    pub(super) fn negated(self) -> Self {
-        Self {
+    pub(super) fn negated(self) -> Result<Self, SqlError> {
+        if self.nodes >= NODES_MAX {
+            return Err(too_large());
+        }
+        Ok(Self {
             tree: self.tree.map(|tree| QueryTree::Not(Box::new(tree))),
             gaps: self.gaps,
             nodes: self.nodes + 1,
-        }
+        })
     }
 
     pub(super) fn join(self, connective: Connective, right: Self) -> Result<Self, SqlError> {
@@ -165,33 +182,87 @@ impl TextQuery {
     /// Its binary form: the nodes in prefix order, right operands first. A term begins with the byte 1; an
     /// operator with 2 and its code (1 NOT, 2 AND, 3 OR, 4 phrase).
     pub(super) fn send(&self, out: &mut Vec<u8>) {
-        let (mut stack, mut nodes, mut count) = (Vec::from_iter(&self.tree), Vec::new(), 0_u32);
-        while let Some(tree) = stack.pop() {
-            count += 1;
-            match tree {
+        let nodes = || self.tree.iter().flat_map(QueryTree::nodes);
+        out.extend((nodes().count() as u32).to_be_bytes());
+        for node in nodes() {
+            match node {
                 QueryTree::Term(term) => {
-                    nodes.extend([1, term.weights, u8::from(term.is_prefix)]);
-                    nodes.extend(term.lexeme.bytes().chain([0]));
+                    out.extend([1, term.weights, u8::from(term.is_prefix)]);
+                    out.extend(term.lexeme.bytes().chain([0]));
                 }
-                QueryTree::Not(operand) => {
-                    nodes.extend([2, 1]);
-                    stack.push(operand);
-                }
-                QueryTree::Pair(connective, first, second) => {
-                    match connective {
-                        Connective::And => nodes.extend([2, 2]),
-                        Connective::Or => nodes.extend([2, 3]),
-                        Connective::Phrase(by) => nodes.extend([[2, 4], by.to_be_bytes()].concat()),
-                    }
-                    stack.extend([&**first, &**second]);
+                QueryTree::Not(_) => out.extend([2, 1]),
+                QueryTree::Pair(Connective::And, ..) => out.extend([2, 2]),
+                QueryTree::Pair(Connective::Or, ..) => out.extend([2, 3]),
+                QueryTree::Pair(Connective::Phrase(by), ..) => {
+                    out.extend([[2, 4], by.to_be_bytes()].concat())
                 }
             }
         }
-        out.extend(count.to_be_bytes().into_iter().chain(nodes));
+    }
+
+    /// Reads what [`Self::send`] writes.
+    pub(super) fn receive(reader: &mut BinaryReader<'_>) -> Result<Self, SqlError> {
+        let count = u32::from_be_bytes(reader.take()?) as usize;
+        let query = if count == 0 {
+            Self::default()
+        } else {
+            Self::receive_node(reader, 0)?
+        };
+        let is_whole = query.tree.iter().flat_map(QueryTree::nodes).count() == count;
+        is_whole.then_some(query).ok_or_else(incorrect)
+    }
+
+    fn receive_node(reader: &mut BinaryReader<'_>, depth: usize) -> Result<Self, SqlError> {
+        if depth > NODES_MAX {
+            return Err(too_large());
+        }
+        let operand =
+            |reader: &mut BinaryReader<'_>| with_stack(|| Self::receive_node(reader, depth + 1));
+        let connective = match reader.take()? {
+            [1, weights @ ..16] => {
+                let (is_prefix, lexeme) = (reader.take()? != [0], reader.string()?.to_owned());
+                check_lexeme(&lexeme)?;
+                let term = (!lexeme.is_empty()).then_some(Term {
+                    lexeme,
+                    weights,
+                    is_prefix,
+                });
+                return term.map(Self::term).ok_or_else(incorrect);
+            }
+            [2, 1] => return operand(reader)?.negated(),
+            [2, 2] => Connective::And,
+            [2, 3] => Connective::Or,
+            [2, 4] => Connective::phrase(u16::from_be_bytes(reader.take()?).into())?,
+            _ => return Err(incorrect()),
+        };
+        let right = operand(reader)?;
+        operand(reader)?.join(connective, right)
     }
 }
 
 impl QueryTree {
+    /// Its nodes in prefix order, right operands first.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Self> {
+        let mut stack = vec![self];
+        std::iter::from_fn(move || {
+            let node = stack.pop()?;
+            match node {
+                Self::Term(_) => {}
+                Self::Not(operand) => stack.push(operand),
+                Self::Pair(_, left, right) => stack.extend([&**left, &**right]),
+            }
+            Some(node)
+        })
+    }
+
+    /// Its terms, from right to left.
+    pub(super) fn terms(&self) -> impl Iterator<Item = &Term> {
+        self.nodes().filter_map(|node| match node {
+            Self::Term(term) => Some(term),
+            _ => None,
+        })
+    }
+
     /// Writes the query, parenthesizing operators of lower precedence than `precedence_min`.
     fn write(&self, precedence_min: u8, out: &mut String) {
         match self {
@@ -239,7 +310,7 @@ impl QueryParser<'_> {
             let connective = match precedence_min {
                 ..=1 if self.text.eat('|') => Connective::Or,
                 ..=2 if self.text.eat('&') => Connective::And,
-                ..=3 if self.text.eat('<') => Connective::Phrase(self.distance()?),
+                ..=3 if self.text.eat('<') => self.phrase()?,
                 _ => break,
             };
             query = query.join(
@@ -250,23 +321,17 @@ impl QueryParser<'_> {
         Ok(query)
     }
 
-    /// Parses the phrase distance after `<`.
-    fn distance(&mut self) -> Result<u16, SqlError> {
+    /// Parses the phrase operator after `<`.
+    fn phrase(&mut self) -> Result<Connective, SqlError> {
         let distance = if self.text.eat('-') {
             1
         } else {
             self.text.number()?
         };
-        if distance > DISTANCE_MAX {
-            let message = format!(
-                "distance in phrase operator must be an integer value between zero and \
-                 {DISTANCE_MAX} inclusive"
-            );
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
+        let phrase = Connective::phrase(distance.into())?;
         self.text
             .eat('>')
-            .then_some(distance)
+            .then_some(phrase)
             .ok_or_else(|| self.text.error())
     }
 
@@ -275,7 +340,7 @@ impl QueryParser<'_> {
             return Err(too_large());
         }
         if self.text.has_more() && self.text.eat('!') {
-            return self.operand(depth + 1).map(TextQuery::negated);
+            return self.operand(depth + 1)?.negated();
         }
         if self.text.eat('(') {
             let inner = self.operands(1, depth + 1)?;

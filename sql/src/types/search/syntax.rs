@@ -14,6 +14,15 @@ pub(super) fn weight_of(letter: char) -> Option<u8> {
         .find_map(|(weight, known)| known.eq_ignore_ascii_case(&letter).then_some(weight))
 }
 
+/// Fails for a lexeme that is too long.
+pub(super) fn check_lexeme(lexeme: &str) -> Result<(), SqlError> {
+    if lexeme.len() > LEXEME_BYTES_MAX {
+        let message = format!("word is too long (max {LEXEME_BYTES_MAX} bytes)");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
+
 /// A lexeme in quotes.
 pub(super) fn quoted(lexeme: &str) -> String {
     format!("'{}'", lexeme.replace('\\', "\\\\").replace('\'', "''"))
@@ -91,10 +100,7 @@ impl<'a> ValueText<'a> {
                 '\'' if is_quoted && !self.eat('\'') => break,
                 c => lexeme.push(c),
             }
-            if lexeme.len() > LEXEME_BYTES_MAX {
-                let message = format!("word is too long (max {LEXEME_BYTES_MAX} bytes)");
-                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-            }
+            check_lexeme(&lexeme)?;
         }
         (!lexeme.is_empty())
             .then_some(lexeme)

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::configuration::Configuration;
-use super::syntax::{ValueText, WEIGHTS, quoted};
+use super::syntax::{ValueText, WEIGHTS, check_lexeme, quoted};
 use crate::error::{SqlError, SqlState};
 use crate::interrupt;
+use crate::types::binary::{BinaryReader, incorrect};
 use crate::types::datum::Datum;
 
 /// Larger positions are clamped to this. These limits are PostgreSQL's.
@@ -46,18 +47,32 @@ impl Vector {
     /// Builds the `tsvector` of a document.
     pub(super) fn of(document: &str, configuration: &Configuration) -> Result<Self, SqlError> {
         let mut vector = Self::default();
-        configuration.lexemes(document, |lexeme, position| {
-            vector.add(lexeme, [(position, 0)])
-        })?;
+        vector.add_document(document, configuration, &mut 0)?;
         Ok(vector)
     }
 
-    fn add(
+    /// Adds the lexemes of a document at the positions after `position`; returns whether it has any.
+    pub(super) fn add_document(
+        &mut self,
+        document: &str,
+        configuration: &Configuration,
+        position: &mut u16,
+    ) -> Result<bool, SqlError> {
+        let mut has_lexeme = false;
+        configuration.tokens(document, position, |_, _, lexeme, position| {
+            has_lexeme |= lexeme.is_some();
+            lexeme.map_or(Ok(()), |lexeme| self.add(lexeme, [(position, 0)]))
+        })?;
+        Ok(has_lexeme)
+    }
+
+    pub(super) fn add(
         &mut self,
         lexeme: String,
         positions: impl IntoIterator<Item = (u16, u8)>,
     ) -> Result<(), SqlError> {
         interrupt::check()?;
+        check_lexeme(&lexeme)?;
         if !self.lexemes.contains_key(&lexeme) {
             self.bytes += lexeme.len();
         }
@@ -111,6 +126,23 @@ impl Vector {
             text
         });
         Datum::text(entries.collect::<Vec<_>>().join(" "))
+    }
+
+    /// Reads what [`Self::send`] writes.
+    pub(super) fn receive(reader: &mut BinaryReader<'_>) -> Result<Self, SqlError> {
+        let mut vector = Self::default();
+        for _ in 0..u32::from_be_bytes(reader.take()?) {
+            let (lexeme, mut positions) = (reader.string()?, Vec::new());
+            for _ in 0..u16::from_be_bytes(reader.take()?) {
+                let both = u16::from_be_bytes(reader.take()?);
+                positions.push((both & POSITION_MAX, (both >> 14) as u8));
+            }
+            if lexeme.is_empty() || positions.iter().any(|(position, _)| *position == 0) {
+                return Err(incorrect());
+            }
+            vector.add(lexeme.to_owned(), positions)?;
+        }
+        Ok(vector)
     }
 
     /// Its binary form.
