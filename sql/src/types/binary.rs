@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::array::ArrayValue;
+use super::body::{Args, DatumResult, Scalar};
 use super::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, INFINITY, NEG_INFINITY, POSTGRES_EPOCH_DAYS,
     POSTGRES_EPOCH_MICROS, civil,
@@ -62,14 +63,49 @@ impl<'a> BinaryReader<'a> {
     }
 }
 
-/// The body of the `_send` function of a type that [`TypeOps`] describes.
-pub(super) fn send_function(cx: &dyn EvalContext, args: &[Datum]) -> Result<Datum, SqlError> {
+/// The body of the `_send` function of a type that its datum identifies.
+pub(super) fn send_function(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
+    send_as(io::type_of(args.datum(0)), cx, args)
+}
+
+fn send_as(ty: Oid, cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     let mut out = Vec::new();
-    if let [Datum::Other(value)] = args {
-        value.send(cx.types(), &mut out);
-    }
+    send(args.datum(0), ty, cx.types(), &mut out);
     Ok(Datum::Bytea(out.into()))
 }
+
+/// The `_send` functions of the types with a [`Datum`] variant, by `pg_proc.prosrc`.
+pub(super) const SCALARS: &[Scalar] = &[
+    ("boolsend", send_function),
+    ("byteasend", send_function),
+    ("int2send", send_function),
+    ("int4send", send_function),
+    ("int8send", send_function),
+    ("oidsend", send_function),
+    ("float4send", send_function),
+    ("float8send", send_function),
+    ("numeric_send", send_function),
+    ("textsend", send_function),
+    ("varcharsend", send_function),
+    ("namesend", send_function),
+    ("date_send", send_function),
+    ("time_send", send_function),
+    ("timetz_send", send_function),
+    ("timestamp_send", send_function),
+    ("timestamptz_send", send_function),
+    ("interval_send", send_function),
+    ("uuid_send", send_function),
+    ("jsonb_send", send_function),
+    ("array_send", send_function),
+    ("record_send", send_function),
+    ("enum_send", send_function),
+    ("range_send", send_function),
+    ("multirange_send", send_function),
+    ("charsend", |cx, args| send_as(Oid::CHAR, cx, args)),
+    ("json_send", |cx, args| send_as(Oid::JSON, cx, args)),
+    ("tsvectorsend", |cx, args| send_as(Oid::TSVECTOR, cx, args)),
+    ("tsquerysend", |cx, args| send_as(Oid::TSQUERY, cx, args)),
+];
 
 pub(super) fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     let text = std::str::from_utf8(bytes).map_err(|e| invalid_utf8(bytes, e.valid_up_to()))?;

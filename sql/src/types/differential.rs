@@ -209,6 +209,11 @@ fn text_search_gives_postgresql_results() {
 }
 
 #[test]
+fn hashes_and_binary_formats_are_those_of_postgresql() {
+    check("hash_send", include_str!("testdata/hash_send.tsv"));
+}
+
+#[test]
 fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;

@@ -315,6 +315,8 @@ impl Bodies {
             .chain(super::other::scalars())
             .chain(super::enumeration::SCALARS.iter().copied())
             .chain(search::scalars())
+            .chain(super::hash::SCALARS.iter().copied())
+            .chain(super::binary::SCALARS.iter().copied())
             .chain(json::OP_SCALARS.iter().copied())
             .chain(json::BUILD_SCALARS.iter().copied());
         let sets = functions::sets()

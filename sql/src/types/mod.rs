@@ -13,6 +13,7 @@
 //! * `opclass`: index methods and operator classes. `terms`: splits values into the byte strings under which
 //!   an inverted index lists a row.
 //! * `geometry`: points, boxes and other shapes. `checked_float`: float arithmetic that fails on overflow.
+//! * `hash`: the hash functions of SQL.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `errors`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
@@ -57,6 +58,7 @@ pub(crate) mod extension;
 mod format_type;
 mod functions;
 pub(crate) mod geometry;
+pub(crate) mod hash;
 pub(crate) mod in_range;
 mod inet;
 pub mod io;

@@ -199,6 +199,18 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("float8smaller", smaller),
     ("numeric_smaller", smaller),
     ("text_smaller", smaller),
+    ("bpchar_pattern_lt", |_, args| {
+        Ok(Datum::Bool(char_order(args).is_lt()))
+    }),
+    ("bpchar_pattern_le", |_, args| {
+        Ok(Datum::Bool(char_order(args).is_le()))
+    }),
+    ("bpchar_pattern_gt", |_, args| {
+        Ok(Datum::Bool(char_order(args).is_gt()))
+    }),
+    ("bpchar_pattern_ge", |_, args| {
+        Ok(Datum::Bool(char_order(args).is_ge()))
+    }),
     ("text_pattern_lt", pattern_lt),
     ("text_pattern_le", le),
     ("text_pattern_gt", gt),

@@ -47,12 +47,6 @@ pub(in crate::types) fn receive(bytes: &[u8], ty: Oid) -> DatumResult {
     reader.finish().map(|()| value)
 }
 
-fn sent(a: &[Datum], ty: Oid) -> DatumResult {
-    let mut out = Vec::new();
-    send(a.text(0)?, ty, &mut out);
-    Ok(Datum::Bytea(out.into()))
-}
-
 fn default_configuration(cx: &dyn EvalContext) -> Result<&'static Configuration, SqlError> {
     Configuration::named(&cx.setting("default_text_search_config").unwrap_or_default())
 }
@@ -226,7 +220,6 @@ const DOCUMENT_SCALARS: &[Scalar] = &[
     ("ts_headline_jsonb_byid_opt", |cx, a| {
         ts_headline(cx, a, Oid::JSONB)
     }),
-    ("tsvectorsend", |_, a| sent(a, Oid::TSVECTOR)),
 ];
 
 const QUERY_SCALARS: &[Scalar] = &[
@@ -263,5 +256,4 @@ const QUERY_SCALARS: &[Scalar] = &[
         Err(SqlError::unsupported("ts_rewrite with a query"))
     }),
     ("tsquerytree", querytree),
-    ("tsquerysend", |_, a| sent(a, Oid::TSQUERY)),
 ];

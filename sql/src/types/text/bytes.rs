@@ -339,6 +339,15 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("byteaSetBit", set_bit),
     ("bytea_bit_count", bit_count),
     ("pg_convert_from", convert_from),
+    ("length_in_encoding", |cx, a| {
+        let characters = [convert_from(cx, a)?].text(0)?.chars().count();
+        let is_ascii = a.text(1)?.to_ascii_uppercase().contains("ASCII");
+        Ok(Datum::Int4(if is_ascii {
+            a.bytes(0)?.len()
+        } else {
+            characters
+        } as i32))
+    }),
     ("pg_convert_to", convert_to),
     ("quote_ident", quote_ident),
     ("quote_literal", quote_literal),

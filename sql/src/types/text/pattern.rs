@@ -126,28 +126,42 @@ fn is_not_ilike(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(!text_ilike(a)?))
 }
 
-/// `like_escape(pattern, escape)`: the pattern with backslash as its escape.
-fn like_escape(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    let (pattern, escape) = (a.text(0)?, a.text(1)?);
-    let mut escapes = escape.chars();
-    let escape = escapes.next();
+/// `like_escape(pattern, escape)` on characters or bytes: the pattern with backslash as its escape.
+fn with_backslashes<T: PartialEq + From<u8>>(
+    mut pattern: impl Iterator<Item = T>,
+    mut escapes: impl Iterator<Item = T>,
+    out: &mut impl Extend<T>,
+) -> Result<(), SqlError> {
+    let (escape, backslash) = (escapes.next(), || T::from(b'\\'));
     if escapes.next().is_some() {
         return Err(escape_error());
     }
-    let mut out = String::new();
-    let mut chars = pattern.chars();
-    while let Some(c) = chars.next() {
-        if Some(c) == escape {
-            out.push('\\');
-            out.extend(chars.next());
+    while let Some(c) = pattern.next() {
+        if Some(&c) == escape.as_ref() {
+            out.extend([backslash()]);
+            out.extend(pattern.next());
         } else {
-            if c == '\\' {
-                out.push('\\');
-            }
-            out.push(c);
+            out.extend((c == backslash()).then(backslash));
+            out.extend([c]);
         }
     }
+    Ok(())
+}
+
+fn like_escape(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let mut out = String::new();
+    with_backslashes(a.text(0)?.chars(), a.text(1)?.chars(), &mut out)?;
     Ok(Datum::text(out))
+}
+
+fn like_escape_bytea(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let mut out = Vec::new();
+    with_backslashes(
+        a.bytes(0)?.iter().copied(),
+        a.bytes(1)?.iter().copied(),
+        &mut out,
+    )?;
+    Ok(Datum::Bytea(out.into()))
 }
 
 fn escape_error() -> SqlError {
@@ -271,6 +285,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("textnlike", is_not_like),
     ("namelike", is_like),
     ("namenlike", is_not_like),
+    ("like_escape_bytea", like_escape_bytea),
     ("bytealike", is_like),
     ("byteanlike", is_not_like),
     ("texticlike", is_ilike),
