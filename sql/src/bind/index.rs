@@ -184,7 +184,7 @@ fn has_fixed_text(ty: Oid) -> bool {
         Stored::Bool | Stored::Int2 | Stored::Int4 | Stored::Int8 | Stored::Numeric => true,
         Stored::Uuid | Stored::Json => true,
         Stored::Oid => ty == Oid::OID,
-        _ if RangeType::of(ty).is_some() => false,
+        _ if RangeType::of(ty).is_some() || crate::types::geometry::is_geometric(ty) => false,
         // `Other`: enums, whose labels come from the catalog, and types such as `inet`.
         Stored::Text | Stored::Other(_) => ty.underlying_user_type().is_none(),
         _ => false,

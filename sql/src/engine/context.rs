@@ -305,6 +305,10 @@ impl EvalContext for StatementContext {
         self.values.time_zone
     }
 
+    fn extra_float_digits(&self) -> crate::types::io::ExtraDigits {
+        crate::types::io::ExtraDigits(self.values.extra_float_digits)
+    }
+
     fn setting(&self, name: &str) -> Option<String> {
         self.show(name)
     }

@@ -24,6 +24,8 @@ pub(crate) struct SettingValues {
     custom_names: Arc<Mutex<BTreeSet<String>>>,
     /// `TimeZone`.
     pub(crate) time_zone: Zone,
+    /// `extra_float_digits`.
+    pub(crate) extra_float_digits: i8,
     /// `statement_timeout`, 0 for none.
     pub(crate) statement_timeout_ms: u64,
     /// `lock_timeout`, 0 for none.
@@ -75,6 +77,7 @@ impl Default for SettingValues {
             changed: BTreeMap::new(),
             custom_names: Arc::default(),
             time_zone: Zone::Fixed(0),
+            extra_float_digits: 1,
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
@@ -143,6 +146,7 @@ impl SettingValues {
             "TimeZone" => {
                 self.time_zone = zone::parse(canonical).unwrap_or(Zone::Fixed(0));
             }
+            "extra_float_digits" => self.extra_float_digits = canonical.parse().unwrap_or(1),
             "statement_timeout" => self.statement_timeout_ms = number(),
             "lock_timeout" => self.lock_timeout_ms = number(),
             "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = number(),

@@ -301,7 +301,6 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
         "timezone_abbreviations" => only(&["", "Default"]),
         "default_tablespace" | "temp_tablespaces" => only(&["", "pg_default"]),
         "default_table_access_method" => only(&["heap"]),
-        "extra_float_digits" => only(&["1", "2", "3"]),
         "session_authorization" => match value.as_str() {
             "postgres" | "default" => Ok("postgres".to_owned()),
             _ => Err(no_role(&value)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::array::ArrayValue;
 use super::datum::Datum;
-use super::io::{self, is_space};
+use super::io::{self, ExtraDigits, is_space};
 use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, TypeInfo};
 use crate::error::{SqlError, SqlState};
@@ -309,7 +309,13 @@ impl Parser<'_> {
 }
 
 /// Output of an array.
-pub(super) fn write(array: &ArrayValue, element: PgType, cx: &dyn EvalContext, out: &mut String) {
+pub(super) fn write(
+    array: &ArrayValue,
+    element: PgType,
+    extra: ExtraDigits,
+    cx: &dyn EvalContext,
+    out: &mut String,
+) {
     if array.dims.is_empty() {
         out.push_str("{}");
         return;
@@ -322,13 +328,14 @@ pub(super) fn write(array: &ArrayValue, element: PgType, cx: &dyn EvalContext, o
         out.push('=');
     }
     let mut items = array.items.iter();
-    write_level(&array.dims, &mut items, element, cx, out);
+    write_level(&array.dims, &mut items, element, extra, cx, out);
 }
 
 fn write_level(
     dims: &[(i32, i32)],
     items: &mut std::slice::Iter<'_, Datum>,
     element: PgType,
+    extra: ExtraDigits,
     cx: &dyn EvalContext,
     out: &mut String,
 ) {
@@ -343,14 +350,14 @@ fn write_level(
             out.push(delimiter(element.oid));
         }
         if !rest.is_empty() {
-            write_level(rest, items, element, cx, out);
+            write_level(rest, items, element, extra, cx, out);
             continue;
         }
         match items.next() {
             None | Some(Datum::Null) => out.push_str("NULL"),
             Some(item) => {
                 let start = out.len();
-                io::output(item, element, cx, out);
+                io::output_with(item, element, extra, cx, out);
                 quote_from(start, delimiter(element.oid), out);
             }
         }
@@ -411,7 +418,12 @@ pub(super) fn write_vector(array: &ArrayValue, cx: &dyn EvalContext, out: &mut S
 }
 
 /// Output of a record.
-pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &mut String) {
+pub(super) fn write_record(
+    fields: &[(Oid, Datum)],
+    extra: ExtraDigits,
+    cx: &dyn EvalContext,
+    out: &mut String,
+) {
     out.push('(');
     for (i, (ty, value)) in fields.iter().enumerate() {
         if i > 0 {
@@ -421,7 +433,7 @@ pub(super) fn write_record(fields: &[(Oid, Datum)], cx: &dyn EvalContext, out: &
             continue;
         }
         let start = out.len();
-        io::output(value, PgType::new(*ty), cx, out);
+        io::output_with(value, PgType::new(*ty), extra, cx, out);
         let text = out.get(start..).unwrap_or("");
         let needs_quotes = text.is_empty()
             || text

@@ -106,7 +106,7 @@ pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> Str
     let mut text = String::new();
     match ty.oid.underlying_user_type() {
         Some(_) => io::output(&convert(value, Oid::BYTEA), key_type(ty.oid), cx, &mut text),
-        None => io::output(value, ty, cx, &mut text),
+        None => io::output_with(value, ty, io::ExtraDigits::EXACT, cx, &mut text),
     }
     text
 }

@@ -214,6 +214,25 @@ fn hashes_and_binary_formats_are_those_of_postgresql() {
 }
 
 #[test]
+fn extra_float_digits_round_output_as_in_postgresql_but_not_stored_text() {
+    let table = include_str!("testdata/float_digits.tsv");
+    for line in table.lines().filter(|l| !l.starts_with('#')) {
+        let [digits, ty, text, expected] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("{line}")
+        };
+        let cx = FixedContext {
+            setting: Some(("extra_float_digits", digits)),
+            ..FixedContext::UTC
+        };
+        let ty = PgType::new(Oid(ty.parse().unwrap()));
+        let value = io::input(text, ty, &cx).unwrap();
+        assert_eq!(io::to_text(&value, ty.oid, &cx), expected, "{line}");
+        let exact = io::to_text(&value, ty.oid, &FixedContext::UTC);
+        assert_eq!(super::catalog_text::value_text(&value, ty, &cx), exact);
+    }
+}
+
+#[test]
 fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;

@@ -73,6 +73,10 @@ pub trait EvalContext: Send + Sync {
     fn clock_time(&self) -> i64;
     /// The session's zone.
     fn time_zone(&self) -> super::datetime::Zone;
+    /// The digits with which floats are written.
+    fn extra_float_digits(&self) -> super::io::ExtraDigits {
+        super::io::ExtraDigits::EXACT
+    }
     /// A session variable as text (`current_setting`), `None` if there is none of that name.
     fn setting(&self, name: &str) -> Option<String>;
     /// How long to wait for a row lock, in milliseconds (`lock_timeout`); 0 means no timeout.

@@ -3,6 +3,7 @@
 
 use super::datetime::Zone;
 use super::datum::Datum;
+use super::io::ExtraDigits;
 use super::oid::Oid;
 use super::registry::{CatalogLookup, EvalContext};
 use crate::error::{SqlError, SqlState};
@@ -42,6 +43,12 @@ impl EvalContext for FixedContext {
     }
     fn time_zone(&self) -> Zone {
         self.zone
+    }
+    fn extra_float_digits(&self) -> ExtraDigits {
+        let digits = self.setting("extra_float_digits");
+        digits.map_or(ExtraDigits::EXACT, |digits| {
+            ExtraDigits(digits.parse().unwrap())
+        })
     }
     fn setting(&self, name: &str) -> Option<String> {
         let (known, value) = self.setting?;

@@ -120,7 +120,9 @@ pub fn wire_text_at(
         }
         Oid::FLOAT8 => {
             if let Some(a) = column.as_primitive_opt::<Float64Type>() {
-                return through_text(out, |text| io::write_float8(a.value(row), text));
+                return through_text(out, |text| {
+                    io::write_float8(a.value(row), cx.extra_float_digits(), text)
+                });
             }
         }
         Oid::DATE => {

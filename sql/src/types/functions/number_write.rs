@@ -6,7 +6,7 @@ use crate::types::body::Args;
 use crate::types::datetime::ordinal;
 use crate::types::datum::Datum;
 use crate::types::errors::out_of_range;
-use crate::types::io::write_float8;
+use crate::types::io::{ExtraDigits, write_float8};
 use crate::types::numeric::Numeric;
 
 use super::cast::integral;
@@ -96,7 +96,7 @@ fn float(value: f64, significant: usize, template: &mut Template) -> Digits {
             return format!("{value:.decimals$}");
         }
         let mut name = String::new();
-        write_float8(value, &mut name);
+        write_float8(value, ExtraDigits::EXACT, &mut name);
         name
     };
     let before = shown(value.abs(), 0).len();

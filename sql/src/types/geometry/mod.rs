@@ -18,5 +18,5 @@ mod point;
 mod text;
 mod value;
 
-pub(super) use value::{BOX, CIRCLE, LINE, LSEG, PATH, POINT, POLYGON};
+pub(super) use value::{BOX, CIRCLE, LINE, LSEG, PATH, POINT, POLYGON, write};
 pub(crate) use value::{is_geometric, subscript};

@@ -13,7 +13,7 @@ use crate::types::binary::BinaryReader;
 use crate::types::body::DatumResult;
 use crate::types::datum::Datum;
 use crate::types::errors::wrong_argument;
-use crate::types::io::write_float8;
+use crate::types::io::{ExtraDigits, write_float8};
 use crate::types::oid::Oid;
 use crate::types::other::{OtherValue, TypeOps};
 
@@ -43,14 +43,30 @@ const fn type_ops<S: Shape>(input: fn(&str) -> DatumResult) -> TypeOps {
         oid: S::OID,
         input,
         receive: |bytes| S::decode(bytes).and_then(S::validated).map(S::datum),
-        output: |bytes| {
-            let mut out = String::new();
-            S::decode(bytes).ok()?.write(&mut out);
-            Some(out)
-        },
+        output: |bytes| text::<S>(bytes, ExtraDigits::EXACT),
         send: |bytes| S::decode(bytes).ok().map(|_| bytes.to_vec()),
         functions: &[],
     }
+}
+
+fn text<S: Shape>(bytes: &[u8], extra: ExtraDigits) -> Option<String> {
+    let mut out = String::new();
+    S::decode(bytes).ok()?.write(extra, &mut out);
+    Some(out)
+}
+
+/// Appends the text format of a value of a geometric type.
+pub(in crate::types) fn write(value: &OtherValue, extra: ExtraDigits, out: &mut String) {
+    let text = match value.ty() {
+        Oid::POINT => text::<Point>,
+        Oid::LINE => text::<Line>,
+        Oid::LSEG => text::<Segment>,
+        Oid::BOX => text::<Rectangle>,
+        Oid::PATH => text::<Outline>,
+        Oid::POLYGON => text::<Polygon>,
+        _ => text::<Circle>,
+    };
+    out.extend(text(value.bytes(), extra));
 }
 
 pub(crate) fn is_geometric(ty: Oid) -> bool {
@@ -88,7 +104,7 @@ pub(super) trait Shape: Sized {
     /// Appends the binary format.
     fn encode(&self, out: &mut Vec<u8>);
     /// Appends the text format.
-    fn write(&self, out: &mut String);
+    fn write(&self, extra: ExtraDigits, out: &mut String);
 
     /// Checks a value from a client. Functions can make values that do not pass.
     fn validated(self) -> Computed<Self> {
@@ -145,7 +161,8 @@ fn encode_points(points: &[Point], out: &mut Vec<u8>) {
 fn write_list<T>(
     items: &[T],
     [opening, closing]: [&str; 2],
-    write: fn(&T, &mut String),
+    write: fn(&T, ExtraDigits, &mut String),
+    extra: ExtraDigits,
     out: &mut String,
 ) {
     out.push_str(opening);
@@ -153,13 +170,13 @@ fn write_list<T>(
     for (index, item) in items.iter().enumerate() {
         output_check.checkpoint(out);
         out.extend((index > 0).then_some(','));
-        write(item, out);
+        write(item, extra, out);
     }
     out.push_str(closing);
 }
 
-fn write_number(number: &f64, out: &mut String) {
-    write_float8(*number, out);
+fn write_number(number: &f64, extra: ExtraDigits, out: &mut String) {
+    write_float8(*number, extra, out);
 }
 
 impl Shape for Point {
@@ -172,8 +189,8 @@ impl Shape for Point {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend([self.x, self.y].into_iter().flat_map(f64::to_be_bytes));
     }
-    fn write(&self, out: &mut String) {
-        write_list(&[self.x, self.y], ["(", ")"], write_number, out);
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
+        write_list(&[self.x, self.y], ["(", ")"], write_number, extra, out);
     }
 }
 
@@ -195,8 +212,14 @@ impl Shape for Line {
                 .flat_map(f64::to_be_bytes),
         );
     }
-    fn write(&self, out: &mut String) {
-        write_list(&[self.a, self.b, self.c], ["{", "}"], write_number, out);
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
+        write_list(
+            &[self.a, self.b, self.c],
+            ["{", "}"],
+            write_number,
+            extra,
+            out,
+        );
     }
     fn validated(self) -> Computed<Self> {
         if self.has_direction() {
@@ -217,8 +240,8 @@ impl Shape for Segment {
         self.0.encode(out);
         self.1.encode(out);
     }
-    fn write(&self, out: &mut String) {
-        write_list(&[self.0, self.1], ["[", "]"], Point::write, out);
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
+        write_list(&[self.0, self.1], ["[", "]"], Point::write, extra, out);
     }
 }
 
@@ -231,8 +254,8 @@ impl Shape for Rectangle {
     fn encode(&self, out: &mut Vec<u8>) {
         Segment(self.high, self.low).encode(out);
     }
-    fn write(&self, out: &mut String) {
-        write_list(&[self.high, self.low], ["", ""], Point::write, out);
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
+        write_list(&[self.high, self.low], ["", ""], Point::write, extra, out);
     }
     fn validated(self) -> Computed<Self> {
         Ok(Self::new(self.low, self.high))
@@ -251,13 +274,13 @@ impl Shape for Outline {
         out.push(self.is_closed.into());
         encode_points(&self.points, out);
     }
-    fn write(&self, out: &mut String) {
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
         let ends = if self.is_closed {
             ["(", ")"]
         } else {
             ["[", "]"]
         };
-        write_list(&self.points, ends, Point::write, out);
+        write_list(&self.points, ends, Point::write, extra, out);
     }
 }
 
@@ -270,8 +293,8 @@ impl Shape for Polygon {
     fn encode(&self, out: &mut Vec<u8>) {
         encode_points(&self.0.points, out);
     }
-    fn write(&self, out: &mut String) {
-        self.0.write(out);
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
+        self.0.write(extra, out);
     }
 }
 
@@ -286,10 +309,10 @@ impl Shape for Circle {
         self.center.encode(out);
         out.extend(self.radius.to_be_bytes());
     }
-    fn write(&self, out: &mut String) {
+    fn write(&self, extra: ExtraDigits, out: &mut String) {
         out.push('<');
-        self.center.write(out);
-        write_list(&[self.radius], [",", ">"], write_number, out);
+        self.center.write(extra, out);
+        write_list(&[self.radius], [",", ">"], write_number, extra, out);
     }
     fn validated(self) -> Computed<Self> {
         match self.radius < 0.0 {

@@ -2,15 +2,26 @@
 
 use std::borrow::Cow;
 
-use super::scalar::{write_bytea, write_float4, write_float8, write_uuid};
+use super::scalar::{ExtraDigits, write_bytea, write_float4, write_float8, write_uuid};
 use crate::parse::keywords;
 use crate::types::datum::Datum;
 use crate::types::oid::{Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{array_io, datetime, regclass};
+use crate::types::{array_io, datetime, geometry, regclass};
 
 /// Appends the text of a value (nothing for NULL). `bpchar(n)` is padded here.
 pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String) {
+    output_with(value, ty, cx.extra_float_digits(), cx, out);
+}
+
+/// [`output`] whatever the session's `extra_float_digits`. A text that is stored must use [`ExtraDigits::EXACT`].
+pub(crate) fn output_with(
+    value: &Datum,
+    ty: PgType,
+    extra: ExtraDigits,
+    cx: &dyn EvalContext,
+    out: &mut String,
+) {
     match value {
         Datum::Null => {}
         Datum::Bool(v) => out.push(if *v { 't' } else { 'f' }),
@@ -23,8 +34,8 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
             }
             kind => regclass::output(*v, kind, cx, out),
         },
-        Datum::Float4(v) => write_float4(*v, out),
-        Datum::Float8(v) => write_float8(*v, out),
+        Datum::Float4(v) => write_float4(*v, extra, out),
+        Datum::Float8(v) => write_float8(*v, extra, out),
         Datum::Numeric(v) => v.write(out),
         Datum::Text(v) => {
             out.push_str(v);
@@ -46,16 +57,17 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
         Datum::Timestamptz(v) => datetime::write_timestamptz(*v, cx.time_zone(), out),
         Datum::Interval(v) => datetime::write_interval(*v, out),
         Datum::Uuid(v) => write_uuid(v, out),
+        Datum::Other(v) if geometry::is_geometric(v.ty()) => geometry::write(v, extra, out),
         Datum::Other(v) => v.output(cx, out),
         Datum::Array(v) => {
             if matches!(ty.oid, Oid::INT2VECTOR | Oid::OIDVECTOR) {
                 array_io::write_vector(v, cx, out);
             } else {
                 let element = PgType::with_typmod(v.element_type(ty.oid), ty.typmod);
-                array_io::write(v, element, cx, out);
+                array_io::write(v, element, extra, cx, out);
             }
         }
-        Datum::Record(fields) => array_io::write_record(fields, cx, out),
+        Datum::Record(fields) => array_io::write_record(fields, extra, cx, out),
     }
 }
 

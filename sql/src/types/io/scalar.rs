@@ -175,17 +175,36 @@ pub fn write_bytea(value: &[u8], out: &mut String) {
     }
 }
 
-/// Output of `float8`: the shortest digits that read back as the same value.
-pub fn write_float8(v: f64, out: &mut String) {
-    if !write_special_float(v, out) {
+/// The setting `extra_float_digits`. If positive, a float is written with the shortest digits that read back as
+/// the same value. Otherwise it is added to the 15 digits that `float8` guarantees, or the 6 of `float4`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ExtraDigits(pub i8);
+
+impl ExtraDigits {
+    /// The default, with which no value changes.
+    pub const EXACT: Self = Self(1);
+
+    /// Writes `v` rounded, unless the setting is positive; returns whether it did.
+    fn write_rounded(self, v: f64, guaranteed: i32, out: &mut String) -> bool {
+        if self.0 <= 0 {
+            let digits = (guaranteed + i32::from(self.0)).max(1);
+            lay_out(&format!("{v:.*e}", digits as usize - 1), digits, out);
+        }
+        self.0 <= 0
+    }
+}
+
+/// Output of `float8`.
+pub fn write_float8(v: f64, extra: ExtraDigits, out: &mut String) {
+    if !write_special_float(v, out) && !extra.write_rounded(v, 15, out) {
         let mut buffer = ryu::Buffer::new();
         lay_out(buffer.format_finite(v), 15, out);
     }
 }
 
 /// Output of `float4`.
-pub fn write_float4(v: f32, out: &mut String) {
-    if !write_special_float(f64::from(v), out) {
+pub fn write_float4(v: f32, extra: ExtraDigits, out: &mut String) {
+    if !write_special_float(f64::from(v), out) && !extra.write_rounded(v.into(), 6, out) {
         let mut buffer = ryu::Buffer::new();
         lay_out(buffer.format_finite(v), 6, out);
     }

@@ -61,8 +61,8 @@ fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
         Datum::Int4(v) => out.push_str(&v.to_string()),
         Datum::Int8(v) => out.push_str(&v.to_string()),
         Datum::Oid(v) => out.push_str(&v.0.to_string()),
-        Datum::Float4(v) => io::write_float4(*v, &mut out),
-        Datum::Float8(v) => io::write_float8(*v, &mut out),
+        Datum::Float4(v) => io::write_float4(*v, cx.extra_float_digits(), &mut out),
+        Datum::Float8(v) => io::write_float8(*v, cx.extra_float_digits(), &mut out),
         Datum::Numeric(v) => v.write(&mut out),
         Datum::Text(v) | Datum::Json(v) => out.push_str(v),
         Datum::Bytea(v) => io::write_bytea(v, &mut out),
@@ -85,7 +85,7 @@ fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
         }
         Datum::Interval(v) => datetime::write_interval(*v, &mut out),
         Datum::Uuid(v) => io::write_uuid(v, &mut out),
-        Datum::Other(v) => v.output(cx, &mut out),
+        Datum::Other(v) => return io::to_text(value, v.ty(), cx),
         Datum::Null | Datum::Array(_) | Datum::Record(_) => {}
     }
     out
