@@ -54,6 +54,16 @@ pub(super) struct PathScope<'a> {
 }
 
 impl PathScope<'_> {
+    fn wrong_accessor(self, state: SqlState, accessor: &str, kind: &str) -> Evaluated {
+        if self.is_lenient {
+            return Ok(());
+        }
+        mismatch(
+            state,
+            format!("jsonpath {accessor} accessor can only be applied to an {kind}"),
+        )
+    }
+
     pub(super) fn misfit(self, state: SqlState, message: impl Into<String>) -> Evaluated {
         match self.is_lenient {
             true => Ok(()),
@@ -262,13 +272,7 @@ impl PathEvaluator<'_> {
         let is_object = matches!(item, Item::Object(..));
         let is_array = self.is_lax || item.is_array();
         let mut follow = |item| self.follow(item, rest, scope, sink);
-        let misfit = |state, accessor: &str, kind: &str| match scope.is_lenient {
-            true => Ok(()),
-            false => mismatch(
-                state,
-                format!("jsonpath {accessor} accessor can only be applied to an {kind}"),
-            ),
-        };
+        let misfit = |state, accessor, kind| scope.wrong_accessor(state, accessor, kind);
         match step {
             PathStep::Member(key) if let Some(value) = item.member(key) => follow(value),
             PathStep::Member(key) if is_object && !scope.is_lenient => mismatch(
