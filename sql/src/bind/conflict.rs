@@ -11,7 +11,7 @@ use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::same::same;
 use super::tree::{Column, ConflictUpdate, Expr, OnConflict};
-use super::write::scope_entry;
+use super::view_write::Destination;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{ConflictTarget, OnConflict as AstConflict};
@@ -21,10 +21,10 @@ const INDEX_KEY: (&str, &str) = ("index expressions", "index expression");
 const INDEX_PREDICATE: (&str, &str) = ("index predicates", "index predicate");
 
 impl Binder<'_> {
-    /// Binds the clause. `columns` are those of the proposed row (`excluded`), each with its position in `t`.
+    /// Binds the clause. `columns` are those of the proposed row (`excluded`), each with its position in the table.
     pub(super) fn on_conflict(
         &mut self,
-        t: &Arc<TableDesc>,
+        to: &Destination,
         alias: &str,
         columns: &[(usize, Column)],
         c: &AstConflict,
@@ -34,7 +34,13 @@ impl Binder<'_> {
             update,
             position,
         } = c;
-        let arbiters = self.arbiters(t, alias, columns, target.as_ref())?;
+        if to.has_check_option() {
+            return Err(SqlError::unsupported(
+                "ON CONFLICT on a view with a CHECK OPTION",
+            ));
+        }
+        let t = &to.table;
+        let arbiters = self.arbiters(to, alias, columns, target.as_ref())?;
         let Some((set, filter)) = update else {
             return Ok(OnConflict {
                 arbiters,
@@ -53,13 +59,13 @@ impl Binder<'_> {
             .live_columns()
             .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
             .collect();
-        let mut ns = Namespace::of_table(scope_entry(t, alias, &existing));
-        let mut excluded = scope_entry(t, "excluded", columns);
+        let mut ns = Namespace::of_table(self.scope_of(to, alias, &existing)?);
+        let mut excluded = self.scope_of(to, "excluded", columns)?;
         excluded.schema = None;
         ns.add(Namespace::of_table(excluded))?;
         let level = Level::new(ns, None);
         level.clause.set(Clause::Plain("ON CONFLICT DO UPDATE"));
-        let set = self.assignments(t, set, &level)?;
+        let set = self.assignments(t, &to.assignments(set)?, &level)?;
         let filter = match filter {
             Some(f) => {
                 let bound = self.expr(f, &level)?;
@@ -83,11 +89,12 @@ impl Binder<'_> {
     /// unique index. The target's WHERE selects among partial indexes; a full index satisfies any.
     fn arbiters(
         &mut self,
-        t: &Arc<TableDesc>,
+        to: &Destination,
         alias: &str,
         columns: &[(usize, Column)],
         target: Option<&ConflictTarget>,
     ) -> Result<Vec<Arc<IndexDesc>>, SqlError> {
+        let t = &to.table;
         check_no_exclusion(t, target)?;
         match target {
             None => Ok(Vec::new()),
@@ -110,7 +117,10 @@ impl Binder<'_> {
                 }
             }
             Some(ConflictTarget::Columns(exprs, filter)) => {
-                let level = Level::new(Namespace::of_table(scope_entry(t, alias, columns)), None);
+                let level = Level::new(
+                    Namespace::of_table(self.scope_of(to, alias, columns)?),
+                    None,
+                );
                 let keys = exprs.iter().map(|e| self.index_sql(e, &level, INDEX_KEY));
                 let keys = keys.collect::<Result<Vec<_>, _>>()?;
                 let filter = filter

@@ -38,7 +38,7 @@ impl Binder<'_> {
                 .at(position()))
             }
             Ast::Identifier(i) => self.unqualified_column(i, level),
-            Ast::CompoundIdentifier(parts) => level.qualified(parts),
+            Ast::CompoundIdentifier(parts) => self.qualified_column(parts, level),
             Ast::Nested(inner) => self.expr(inner, level),
             Ast::BinaryOp { left, op, right } => self.binary(e, left, op, right, level),
             Ast::Prefixed { prefix, value } => {
@@ -171,6 +171,17 @@ impl Binder<'_> {
         if let Some(edits) = &mut self.view_edits {
             edits.qualify_column(name, &bound, level);
         }
+        self.note_reference(&bound, Some(name));
+        Ok(bound)
+    }
+
+    fn qualified_column(
+        &mut self,
+        parts: &[ast::Ident],
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let bound = level.qualified(parts)?;
+        self.note_reference(&bound, parts.last());
         Ok(bound)
     }
 
@@ -577,7 +588,7 @@ impl Binder<'_> {
             _ => None,
         };
         if let (Some(alias), Expr::Row(..) | Expr::Case { .. }) = (table, &value) {
-            return level.qualified(&[alias.clone(), name.clone()]);
+            return self.qualified_column(&[alias.clone(), name.clone()], level);
         }
         if let Expr::Row(items, _) = value {
             let index = name

@@ -19,12 +19,12 @@ use super::write::scope_entry;
 use crate::catalog::desc::{RelationKind, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
-use crate::parse::TEMPORARY_ALIAS;
 use crate::parse::lexer::char_position;
+use crate::parse::{TEMPORARY_ALIAS, TableHints};
 use crate::types::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// Maximum nesting depth of views.
-const VIEW_DEPTH_MAX: usize = 60;
+pub(super) const VIEW_DEPTH_MAX: usize = 60;
 
 /// The relation that a name in FROM resolves to.
 pub(crate) enum Relation {
@@ -200,11 +200,20 @@ impl Binder<'_> {
             }
             JoinConstraint::Natural => self.using(&common_names(left, &right), kind, left, right),
             JoinConstraint::Using(names) => {
-                let names: Vec<Ident> = names
-                    .iter()
-                    .filter_map(|n| n.0.first().and_then(|p| p.as_ident()).cloned())
-                    .collect();
-                self.using(&names, kind, left, right)
+                let last = |name: &ObjectName| name.0.last()?.as_ident().cloned();
+                let (columns, alias): (Vec<_>, Vec<_>) =
+                    names.iter().partition(|name| name.0.len() == 1);
+                let columns = Vec::from_iter(columns.into_iter().filter_map(last));
+                let (on, mut ns) = self.using(&columns, kind, left, right)?;
+                if let Some(alias) = alias.into_iter().find_map(last) {
+                    let merged = ns.columns.iter().take(columns.len()).cloned().collect();
+                    let tables = aliased_namespace(alias.value, None, merged, None, false)?.tables;
+                    ns.add(Namespace {
+                        tables,
+                        columns: Vec::new(),
+                    })?;
+                }
+                Ok((on, ns))
             }
         }
     }
@@ -255,6 +264,8 @@ impl Binder<'_> {
             }
             let l = find(left, name, "left")?;
             let r = find(&right, name, "right")?;
+            self.note_reference(&l.expr, None);
+            self.note_reference(&r.expr, None);
             let (lt, rt) = (l.expr.ty(), r.expr.ty());
             let common = self.common_type(&[lt.oid, rt.oid], "JOIN/USING", at)?;
             let typmod = Self::common_typmod(&[&l.expr, &r.expr], common);
@@ -314,9 +325,20 @@ impl Binder<'_> {
                 sample: None,
                 index_hints,
             } if partitions.is_empty() && index_hints.is_empty() => {
-                // The parser's only hint is ONLY.
-                self.named_relation(name, !with_hints.is_empty(), alias.as_ref())
+                let hints = TableHints::of(with_hints);
+                let item = self.named_relation(name, &hints, alias.as_ref())?;
+                match &hints.sample {
+                    Some(sample) => self.sampled(item, sample, outer),
+                    None => Ok(item),
+                }
             }
+            // The parser writes ROWS FROM in this form.
+            TableFactor::UNNEST {
+                array_exprs,
+                with_ordinality,
+                alias,
+                ..
+            } => self.rows_from(array_exprs, *with_ordinality, alias.as_ref(), outer),
             TableFactor::Derived {
                 lateral,
                 subquery,
@@ -452,7 +474,7 @@ impl Binder<'_> {
     fn named_relation(
         &mut self,
         name: &ObjectName,
-        only: bool,
+        hints: &TableHints<'_>,
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
         let (schema, table) = name_parts(name)?;
@@ -468,8 +490,12 @@ impl Binder<'_> {
         let relation = self.relation(name)?;
         if let Some(edits) = &mut self.view_edits {
             match &relation {
-                Relation::Virtual(v) => edits.qualify_relation(name, v.schema, None),
-                Relation::Table(t) => edits.qualify_relation(name, &t.schema_name, Some(t.oid)),
+                Relation::Virtual(v) => {
+                    edits.qualify_relation(name, v.schema, None, alias.is_some())
+                }
+                Relation::Table(t) => {
+                    edits.qualify_relation(name, &t.schema_name, Some(t.oid), alias.is_some())
+                }
             }
         }
         match relation {
@@ -501,19 +527,21 @@ impl Binder<'_> {
                 Ok((Rel::Virtual { table: v, columns }, ns))
             }
             Relation::Table(t) if t.kind == RelationKind::View => self.view(&t, alias),
-            Relation::Table(t) => self.stored_table(t, only, alias),
+            Relation::Table(t) => self.stored_table(t, hints, alias),
         }
     }
 
     fn stored_table(
         &mut self,
         t: Arc<TableDesc>,
-        only: bool,
+        hints: &TableHints<'_>,
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
-        let tree = self.tree_below(&t, only)?;
-        let (rel, columns) = self.scan(&t, tree.clone(), !self.locked.is_empty());
+        let tree = self.tree_below(&t, hints.only)?;
+        let needs_key = !self.locked.is_empty() || hints.sample.is_some();
+        let (rel, columns) = self.scan(&t, tree.clone(), needs_key);
         let named = scope_entry(&t, &t.name, &columns);
+        self.note_sources(&named.columns);
         self.note_alias(alias, &named.columns);
         let mut ns = aliased_namespace(named.alias, named.schema, named.columns, alias, false)?;
         let key_positions = tree
@@ -585,6 +613,23 @@ impl Binder<'_> {
         (rel, columns)
     }
 
+    /// Binds a part of a view's text, which sees nothing of the statement.
+    pub(super) fn in_view<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        let ctes = std::mem::take(&mut self.ctes);
+        let view_edits = self.view_edits.take();
+        self.view_depth += 1;
+        let bound = self.in_stored_sql(bind);
+        self.view_depth -= 1;
+        (self.view_edits, self.ctes) = (view_edits, ctes);
+        bound.map_err(|mut e| {
+            e.0.position = None;
+            e
+        })
+    }
+
     /// Expands a view to its query.
     fn view(
         &mut self,
@@ -599,18 +644,8 @@ impl Binder<'_> {
         }
         self.count_view()?;
         let query = crate::parse::parse_query(text)?;
-        let ctes = std::mem::take(&mut self.ctes);
-        let view_edits = self.view_edits.take();
-        self.view_depth += 1;
         let name = alias.map_or(&t.name, |a| &a.name.value);
-        let bound = self.in_stored_sql(|binder| binder.item_query(&query, name, None));
-        self.view_depth -= 1;
-        self.view_edits = view_edits;
-        self.ctes = ctes;
-        let bound = bound.map_err(|mut e| {
-            e.0.position = None;
-            e
-        })?;
+        let bound = self.in_view(|binder| binder.item_query(&query, name, None))?;
         super::size::check_depth(&bound.rel)?;
         let mut columns = Vec::new();
         for ((_, desc), c) in t.live_columns().zip(&bound.columns) {
@@ -620,6 +655,8 @@ impl Binder<'_> {
                 origin: Some((t.oid, desc.attnum)),
             });
         }
+        self.note_sources(&columns);
+        self.note_alias(alias, &columns);
         let ns = aliased_namespace(
             t.name.clone(),
             Some(t.schema_name.clone()),

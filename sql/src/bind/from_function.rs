@@ -1,10 +1,11 @@
 //! Functions in FROM: scalar ones return one row, set-returning ones many, and `unnest` of several arrays
-//! zips them.
+//! and ROWS FROM zip them.
 
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    Expr as Ast, FunctionArg, FunctionArgExpr, FunctionArgOperator, ObjectName, TableAlias,
+    Expr as Ast, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
+    ObjectName, TableAlias,
 };
 
 use super::call::function_name;
@@ -203,24 +204,71 @@ impl Binder<'_> {
         outer: &Level<'_>,
         position: usize,
     ) -> Result<BoundFromItem, SqlError> {
-        let mut acc: Option<(Rel, Vec<NamedColumn>, Expr)> = None;
+        let mut items = Vec::with_capacity(asts.len());
         for e in asts {
-            let bound = self.expr(e, outer)?;
-            let (rel, mut columns, _) = self.function_scan(
-                "unnest",
-                vec![bound],
-                &[position_of(e)],
-                true,
-                None,
-                position,
-            )?;
+            let bound = vec![self.expr(e, outer)?];
+            let (rel, columns, _) =
+                self.function_scan("unnest", bound, &[position_of(e)], true, None, position)?;
+            items.push((rel, columns));
+        }
+        self.zipped(items, "unnest", ordinality, alias)
+    }
+
+    /// `ROWS FROM (f(), g(), ...)`.
+    pub(super) fn rows_from(
+        &mut self,
+        calls: &[Ast],
+        ordinality: bool,
+        alias: Option<&TableAlias>,
+        outer: &Level<'_>,
+    ) -> Result<BoundFromItem, SqlError> {
+        if let [Ast::Function(call)] = calls {
+            return self.function_item(
+                &call.name,
+                plain_arguments(call)?,
+                ordinality,
+                alias,
+                outer,
+            );
+        }
+        let mut items = Vec::with_capacity(calls.len());
+        for call in calls {
+            let (rel, ns) = match call {
+                Ast::Function(call) => {
+                    self.function_item(&call.name, plain_arguments(call)?, true, None, outer)?
+                }
+                other => {
+                    let bound = self.expr(other, outer)?;
+                    let bound = self.resolve_unknown(bound)?;
+                    self.scalar_item(bound, &super::output_name::of(other), true, None)?
+                }
+            };
+            items.push((rel, ns.columns));
+        }
+        let name = calls
+            .first()
+            .map(super::output_name::of)
+            .unwrap_or_default();
+        self.zipped(items, &name, ordinality, alias)
+    }
+
+    /// Joins functions on their last columns, which number their rows.
+    fn zipped(
+        &mut self,
+        items: Vec<(Rel, Vec<NamedColumn>)>,
+        name: &str,
+        ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<BoundFromItem, SqlError> {
+        let mut acc: Option<(Rel, Vec<NamedColumn>, Expr)> = None;
+        for (rel, mut columns) in items {
             let Some(number) = columns.pop() else {
-                return Err(SqlError::internal("unnest without ordinality"));
+                return Err(SqlError::internal("a function without ordinality"));
             };
             acc = Some(match acc {
                 None => (rel, columns, number.expr),
                 Some((left, mut all, n)) => {
-                    let on = self.compare("=", n.clone(), number.expr.clone(), position)?;
+                    let on = self.compare("=", n.clone(), number.expr.clone(), 0)?;
                     all.extend(columns);
                     let ty = n.ty();
                     let rel = Rel::Join {
@@ -235,7 +283,7 @@ impl Binder<'_> {
             });
         }
         let Some((rel, mut columns, number)) = acc else {
-            return Err(SqlError::internal("unnest without arguments"));
+            return Err(SqlError::internal("no function to zip"));
         };
         if ordinality {
             columns.push(NamedColumn {
@@ -246,21 +294,35 @@ impl Binder<'_> {
         }
         Ok((
             rel,
-            aliased_namespace("unnest".to_owned(), None, columns, alias, false)?,
+            aliased_namespace(name.to_owned(), None, columns, alias, false)?,
         ))
+    }
+}
+
+/// The arguments of a call that has no clause of an aggregate.
+fn plain_arguments(call: &Function) -> Result<&[FunctionArg], SqlError> {
+    let is_plain = call.filter.is_none() && call.over.is_none() && call.within_group.is_empty();
+    match &call.args {
+        FunctionArguments::None if is_plain => Ok(&[]),
+        FunctionArguments::List(list)
+            if is_plain && list.duplicate_treatment.is_none() && list.clauses.is_empty() =>
+        {
+            Ok(&list.args)
+        }
+        _ => Err(SqlError::unsupported("this clause of a call")),
     }
 }
 
 /// The call of a FROM item as an expression.
 fn plain_call(name: &ObjectName, function_name: &str, args: &[FunctionArg]) -> Ast {
-    Ast::Function(sqlparser::ast::Function {
+    Ast::Function(Function {
         name: name.clone(),
         uses_odbc_syntax: false,
-        parameters: sqlparser::ast::FunctionArguments::None,
+        parameters: FunctionArguments::None,
         args: if args.is_empty() && is_keyword(function_name) {
-            sqlparser::ast::FunctionArguments::None
+            FunctionArguments::None
         } else {
-            sqlparser::ast::FunctionArguments::List(sqlparser::ast::FunctionArgumentList {
+            FunctionArguments::List(sqlparser::ast::FunctionArgumentList {
                 duplicate_treatment: None,
                 args: args.to_vec(),
                 clauses: Vec::new(),

@@ -83,9 +83,11 @@ fn product(left: Vec<Vec<usize>>, right: &[Vec<usize>]) -> Result<Vec<Vec<usize>
 
 impl Binder<'_> {
     /// Binds the GROUP BY list `exprs`. `items` is the select list, which it may refer to by name or number.
+    /// `is_distinct` removes repeated grouping sets.
     pub(crate) fn group_by(
         &mut self,
         exprs: &[Ast],
+        is_distinct: bool,
         items: &mut [TargetEntry],
         level: &Level<'_>,
     ) -> Result<Grouping, SqlError> {
@@ -99,6 +101,10 @@ impl Binder<'_> {
         for e in exprs {
             let item_sets = self.group_item(e, items, level, &mut out)?;
             sets = product(sets, &item_sets)?;
+        }
+        if is_distinct {
+            let mut seen = std::collections::BTreeSet::new();
+            sets.retain(|set| seen.insert(std::collections::BTreeSet::from_iter(set.clone())));
         }
         out.sets = out.sets.and(Some(sets));
         Ok(out)

@@ -12,7 +12,8 @@ use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::table_oid::TableOid;
 use super::tree::{BoundInsert, Column, Expr, Rel};
-use super::write::{column, column_position, is_default, scope_entry};
+use super::view_write::{Destination, Write};
+use super::write::{column, column_position, is_default};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -26,9 +27,50 @@ pub(super) struct Targets {
     /// The statement lists them.
     are_listed: bool,
     overriding: Option<Overriding>,
+    /// The error for a further value, if it would go to a computed column of a view.
+    beyond: Option<SqlError>,
 }
 
 impl Targets {
+    /// The targets of an INSERT that names `to`.
+    fn of(
+        to: &Destination,
+        names: &[Ident],
+        overriding: Option<Overriding>,
+    ) -> Result<Self, SqlError> {
+        if !to.is_view() {
+            return Self::new(&to.table, names, overriding);
+        }
+        let (are_listed, all) = (!names.is_empty(), to.view_columns());
+        let mut out = Self {
+            positions: Vec::new(),
+            are_listed,
+            overriding,
+            beyond: None,
+        };
+        for name in if are_listed { names } else { &all } {
+            let position = to.column(name).and_then(|name| {
+                let position = column_position(&to.table, &name)?;
+                let message = format!("multiple assignments to same column \"{}\"", name.value);
+                match out.positions.contains(&position) {
+                    true => Err(SqlError::new(SqlState::SYNTAX_ERROR, message)),
+                    false => Ok(position),
+                }
+            });
+            match position {
+                Ok(position) => out.positions.push(position),
+                Err(error) if are_listed => return Err(error),
+                Err(error) => {
+                    return Ok(Self {
+                        beyond: Some(error),
+                        ..out
+                    });
+                }
+            }
+        }
+        Ok(out)
+    }
+
     pub(super) fn new(
         table: &TableDesc,
         names: &[Ident],
@@ -51,6 +93,7 @@ impl Targets {
             positions,
             are_listed: !names.is_empty(),
             overriding,
+            beyond: None,
         })
     }
 
@@ -64,6 +107,13 @@ impl Targets {
     }
 
     fn check_width(&self, values: usize, at: usize) -> Result<(), SqlError> {
+        if let Some(error) = self
+            .beyond
+            .as_ref()
+            .filter(|_| values > self.positions.len())
+        {
+            return Err(error.clone());
+        }
         let message = match values.cmp(&self.positions.len()) {
             Ordering::Greater => "INSERT has more expressions than target columns",
             Ordering::Less if self.are_listed => "INSERT has more target columns than expressions",
@@ -86,20 +136,24 @@ impl Binder<'_> {
             on_conflict,
             returning,
         } = i;
-        let t = self.writable(table, "INSERT into")?;
-        let targets = Targets::new(&t, columns, *overriding)?;
+        let to = self.destination(table, false, Write::Insert)?;
+        let (t, targets) = (
+            Arc::clone(&to.table),
+            Targets::of(&to, columns, *overriding)?,
+        );
         let rows = match source.as_deref().map(|query| (query, plain_values(query))) {
             None => self.insert_values(&t, &[&[]], &targets)?,
             Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets)?,
             Some((query, None)) => self.insert_query(&t, query, &targets)?,
         };
         let mut insert = self.insert_rows(Arc::clone(&t), rows)?;
-        let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
+        insert.source = self.checked_rows(&to, insert.source, &insert.columns)?;
+        let alias = to.alias(alias.as_ref());
         if let Some(clause) = on_conflict {
-            insert.on_conflict = Some(self.on_conflict(&t, alias, &insert.columns, clause)?);
+            insert.on_conflict = Some(self.on_conflict(&to, alias, &insert.columns, clause)?);
         }
-        let mut row = scope_entry(&t, alias, &insert.columns);
-        if t.is_partitioned() {
+        let mut row = self.scope_of(&to, alias, &insert.columns)?;
+        if t.is_partitioned() && !to.is_view() {
             let (_, table_oid) = self.new_oid_column(&t);
             row.table_oid = Some(TableOid::of_column(&table_oid, t.oid));
             insert.table_oid = Some(table_oid);

@@ -81,7 +81,7 @@ impl Binder<'_> {
     }
 
     fn merge_join(&mut self, merge: &Merge) -> Result<(Rel, MergeScope), SqlError> {
-        let table = self.writable(&merge.table, "MERGE into")?;
+        let table = self.writable(self.relation(&merge.table)?)?;
         let alias = merge
             .alias
             .as_ref()

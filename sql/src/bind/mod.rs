@@ -45,6 +45,7 @@ pub(crate) mod output_name;
 mod query;
 mod resolve;
 pub(crate) mod same;
+mod sample;
 mod select;
 mod size;
 mod split_points;
@@ -58,7 +59,9 @@ pub mod table_tree;
 pub mod tree;
 mod type_name;
 mod update;
+mod view_rename;
 mod view_text;
+mod view_write;
 pub(crate) mod walk;
 mod window;
 mod write;
@@ -72,7 +75,9 @@ pub use split_points::KeyColumn;
 pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;
 pub(crate) use type_name::{resolve_with_domain, type_named};
+pub use view_rename::{ColumnKey, renamed_view_text};
 pub use view_text::{ViewText, view_text};
+pub use view_write::updatable_columns;
 
 /// Position of an expression in the statement, from 1; 0 if unknown.
 pub(crate) fn position_of(e: &sqlparser::ast::Expr) -> usize {

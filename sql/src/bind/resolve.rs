@@ -533,6 +533,22 @@ impl Binder<'_> {
         }
     }
 
+    /// A call of a built-in function whose name has one signature.
+    pub(super) fn internal_call(
+        &self,
+        name: &str,
+        args: Vec<Expr>,
+        ty: PgType,
+    ) -> Result<Expr, SqlError> {
+        let function = registry().functions_named(name).first().copied();
+        Ok(self.make_call(
+            function.ok_or_else(|| SqlError::internal(name))?,
+            args,
+            ty,
+            None,
+        ))
+    }
+
     /// Evaluates an immutable call with constant arguments; `None` for other calls and on error.
     pub(crate) fn fold_call(&self, function: &Function, args: &[Expr]) -> Option<Datum> {
         if !matches!(function.body, FunctionBody::Scalar { .. }) {

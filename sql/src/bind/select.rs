@@ -187,10 +187,10 @@ impl Binder<'_> {
         };
         let mut order = self.order_by(tail.order, &mut items, &level)?;
         let mut grouping = match &s.group_by {
-            GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
-                self.group_by(exprs, &mut items, &level)?
+            GroupByExpr::Expressions(exprs, modifiers) => {
+                self.group_by(exprs, !modifiers.is_empty(), &mut items, &level)?
             }
-            _ => return Err(SqlError::unsupported("this form of GROUP BY")),
+            GroupByExpr::All(_) => return Err(SqlError::unsupported("this form of GROUP BY")),
         };
         let mut on = match &s.distinct {
             Some(Distinct::On(exprs)) => self.distinct_on(exprs, &mut items, &level)?,
@@ -271,6 +271,7 @@ impl Binder<'_> {
             match p {
                 SelectItem::UnnamedExpr(e) => {
                     let name = output_name::of(e);
+                    self.note_unnamed_item(e, &name);
                     out.push(self.target(e, &name, level, resolves_unknown)?);
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
@@ -333,6 +334,9 @@ impl Binder<'_> {
     fn note_star(&mut self, star: &TokenWithSpan, columns: &[NamedColumn], level: &Level<'_>) {
         if let Some(edits) = &mut self.view_edits {
             edits.expand_star(star, columns, level);
+            columns
+                .iter()
+                .for_each(|column| self.note_reference(&column.expr, None));
         }
     }
 

@@ -306,6 +306,8 @@ pub struct WindowCall {
     pub order: Vec<SortKey>,
     /// Unit and bounds; `None`: PostgreSQL's default frame.
     pub frame: Option<(FrameUnit, FrameBound, FrameBound)>,
+    /// EXCLUDE of the frame.
+    pub exclusion: Option<crate::parse::Exclusion>,
     /// Type of the result.
     pub ty: PgType,
 }

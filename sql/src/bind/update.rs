@@ -12,7 +12,8 @@ use super::position::strip_parens;
 use super::position_of;
 use super::table_tree::TableTree;
 use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel, Returning};
-use super::write::{column, column_position, is_default, scope_entry};
+use super::view_write::Write;
+use super::write::{column, column_position, is_default};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -170,10 +171,11 @@ impl Binder<'_> {
             filter,
             returning,
         } = u;
-        let t = self.writable(table, "UPDATE of")?;
-        let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
-        let (mut rel, target) = self.target_scan(&t, *only)?;
-        let mut ns = Namespace::of_table(scope_entry(&t, alias, &target.old));
+        let to = self.destination(table, *only, Write::Update)?;
+        let (t, alias) = (&to.table, to.alias(alias.as_ref()));
+        let (rel, target) = self.target_scan(t, to.only)?;
+        let mut rel = self.shown_rows(&to, rel, &target.old)?;
+        let mut ns = Namespace::of_table(self.scope_of(&to, alias, &target.old)?);
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
@@ -187,15 +189,20 @@ impl Binder<'_> {
             .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
             .collect();
         if target.tree.is_some() {
-            returning_row.push(self.new_oid_column(&t));
+            returning_row.push(self.new_oid_column(t));
         }
-        let mut ns = Namespace::of_table(scope_entry(&t, alias, &returning_row));
+        let mut ns = Namespace::of_table(self.scope_of(&to, alias, &returning_row)?);
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
+        let mut update = self.update_rows(target, rel, &to.assignments(set)?, &level)?;
+        if to.has_check_option() {
+            update.source =
+                self.checked_rows(&to, update.source, &assigned(&update.old, &update.set))?;
+        }
         Ok(BoundUpdate {
             returning,
             returning_row,
-            ..self.update_rows(target, rel, set, &level)?
+            ..update
         })
     }
 
@@ -216,10 +223,7 @@ impl Binder<'_> {
         let mut new = Vec::with_capacity(values.len());
         let mut source = self.with_new_values(&t, rel, values, &mut new)?;
         // Generated columns read the results of SET, so that a volatile value is computed once.
-        let assigned = old
-            .iter()
-            .map(|old| new.iter().find(|new| new.0 == old.0).unwrap_or(old).clone());
-        let generated = self.generated_values(&t, &assigned.collect::<Vec<_>>())?;
+        let generated = self.generated_values(&t, &assigned(&old, &new))?;
         if !generated.is_empty() {
             source = self.with_new_values(&t, source, generated, &mut new)?;
         }
@@ -322,10 +326,11 @@ impl Binder<'_> {
             filter,
             returning,
         } = d;
-        let t = self.writable(table, "DELETE from")?;
-        let alias = alias.as_ref().map_or(t.name.as_str(), |a| a.value.as_str());
-        let (mut rel, target) = self.target_scan(&t, *only)?;
-        let mut ns = Namespace::of_table(scope_entry(&t, alias, &target.old));
+        let to = self.destination(table, *only, Write::Delete)?;
+        let (rel, target) = self.target_scan(&to.table, to.only)?;
+        let mut rel = self.shown_rows(&to, rel, &target.old)?;
+        let mut ns =
+            Namespace::of_table(self.scope_of(&to, to.alias(alias.as_ref()), &target.old)?);
         if !using.is_empty() {
             (rel, _) = self.joined_with(rel, &mut ns, using)?;
         }
@@ -334,6 +339,13 @@ impl Binder<'_> {
         let returning = self.returning(returning, level.ns)?;
         Ok(target.delete(source, returning))
     }
+}
+
+/// The row `old` with the columns of `new` at their positions.
+fn assigned(old: &[(usize, Column)], new: &[(usize, Column)]) -> Vec<(usize, Column)> {
+    old.iter()
+        .map(|old| new.iter().find(|new| new.0 == old.0).unwrap_or(old).clone())
+        .collect()
 }
 
 fn check_assignable(c: &ColumnDesc, name: &Ident) -> Result<(), SqlError> {

@@ -16,6 +16,7 @@ use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::same::same;
 use super::tree::Expr;
+use super::view_rename::{ColumnKey, ColumnUses};
 use crate::catalog::desc::{CatalogSnapshot, Relation};
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
@@ -34,7 +35,18 @@ pub struct ViewText {
     /// the indexes of the primary keys whose presence in GROUP BY permits ungrouped columns.
     pub depends: Vec<Oid>,
     /// The table OID and attnum of each column that it names by position, as in `FROM t AS q (i, j)`.
-    pub aliased_columns: BTreeSet<(Oid, i16)>,
+    pub aliased_columns: BTreeSet<ColumnKey>,
+    /// The columns that it references.
+    pub used_columns: BTreeSet<ColumnKey>,
+}
+
+/// The name of a stored relation in FROM.
+pub(super) struct Mention {
+    pub(super) oid: Oid,
+    pub(super) name: String,
+    /// The positions of the name with its qualifiers.
+    pub(super) span: Range<usize>,
+    pub(super) has_alias: bool,
 }
 
 /// What the binder records while it binds the query of a new view.
@@ -49,21 +61,59 @@ pub(crate) struct ViewEdits {
     /// Each NATURAL JOIN, from that keyword to the end of its right operand, in the order of the text.
     natural_joins: Vec<Range<usize>>,
     /// See [`ViewText::aliased_columns`].
-    aliased_columns: BTreeSet<(Oid, i16)>,
+    pub(super) aliased_columns: BTreeSet<ColumnKey>,
+    pub(super) mentions: Vec<Mention>,
+    pub(super) uses: ColumnUses,
 }
 
 impl ViewEdits {
+    pub(super) fn discard_replacements(&mut self) {
+        self.replacements.clear();
+    }
+
+    /// Qualifies the literals that name a permanent relation, and returns those relations.
+    pub(super) fn qualify_literals(
+        &mut self,
+        catalog: &CatalogSnapshot,
+        text: &[char],
+    ) -> Vec<Oid> {
+        let mut named = Vec::new();
+        for (oid, written, position) in std::mem::take(&mut self.regclass_literals) {
+            if let Some(literal) = qualified_literal(catalog, oid) {
+                named.push(oid);
+                if let Some(end) = end_of_literal(text, &written, position) {
+                    self.replace(position, end, literal);
+                }
+            }
+        }
+        named
+    }
+
     /// Replaces the text from `start` to before `end`. The first edit of a place wins.
     pub(super) fn replace(&mut self, start: usize, end: usize, text: String) {
         self.replacements.entry((start, end)).or_insert(text);
     }
 
     /// Qualifies the name of a relation with its schema. A catalog table has no `oid` to depend on.
-    pub(super) fn qualify_relation(&mut self, name: &ObjectName, schema: &str, oid: Option<Oid>) {
+    pub(super) fn qualify_relation(
+        &mut self,
+        name: &ObjectName,
+        schema: &str,
+        oid: Option<Oid>,
+        has_alias: bool,
+    ) {
         self.relations.extend(oid);
         if let Some(table) = name.0.last().and_then(|part| part.as_ident()) {
             let text = format!("{}.{}", identifier(schema), identifier(&table.value));
-            self.replace(names::position(name), char_position(table.span.end), text);
+            let span = names::position(name)..char_position(table.span.end);
+            self.replace(span.start, span.end, text);
+            let name = table.value.clone();
+            self.mentions.extend(oid.map(|oid| Mention {
+                oid,
+                name,
+                span,
+                has_alias,
+            }));
         }
     }
 
@@ -134,7 +184,7 @@ impl ViewEdits {
     }
 
     /// Applies the edits from the back, so that the positions of the others stay valid.
-    fn apply(&self, mut text: Vec<char>) -> String {
+    pub(super) fn apply(&self, mut text: Vec<char>) -> String {
         for (&(start, end), new) in self.replacements.iter().rev() {
             if start == 0 || end < start || end - 1 > text.len() {
                 continue;
@@ -270,8 +320,11 @@ fn check_same_meaning(
     )
 }
 
-/// Validates the query of a view and returns its stored form.
-pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
+/// Binds the query of a view, and returns the edits with the binder that has made them.
+pub(super) fn edited<'a>(
+    cx: &BindContext<'a>,
+    sql: &str,
+) -> Result<(Box<ViewEdits>, Binder<'a>), SqlError> {
     let query = parse_query(sql)?;
     let mut binder = Binder::new(cx);
     binder.view_edits = Some(Box::new(ViewEdits {
@@ -279,17 +332,15 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> 
         ..ViewEdits::default()
     }));
     binder.query(&query)?;
-    let mut edits = binder.view_edits.unwrap_or_default();
+    Ok((binder.view_edits.take().unwrap_or_default(), binder))
+}
+
+/// Validates the query of a view and returns its stored form.
+pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> {
+    let (mut edits, binder) = edited(cx, sql)?;
     let chars: Vec<char> = sql.chars().collect();
     let mut depends = &edits.relations | &binder.grouped_primary_keys;
-    for (oid, written, position) in std::mem::take(&mut edits.regclass_literals) {
-        if let Some(literal) = qualified_literal(cx.catalog, oid) {
-            depends.insert(oid);
-            if let Some(end) = end_of_literal(&chars, &written, position) {
-                edits.replace(position, end, literal);
-            }
-        }
-    }
+    depends.extend(edits.qualify_literals(cx.catalog, &chars));
     let unqualified = edits.apply(chars.clone());
     let changes_precedence = edits.qualify_members(sql, &binder.member_uses.borrow())?;
     let sql = edits.apply(chars);
@@ -300,6 +351,7 @@ pub fn view_text(cx: &BindContext<'_>, sql: &str) -> Result<ViewText, SqlError> 
         sql,
         reads: edits.relations.into_iter().collect(),
         depends: depends.into_iter().collect(),
+        used_columns: edits.uses.used(),
         aliased_columns: edits.aliased_columns,
     })
 }

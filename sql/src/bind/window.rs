@@ -12,6 +12,7 @@ use super::names::{Clause, Level};
 use super::position_of;
 use super::tree::{Expr, FrameBound, FrameUnit, SortKey, WindowCall};
 use crate::error::{SqlError, SqlState};
+use crate::parse::Exclusion;
 use crate::parse::lexer::char_position;
 use crate::types::registry::FunctionBody;
 use crate::types::{Oid, PgType};
@@ -25,6 +26,7 @@ struct Definition {
     partition: Vec<Expr>,
     order: Vec<SortKey>,
     frame: Frame,
+    exclusion: Option<Exclusion>,
 }
 
 /// Whether OVER names an undefined window. This is reported at once. Other errors of SQLSTATE class 42 in a
@@ -130,6 +132,7 @@ impl Binder<'_> {
                 partition: window.partition,
                 order: window.order,
                 frame: window.frame,
+                exclusion: window.exclusion,
                 ty,
             })
         })?;
@@ -198,6 +201,7 @@ impl Binder<'_> {
             order_by,
             window_frame,
         } = spec;
+        let (partition_by, exclusion) = Exclusion::split(partition_by);
         let mut out = Definition::default();
         if let Some(name) = window_name {
             let position = char_position(name.span.start);
@@ -234,7 +238,7 @@ impl Binder<'_> {
             out.order = self.plain_order(order_by, level)?;
         }
         if let Some(frame) = window_frame {
-            out.frame = Some(self.frame(frame, &out.order, level)?);
+            (out.frame, out.exclusion) = (Some(self.frame(frame, &out.order, level)?), exclusion);
         }
         Ok(out)
     }
@@ -382,6 +386,7 @@ fn same_call(a: &WindowCall, b: &WindowCall) -> bool {
         _ => std::mem::discriminant(a) == std::mem::discriminant(b),
     };
     a.function == b.function
+        && a.exclusion == b.exclusion
         && all(&a.args, &b.args)
         && all(&a.partition, &b.partition)
         && match (&a.filter, &b.filter) {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{Expr as Ast, Ident, ObjectName, SelectItem};
+use sqlparser::ast::{Expr as Ast, Ident, SelectItem};
 
 use super::coerce::{Assignee, Context};
 use super::context::Binder;
@@ -15,7 +15,7 @@ use super::tree::{Column, Expr, OutputColumn, Returning};
 use crate::catalog::desc::{ColumnDesc, RelationKind, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::types::registry::registry;
+
 use crate::types::{Datum, Oid, PgType};
 
 pub(super) fn is_default(e: &Ast) -> bool {
@@ -81,14 +81,10 @@ pub(super) fn scope_entry(
 }
 
 impl Binder<'_> {
-    /// Resolves the target table of a write. `what` starts the error for a view, as in "INSERT into".
-    /// The tables that it may read or write through partitions and foreign keys become dependencies of the statement.
-    pub(super) fn writable(
-        &self,
-        name: &ObjectName,
-        what: &str,
-    ) -> Result<Arc<TableDesc>, SqlError> {
-        match self.relation(name)? {
+    /// Checks that a write may change the table. The tables that it may read or write through partitions and
+    /// foreign keys become dependencies of the statement.
+    pub(super) fn writable(&self, relation: Relation) -> Result<Arc<TableDesc>, SqlError> {
+        match relation {
             Relation::Table(t) if t.is_materialized() => {
                 let message = format!("cannot change materialized view \"{}\"", t.name);
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
@@ -105,7 +101,12 @@ impl Binder<'_> {
                 let message = format!("cannot change sequence \"{}\"", t.name);
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
-            Relation::Table(t) => Err(SqlError::unsupported(format!("{what} view \"{}\"", t.name))),
+            // Other commands write through the view.
+            Relation::Table(t) => {
+                let message = format!("cannot execute MERGE on relation \"{}\"", t.name);
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail("This operation is not supported for views."))
+            }
             Relation::Virtual(v) => Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied: \"{}\" is a system catalog", v.name),
@@ -133,13 +134,8 @@ impl Binder<'_> {
         if (c.identity.is_some() || serial)
             && let Some(sequence) = c.sequence
         {
-            let nextval = registry()
-                .functions_named("nextval")
-                .first()
-                .copied()
-                .ok_or_else(|| SqlError::internal("nextval"))?;
             let arg = Expr::Const(Datum::Oid(sequence), PgType::new(Oid::REGCLASS));
-            let call = self.make_call(nextval, vec![arg], PgType::new(Oid::INT8), None);
+            let call = self.internal_call("nextval", vec![arg], PgType::new(Oid::INT8))?;
             return self.coerce(call, c.ty, Context::Assignment, 0);
         }
         match self.cx.catalog.default_of(c) {

@@ -35,6 +35,7 @@ mod stored_only;
 pub mod temporary;
 pub(crate) mod tuning;
 pub(crate) mod type_scope;
+pub mod view_options;
 pub mod virtual_tables;
 
 pub use cache::{CatalogCache, Catalogs};

@@ -365,9 +365,9 @@ impl Ddl {
             Err(error) => return Err(error),
         };
         super::alter_tree::check_not_in_partition_key(table, position, "drop")?;
-        self.drop_views_of_column(table, name, cascade).await?;
-        // A view's alias list, t(a, b), is positional and would shift.
-        self.check_not_aliased(table, position)?;
+        if let Some(column) = table.columns.get(position) {
+            self.drop_views_of_column(table, column, cascade)?;
+        }
         self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
         self.drop_sequences_of_column(&*self.table_now(table.oid)?, position, cascade)?;
         let table = &self.table_now(table.oid)?;
@@ -467,29 +467,6 @@ impl Ddl {
             key.parent_columns.contains(&position)
                 || indexes.any(|i| i.oid == key.parent_index && i.include.contains(&position))
         })
-    }
-
-    /// Drops the table's dependent views that may use the column: their text has its name or a `*`. Fails
-    /// without `cascade` if there is one.
-    async fn drop_views_of_column(
-        &mut self,
-        table: &Arc<TableDesc>,
-        name: &Ident,
-        cascade: bool,
-    ) -> Result<(), SqlError> {
-        let views = self.dependent_views(table.oid);
-        if views.is_empty() {
-            return Ok(());
-        }
-        let mut using = Vec::new();
-        for view in views {
-            let text = view.view.as_deref().unwrap_or_default();
-            if super::expression::may_name_column(text, &name.value)? || text.contains('*') {
-                using.push(view);
-            }
-        }
-        let column = format!("column {} of table {}", name.value, table.name);
-        self.drop_views_of(&column, &using, cascade)
     }
 }
 

@@ -216,12 +216,7 @@ impl Ddl {
         if (old.ty, old.domain) == (ty, domain) && using.is_none() {
             return Ok(());
         }
-        if !self.dependent_views(table.oid).is_empty() {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot alter type of a column used by a view or rule",
-            ));
-        }
+        self.check_no_view_of_column(table, old)?;
         let mut new = TableDesc::clone(table);
         self.check_default_cast(old, ty)?;
         let (from, source) = match using {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::execute::Ddl;
-use crate::catalog::desc::{
+use crate::catalog::desc::{ColumnDesc, 
     INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
@@ -354,7 +354,25 @@ impl Ddl {
         };
         (column.default, column.identity, column.sequence) = (None, None, None);
         let dropped = format!("column {} of table {}", column.name, table.name);
+        let name = column.name.clone();
         self.change.put_table(new)?;
+        // The descendants have inherited the default.
+        for below in self.with_descendants(table.oid)?.iter().skip(1) {
+            let mut below = TableDesc::clone(below);
+            let is_owned = |column: &ColumnDesc| {
+                owned
+                    .iter()
+                    .any(|sequence| Some(sequence.oid) == column.sequence)
+            };
+            if let Some(column) = below
+                .columns
+                .iter_mut()
+                .find(|c| c.name == name && is_owned(c))
+            {
+                (column.default, column.sequence) = (None, None);
+                self.change.put_table(below)?;
+            }
+        }
         let owned: Vec<_> = owned.into_iter().map(Relation::Sequence).collect();
         let (dependents, _) = self.dependents(&owned);
         if !dependents.is_empty() && !cascade {

@@ -84,6 +84,9 @@ pub(crate) async fn execute(
             .execute_database_command(name, command)
             .await?
             .to_owned(),
+        SchemaChange::Cluster(table, index) => {
+            ddl.cluster(table.as_ref(), index.as_ref()).map(own_name)?
+        }
         SchemaChange::Refresh(s) => ddl.refresh(s).await?.to_owned(),
         SchemaChange::Truncate(s) => ddl.truncate(s).await?.to_owned(),
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),

@@ -232,12 +232,6 @@ fn may_be_column(tokens: &[Lexed], at: usize, name: &str) -> bool {
         && !matches!(token(at + 1), Some(Token::LParen | Token::Period))
 }
 
-/// Whether a query may use a column of that name.
-pub(crate) fn may_name_column(query: &str, name: &str) -> Result<bool, SqlError> {
-    let tokens = lex(query)?;
-    Ok((0..tokens.len()).any(|at| may_be_column(&tokens, at, name)))
-}
-
 /// Renames a column in the canonical text of an expression, the form that the binder prints for storage.
 pub(crate) fn rename_in_text(text: &str, old: &str, new: &str) -> Result<String, SqlError> {
     let tokens = lex(text)?;

@@ -92,7 +92,7 @@ impl Ddl {
     ) -> Result<IndexColumn, SqlError> {
         Ok(match expr {
             Expr::Identifier(ident) => IndexColumn::at(position_of(table, &ident.value)?),
-            Expr::Collate { .. } => return Err(SqlError::unsupported("COLLATE of an index key")),
+
             _ => match self.bind_index_sql(expr, StoredKind::IndexKey, table)? {
                 (_, BoundExpr::Column(id, _)) => IndexColumn::at(id.0 as usize),
                 (sql, bound) => {

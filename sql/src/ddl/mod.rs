@@ -46,6 +46,7 @@ mod tuning;
 mod undrop;
 mod user_type;
 mod view;
+mod view_use;
 
 pub(crate) use database::template_name;
 pub(crate) use execute::{execute, lock_catalog};

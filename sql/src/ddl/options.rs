@@ -11,6 +11,7 @@ use pontoon_kv::placement::unsatisfiable_reason;
 use super::execute::Ddl;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::placement::{LEADERS, PLACEMENT, REPLICAS, RETENTION, retention_ms, rule_of};
+use crate::catalog::view_options::{CHECK_OPTION, CheckOption};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::StorageOption;
 use crate::settings::variables::parse_bool;
@@ -22,6 +23,7 @@ enum Kind {
     Integer(i64, i64),
     Real(f64, f64),
     OnOffAuto,
+    CheckOption,
     /// An odd number: an even count tolerates no more failures than the odd one below it.
     Replicas,
     /// A selection of nodes by their locality, such as `region=eu,zone=a`.
@@ -87,6 +89,13 @@ const TABLE_PARAMETERS: &[(&str, Kind)] = &[
     ("vacuum_truncate", Kind::Boolean),
 ];
 
+/// The options of views.
+const VIEW_OPTIONS: &[(&str, Kind)] = &[
+    (CHECK_OPTION, Kind::CheckOption),
+    ("security_barrier", Kind::Boolean),
+    ("security_invoker", Kind::Boolean),
+];
+
 /// The parameters of the indexes of an access method.
 fn index_parameters(method: &str) -> &'static [(&'static str, Kind)] {
     const FILLFACTOR: (&str, Kind) = ("fillfactor", Kind::Integer(10, 100));
@@ -145,6 +154,10 @@ impl Kind {
             Self::OnOffAuto if value == "auto" || parse_bool(value).is_some() => Ok(()),
             Self::OnOffAuto => {
                 Err(wrong("enum ").with_detail("Valid values are \"on\", \"off\", and \"auto\"."))
+            }
+            Self::CheckOption if CheckOption::parse(value).is_some() => Ok(()),
+            Self::CheckOption => {
+                Err(wrong("enum ").with_detail("Valid values are \"local\" and \"cascaded\"."))
             }
             Self::Replicas => {
                 Self::Integer(1, REPLICAS_MAX).check(name, value)?;
@@ -255,11 +268,8 @@ pub(super) fn without(kept: &[String], names: &[StorageOption]) -> Vec<String> {
     kept.iter().filter(stays).cloned().collect()
 }
 
-/// The error for `action` ("SET" or "RESET") on a view or sequence, which has no parameters in Pontoon.
+/// The error for `action` ("SET" or "RESET") on a sequence, which has no parameters.
 fn optionless(relation: &Relation, action: &str) -> SqlError {
-    if let Relation::View(_) = relation {
-        return SqlError::unsupported("an option of a view");
-    }
     let name = relation.name();
     SqlError::new(
         SqlState::WRONG_OBJECT_TYPE,
@@ -294,8 +304,36 @@ impl Ddl {
                 check_index(index.method.name(), options)?;
                 self.put_index_options(table, index, changed(&index.options, options))
             }
-            other => Err(optionless(other, "SET")),
+            Relation::View(view) => self.put_view(TableDesc::clone(view), options),
+            other @ Relation::Sequence(_) => Err(optionless(other, "SET")),
         }
+    }
+
+    /// Writes a view with further options.
+    pub(super) fn put_view(
+        &mut self,
+        mut view: TableDesc,
+        options: &[StorageOption],
+    ) -> Result<(), SqlError> {
+        check(options, VIEW_OPTIONS)?;
+        view.options = changed(&view.options, options);
+        let view = self.change.put_table(view)?;
+        if view.check_option().is_none() {
+            return Ok(());
+        }
+        let catalog = self.change.snapshot_so_far();
+        let hint = match self
+            .runner
+            .with_bind_context(&catalog, |cx| crate::bind::updatable_columns(cx, &view))
+        {
+            Ok(columns) if columns.contains(&true) => return Ok(()),
+            Ok(_) => {
+                "Views that have no updatable columns are not automatically updatable.".to_owned()
+            }
+            Err(error) => error.detail.as_deref().unwrap_or_default().to_owned(),
+        };
+        let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint))
     }
 
     /// ALTER ... RESET (...).
@@ -319,7 +357,17 @@ impl Ddl {
             Relation::Index(table, index) => {
                 self.put_index_options(table, index, without(&index.options, options))
             }
-            other => Err(optionless(other, "RESET")),
+            Relation::View(view) => {
+                let options = without(&view.options, options);
+                self.put_view(
+                    TableDesc {
+                        options,
+                        ..TableDesc::clone(view)
+                    },
+                    &[],
+                )
+            }
+            other @ Relation::Sequence(_) => Err(optionless(other, "RESET")),
         }
     }
 

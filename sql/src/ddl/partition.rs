@@ -330,11 +330,19 @@ impl Ddl {
                 "removing partition \"{}\" violates foreign key constraint \"{}\"",
                 old.name, key.name
             );
+            let referencing = self.table_now(table)?.name.clone();
             self.put_foreign_key(table, key)
                 .await
                 .map_err(|mut error| {
                     if error.state == SqlState::FOREIGN_KEY_VIOLATION {
                         error.0.message = message.into();
+                        let missing = format!("is not present in table \"{}\"", parent.name);
+                        let referenced =
+                            format!("is still referenced from table \"{referencing}\"");
+                        error.0.detail = error
+                            .detail
+                            .as_ref()
+                            .map(|detail| detail.replace(&missing, &referenced).into());
                     }
                     error
                 })?;

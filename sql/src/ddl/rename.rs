@@ -17,27 +17,18 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
 impl Ddl {
-    /// Fails if a view uses the relation: views are stored as text, which would keep the old name. `what`
-    /// describes the change in the message, such as "renaming".
-    fn check_no_views(&self, oid: Oid, name: &str, what: &str) -> Result<(), SqlError> {
-        match self.dependent_views(oid).first() {
-            None => Ok(()),
-            Some(view) => Err(SqlError::unsupported(format!(
-                "{what} \"{name}\", which view \"{}\" uses,",
-                view.name
-            ))),
-        }
-    }
-
     pub(crate) async fn rename_relation(
         &mut self,
         relation: &Relation,
         to: &Ident,
     ) -> Result<(), SqlError> {
         self.change.check_free(relation.schema(), &to.value)?;
+        self.renaming(&[relation.oid()], |ddl| ddl.put_renamed(relation, to))
+    }
+
+    fn put_renamed(&mut self, relation: &Relation, to: &Ident) -> Result<(), SqlError> {
         match relation {
             Relation::Table(table) | Relation::View(table) => {
-                self.check_no_views(table.oid, &table.name, "renaming")?;
                 let mut new = TableDesc::clone(table);
                 new.name.clone_from(&to.value);
                 self.change.put_table(new)?;
@@ -54,9 +45,6 @@ impl Ddl {
 
     /// Writes a sequence with a new name or schema and updates the defaults that use it.
     pub(super) fn put_moved_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
-        if let Some(old) = self.catalog().sequences.get(&sequence.oid) {
-            self.check_no_views(old.oid, &old.name, "renaming or moving")?;
-        }
         self.change_defaults_of(sequence.oid, |column, catalog| {
             column.default = column.default.as_ref().map(|text| match column.sequence {
                 Some(own) if own == sequence.oid => {
@@ -90,7 +78,7 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(table, from)?;
         self.check_free_column(table, to)?;
-        self.check_no_views(table.oid, &table.name, "renaming a column of")?;
+
         let mut new = TableDesc::clone(table);
         for check in &mut new.checks {
             check.expr = rename_in_text(&check.expr, &from.value, &to.value)?;
@@ -122,8 +110,7 @@ impl Ddl {
         if let Some(column) = new.columns.get_mut(position) {
             column.name.clone_from(&to.value);
         }
-        self.change.put_table(new)?;
-        Ok(())
+        self.renaming(&[new.oid], |ddl| ddl.change.put_table(new).map(drop))
     }
 
     fn check_free_column(&self, table: &TableDesc, to: &Ident) -> Result<(), SqlError> {
@@ -147,13 +134,12 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let position = column(view, from)?;
         self.check_free_column(view, to)?;
-        self.check_no_views(view.oid, &view.name, "renaming a column of")?;
+
         let mut new = TableDesc::clone(view);
         if let Some(column) = new.columns.get_mut(position) {
             column.name.clone_from(&to.value);
         }
-        self.change.put_table(new)?;
-        Ok(())
+        self.renaming(&[new.oid], |ddl| ddl.change.put_table(new).map(drop))
     }
 
     pub(crate) fn rename_constraint(
@@ -229,9 +215,19 @@ impl Ddl {
                 ),
             ));
         }
+        let owned = self.owned_sequences(relation.oid());
+        let moved = Vec::from_iter(
+            owned
+                .iter()
+                .map(|sequence| sequence.oid)
+                .chain([relation.oid()]),
+        );
+        self.renaming(&moved, |ddl| ddl.put_moved(relation, schema, to))
+    }
+
+    fn put_moved(&mut self, relation: &Relation, schema: Oid, to: &Ident) -> Result<(), SqlError> {
         match relation {
             Relation::Table(table) | Relation::View(table) => {
-                self.check_no_views(table.oid, &table.name, "changing the schema of")?;
                 for index in &table.indexes {
                     self.change.check_free(schema, &index.name)?;
                 }

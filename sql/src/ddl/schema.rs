@@ -8,8 +8,10 @@ use super::alter::check_owner;
 use super::execute::Ddl;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{SchemaDesc, SequenceDesc, TableDesc};
+use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CreateSchema;
+use crate::parse::statement::SchemaChange;
 
 fn check_name(name: &str) -> Result<(), SqlError> {
     if name.starts_with("pg_") {
@@ -60,7 +62,47 @@ impl Ddl {
             owner: POSTGRES_ROLE,
             comment: None,
         })?;
+        if !create.elements.is_empty() {
+            Box::pin(self.create_elements(create)).await?;
+        }
         Ok(TAG)
+    }
+
+    /// Creates the objects of CREATE SCHEMA, kind by kind, with the schema first on the search path.
+    async fn create_elements(&mut self, create: &CreateSchema) -> Result<(), SqlError> {
+        Arc::make_mut(&mut self.runner.values).search_path = std::iter::once(&create.name)
+            .chain(self.search_path())
+            .cloned()
+            .collect();
+        let mut elements =
+            Vec::from_iter(create.elements.iter().filter_map(|element| match element {
+                SchemaChange::CreateSequence(s) => Some((0, &s.name, element)),
+                SchemaChange::CreateTable(s) => Some((1, &s.name, element)),
+                SchemaChange::CreateView(s) => Some((2, &s.name, element)),
+                SchemaChange::CreateIndex(s) => Some((3, &s.table, element)),
+                _ => None,
+            }));
+        elements.sort_by_key(|(rank, ..)| *rank);
+        for (_, name, element) in elements {
+            if let Some(other) = names::split(self.catalog(), name)?
+                .0
+                .filter(|schema| *schema != create.name)
+            {
+                let message = format!(
+                    "CREATE specifies a schema ({other}) different from the one being created ({})",
+                    create.name
+                );
+                return Err(SqlError::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
+            }
+            match element {
+                SchemaChange::CreateSequence(s) => self.create_sequence(s).await?,
+                SchemaChange::CreateTable(s) => self.create_table(s).await?,
+                SchemaChange::CreateView(s) => self.create_view(s).await?,
+                SchemaChange::CreateIndex(s) => self.create_index(s).await?,
+                _ => continue,
+            };
+        }
+        Ok(())
     }
 
     /// The schema of that name.
@@ -90,6 +132,15 @@ impl Ddl {
         check_name(&schema.name)?;
         check_name(&to.value)?;
         self.check_free_schema(&to.value)?;
+        let tables = self.catalog().tables.values().map(|t| (t.schema, t.oid));
+        let all = tables.chain(self.catalog().sequences.values().map(|s| (s.schema, s.oid)));
+        let members =
+            Vec::from_iter(all.filter_map(|(own, oid)| (own == schema.oid).then_some(oid)));
+        self.renaming(&members, |ddl| ddl.put_renamed_schema(&schema, to))?;
+        Ok("ALTER SCHEMA")
+    }
+
+    fn put_renamed_schema(&mut self, schema: &Arc<SchemaDesc>, to: &Ident) -> Result<(), SqlError> {
         let sequences: Vec<_> = self
             .catalog()
             .sequences
@@ -110,19 +161,12 @@ impl Ddl {
             .map(Arc::clone)
             .collect();
         for table in tables {
-            if let Some(view) = self.dependent_views(table.oid).first() {
-                return Err(SqlError::unsupported(format!(
-                    "renaming a schema that contains a table used by view \"{}\"",
-                    view.name
-                )));
-            }
             let mut new = TableDesc::clone(&table);
             new.schema_name.clone_from(&to.value);
             self.change.put_table(new)?;
         }
-        let mut new = SchemaDesc::clone(&schema);
+        let mut new = SchemaDesc::clone(schema);
         new.name.clone_from(&to.value);
-        self.change.put_schema(new)?;
-        Ok("ALTER SCHEMA")
+        self.change.put_schema(new)
     }
 }

@@ -48,6 +48,7 @@ pub(super) fn changes_only_temporary(
                 ObjectKind::Schema | ObjectKind::Type | ObjectKind::Domain | ObjectKind::Extension
             ) && s.names.iter().all(is_temporary)
         }
+        SchemaChange::Cluster(table, _) => table.as_ref().is_some_and(is_temporary),
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
         | SchemaChange::AlterType(..)

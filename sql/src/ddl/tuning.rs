@@ -5,9 +5,11 @@ use sqlparser::ast::Ident;
 use super::alter::column;
 use super::execute::Ddl;
 use super::options::{changed, check_column, invalid, without};
+use crate::catalog::desc::Relation;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::catalog::tuning::ColumnTuning;
 use crate::error::{SqlError, SqlState};
+use crate::parse::statement::Name;
 use crate::parse::tuning::{Tune, TuneColumn};
 use crate::types::Oid;
 
@@ -90,6 +92,38 @@ fn tune_column(tuning: &mut ColumnTuning, action: &TuneColumn) -> Result<(), Sql
 }
 
 impl Ddl {
+    /// CLUSTER records the index. Rows stay in the order of their primary key.
+    pub(super) fn cluster(
+        &mut self,
+        table: Option<&Name>,
+        index: Option<&Ident>,
+    ) -> Result<(), SqlError> {
+        let Some(name) = table else {
+            return Ok(());
+        };
+        let table = match self
+            .find(name)?
+            .ok_or_else(|| self.missing("relation", name))?
+        {
+            Relation::Table(table) => table,
+            other => {
+                let message = format!("\"{}\" is not a table or materialized view", other.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+        };
+        match index {
+            Some(index) => self.tune(&table, &Tune::Cluster(Some(index.clone()))),
+            None if table.tuning.clustered_index.is_some() => Ok(()),
+            None => {
+                let message = format!(
+                    "there is no previously clustered index for table \"{}\"",
+                    table.name
+                );
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+            }
+        }
+    }
+
     pub(super) fn tune(&mut self, table: &TableDesc, action: &Tune) -> Result<(), SqlError> {
         let mut new = table.clone();
         match action {

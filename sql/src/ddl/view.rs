@@ -56,7 +56,7 @@ impl Ddl {
                 format!("infinite recursion detected in rules for relation \"{name}\""),
             ));
         }
-        self.change.put_table(TableDesc {
+        let view = TableDesc {
             oid,
             name,
             schema,
@@ -70,7 +70,8 @@ impl Ddl {
             depends,
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
             ..TableDesc::default()
-        })?;
+        };
+        self.put_view(view, &create.options)?;
         Ok(TAG)
     }
 
@@ -95,35 +96,6 @@ impl Ddl {
                 None
             }
         })
-    }
-
-    /// Fails if a view names the column at `position` by an alias list. Dropping it would shift the aliases
-    /// to other columns.
-    pub(super) fn check_not_aliased(
-        &mut self,
-        table: &TableDesc,
-        position: usize,
-    ) -> Result<(), SqlError> {
-        let Some(column) = table.columns.get(position) else {
-            return Ok(());
-        };
-        for view in self.dependent_views(table.oid) {
-            let catalog = self.change.snapshot_so_far();
-            let text = self
-                .runner
-                .view_text(&catalog, view.view.as_deref().unwrap_or_default());
-            // A view that no longer binds has no result to preserve.
-            if text.is_ok_and(|text| text.aliased_columns.contains(&(table.oid, column.attnum))) {
-                let what = format!(
-                    "dropping column \"{}\", which view \"{}\" renames in FROM,",
-                    column.name, view.name
-                );
-                return Err(
-                    SqlError::unsupported(what).with_hint("Drop or replace the view first.")
-                );
-            }
-        }
-        Ok(())
     }
 }
 

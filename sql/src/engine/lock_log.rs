@@ -58,6 +58,9 @@ impl WaitObserver for LockLog {
 /// Describes the object that a lock key refers to.
 fn object(shared: &SharedSession, key: &[u8]) -> String {
     if let Some((lock, database)) = decode_key(key) {
+        if let Some(table) = lock.table() {
+            return format!("relation {} of database {}", table.0, database.0);
+        }
         let (class, object, key_count) = (lock.class, lock.object, lock.key_count);
         return format!(
             "advisory lock [{},{class},{object},{key_count}]",

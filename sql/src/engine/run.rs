@@ -160,6 +160,15 @@ impl Runner {
         catalog: &Arc<CatalogSnapshot>,
         sql: &str,
     ) -> Result<ViewText, SqlError> {
+        self.with_bind_context(catalog, |cx| crate::bind::view_text(cx, sql))
+    }
+
+    /// Calls `bind` with the context of a statement without parameters.
+    pub(crate) fn with_bind_context<T>(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        bind: impl FnOnce(&BindContext<'_>) -> T,
+    ) -> T {
         let eval = self.eval(catalog);
         let cx = BindContext {
             catalog,
@@ -168,7 +177,7 @@ impl Runner {
             eval: eval.as_ref(),
             virtual_table,
         };
-        crate::bind::view_text(&cx, sql)
+        bind(&cx)
     }
 
     /// Runs an internal statement and collects its rows.

@@ -64,7 +64,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "do" => Ok(skip_unsupported(p, "DO")),
         "call" => Ok(skip_unsupported(p, "CALL")),
         "reindex" => index::reindex(p),
-        "cluster" => Ok(skip_unsupported(p, "CLUSTER")),
+        "cluster" => object::cluster(p),
         "refresh" => object::refresh(p),
         "reassign" => Ok(skip_unsupported(p, "REASSIGN OWNED")),
         "security" => Ok(skip_unsupported(p, "SECURITY LABEL")),
@@ -213,7 +213,7 @@ fn session_statement(p: &mut Parser<'_>, word: &str) -> Parse<Option<Statement>>
     }))
 }
 
-fn create(p: &mut Parser<'_>) -> Parse<Statement> {
+pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     p.expect_words(&["create"])?;
     if p.eat(&["database"]) {
         return database::create(p);
@@ -244,7 +244,6 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let unique = p.eat(&["unique"]);
     let word = p.word().unwrap_or("").to_owned();
     let unsupported = match word.as_str() {
-        "recursive" => Some("CREATE RECURSIVE VIEW"),
         "function" => Some("CREATE FUNCTION"),
         "procedure" => Some("CREATE PROCEDURE"),
         "trigger" | "constraint" => Some("CREATE TRIGGER"),
@@ -281,7 +280,8 @@ fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         }
         "table" => table::create_table(p, unlogged),
         "sequence" => object::create_sequence(p),
-        "view" => object::create_view(p, replace),
+        "view" => object::create_view(p, replace, false),
+        "recursive" if p.eat(&["view"]) => object::create_view(p, replace, true),
         "schema" => object::create_schema(p),
         _ => {
             p.back();

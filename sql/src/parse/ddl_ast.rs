@@ -493,6 +493,8 @@ pub struct CreateView {
     pub replace: bool,
     /// Column names, if given.
     pub columns: Vec<Ident>,
+    /// WITH (...), and WITH CHECK OPTION as `check_option`.
+    pub options: Vec<StorageOption>,
     /// The query.
     pub query: Box<Query>,
     /// Its text as written.
@@ -508,6 +510,8 @@ pub struct CreateSchema {
     pub if_not_exists: bool,
     /// AUTHORIZATION.
     pub owner: Option<String>,
+    /// The tables, views, indexes and sequences that are created in it.
+    pub elements: Vec<super::statement::SchemaChange>,
 }
 
 /// TRUNCATE.

@@ -10,7 +10,8 @@ use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
 use super::lexer::char_position;
-use super::primary::call;
+use super::marker::TableHints;
+use super::primary::{call, primary};
 use super::query::{paren_is_query, query, table_alias};
 use super::special;
 use crate::error::SqlError;
@@ -23,13 +24,12 @@ pub(crate) fn plain_table(name: ObjectName, only: bool) -> TableWithJoins {
     }
 }
 
-/// sqlparser's syntax has no ONLY, so it is the table's one hint.
 fn table(name: ObjectName, only: bool, alias: Option<TableAlias>) -> TableFactor {
     TableFactor::Table {
         name,
         alias,
         args: None,
-        with_hints: Vec::from_iter(only.then(|| Expr::Identifier(Ident::new("only")))),
+        with_hints: Vec::from_iter(only.then(TableHints::only)),
         version: None,
         with_ordinality: false,
         partitions: Vec::new(),
@@ -119,18 +119,16 @@ pub(super) fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
         JoinConstraint::On(expr(p)?)
     } else {
         p.expect_words(&["using"])?;
-        let columns = p.column_list()?;
-        if p.at(&["as"]) {
-            return Err(SqlError::unsupported("an alias of JOIN USING")
-                .at(p.position())
-                .into());
-        }
-        JoinConstraint::Using(
-            columns
+        let mut names = Vec::from_iter(
+            p.column_list()?
                 .into_iter()
-                .map(|c: Ident| ObjectName(vec![ObjectNamePart::Identifier(c)]))
-                .collect(),
-        )
+                .map(|c| ObjectName::from(vec![c])),
+        );
+        // sqlparser's syntax has no alias here, so it follows the columns as a name of two parts.
+        if p.eat(&["as"]) {
+            names.push(ObjectName::from(vec![Ident::new("as"), p.column_id()?]));
+        }
+        JoinConstraint::Using(names)
     };
     Ok(Some(plain(relation, make(constraint))))
 }
@@ -169,13 +167,13 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
             alias,
         });
     }
-    if p.at(&["rows", "from"]) {
-        return Err(SqlError::unsupported("ROWS FROM").at(p.position()).into());
+    if p.eat(&["rows", "from"]) {
+        return rows_from(p);
     }
     let only = p.eat(&["only"]);
     if only && matches!(p.peek().token, Token::LParen) {
         let name = p.parens(Parser::qualified)?;
-        return Ok(table(name, true, table_alias(p, false)?));
+        return after_table_name(p, name, true);
     }
     let token = p.peek().clone();
     if let Token::Word(w) = &token.token
@@ -197,11 +195,31 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
         return p.unexpected();
     }
     let _ = p.eat_token(&Token::Mul);
-    let alias = table_alias(p, false)?;
-    if p.at(&["tablesample"]) {
-        return Err(SqlError::unsupported("TABLESAMPLE").at(p.position()).into());
+    after_table_name(p, name, only)
+}
+
+fn after_table_name(p: &mut Parser<'_>, name: ObjectName, only: bool) -> Parse<TableFactor> {
+    let mut factor = table(name, only, table_alias(p, false)?);
+    if let TableFactor::Table { with_hints, .. } = &mut factor {
+        with_hints.extend(TableHints::parse_sample(p)?);
     }
-    Ok(table(name, only, alias))
+    Ok(factor)
+}
+
+/// Parses the rest of ROWS FROM, which sqlparser's syntax has only for `unnest`.
+fn rows_from(p: &mut Parser<'_>) -> Parse<TableFactor> {
+    let item = |p: &mut Parser<'_>| match primary(p)? {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Value(_) => p.unexpected(),
+        _ if p.at(&["as"]) => super::table::refuse(p, "a column definition list in ROWS FROM"),
+        call => Ok(call),
+    };
+    Ok(TableFactor::UNNEST {
+        array_exprs: p.parens(|p| p.commas(item))?,
+        with_ordinality: p.eat(&["with", "ordinality"]),
+        alias: table_alias(p, true)?,
+        with_offset: false,
+        with_offset_alias: None,
+    })
 }
 
 /// Whether a keyword starts a function with special SQL syntax. `paren`: a parenthesis follows it.

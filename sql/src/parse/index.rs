@@ -86,10 +86,10 @@ fn definition(
         exclusion: Vec::new(),
         filter: None,
     };
-    match p.at(&["tablespace"]) {
-        true => refuse(p, "TABLESPACE"),
-        false => Ok(definition),
+    if p.eat(&["tablespace"]) {
+        super::storage::tablespace(p)?;
     }
+    Ok(definition)
 }
 
 /// Parses a key of an index or a partition key, without an ordering.

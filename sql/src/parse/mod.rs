@@ -26,6 +26,7 @@ pub mod index;
 pub mod inheritance;
 pub(crate) mod keywords;
 pub(crate) mod lexer;
+mod marker;
 pub(crate) mod merge;
 pub(crate) mod normal;
 mod object;
@@ -43,7 +44,9 @@ pub mod user_type;
 mod utility;
 pub(crate) mod with;
 
-pub(crate) use split::natural_joins;
+pub use marker::Exclusion;
+pub(crate) use marker::{Sample, TableHints};
 pub use split::{expression, parse_query, split};
+pub(crate) use split::{list_items, natural_joins};
 pub use statement::{Parsed, Statement};
 pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

@@ -6,15 +6,17 @@ use sqlparser::tokenizer::Token;
 use super::command::skip_unsupported;
 use super::constraint::optional_columns;
 use super::cursor::{Parse, Parser};
+use super::keywords::quoted;
 use super::query::query;
 use super::statement::{
     AlterAction, AlterSequence, AlterTable, Comment, CommentTarget, CreateSchema, CreateSequence,
     CreateTableAs, CreateView, Drop, ObjectKind, Refresh, SchemaChange, SequenceOptions, Statement,
-    Truncate,
+    StorageOption, Truncate,
 };
+use super::storage::parenthesized;
 use super::storage::storage_options;
 use super::type_name::type_name;
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 
 /// Parses one sequence option, if present.
 pub(super) fn sequence_option(p: &mut Parser<'_>, out: &mut SequenceOptions) -> Parse<bool> {
@@ -146,29 +148,59 @@ pub(super) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     ))))
 }
 
-/// Parses the rest of CREATE VIEW.
-pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
+/// Parses the rest of CREATE VIEW. A recursive view is short for one over WITH RECURSIVE.
+pub(super) fn create_view(
+    p: &mut Parser<'_>,
+    replace: bool,
+    is_recursive: bool,
+) -> Parse<Statement> {
     let name = p.qualified()?;
-    let columns = optional_columns(p)?;
-    if p.at(&["with"]) && matches!(p.ahead(1), Token::LParen) {
-        return Err(SqlError::unsupported("an option of a view")
-            .at(p.position())
-            .into());
-    }
+    let columns = if is_recursive {
+        p.column_list()?
+    } else {
+        optional_columns(p)?
+    };
+    let mut options = if p.eat(&["with"]) {
+        parenthesized(p)?
+    } else {
+        Vec::new()
+    };
     p.expect_words(&["as"])?;
     let start = p.index();
-    let query = query(p)?;
-    let query_text = p.text_since(start);
-    if p.at(&["with"]) {
-        return Err(SqlError::unsupported("WITH CHECK OPTION")
-            .at(p.position())
-            .into());
+    let (mut query, mut query_text) = (query(p)?, p.text_since(start));
+    if p.eat(&["with"]) {
+        let level = if p.eat(&["local"]) {
+            "local"
+        } else {
+            "cascaded"
+        };
+        p.eat(&[level]);
+        p.expect_words(&["check", "option"])?;
+        options.push(StorageOption {
+            name: "check_option".to_owned(),
+            value: Some(level.to_owned()),
+        });
+    }
+    if let Some(own) = name
+        .0
+        .last()
+        .and_then(|part| part.as_ident())
+        .filter(|_| is_recursive)
+    {
+        let (own, list) = (
+            quoted(&own.value),
+            Vec::from_iter(columns.iter().map(|c| quoted(&c.value))).join(", "),
+        );
+        query_text =
+            format!("WITH RECURSIVE {own} ({list}) AS ({query_text}) SELECT {list} FROM {own}");
+        query = super::parse_query(&query_text)?;
     }
     Ok(Statement::Ddl(SchemaChange::CreateView(Box::new(
         CreateView {
             name,
             replace,
             columns,
+            options,
             query,
             query_text,
         },
@@ -224,19 +256,59 @@ pub(super) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
     } else {
         None
     };
-    if !p.finished() {
-        return Err(SqlError::unsupported("an object within CREATE SCHEMA")
-            .at(p.position())
-            .into());
+    let mut elements = Vec::new();
+    while p.at(&["create"]) || p.at(&["grant"]) {
+        elements.push(schema_element(p)?);
+    }
+    if if_not_exists && !elements.is_empty() {
+        let message = "CREATE SCHEMA IF NOT EXISTS cannot include schema elements";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
     }
     match name.or_else(|| owner.clone()) {
         Some(name) => Ok(Statement::Ddl(SchemaChange::CreateSchema(CreateSchema {
             name,
             if_not_exists,
             owner,
+            elements,
         }))),
         None => p.unexpected(),
     }
+}
+
+/// Parses an object within CREATE SCHEMA.
+fn schema_element(p: &mut Parser<'_>) -> Parse<SchemaChange> {
+    use SchemaChange::{CreateIndex, CreateSequence, CreateTable, CreateView};
+    let position = p.position();
+    match p
+        .at(&["create"])
+        .then(|| super::command::create(p))
+        .transpose()?
+    {
+        Some(Statement::Ddl(
+            element @ (CreateTable(_) | CreateView(_) | CreateIndex(_) | CreateSequence(_)),
+        )) => Ok(element),
+        _ => Err(SqlError::unsupported("this object within CREATE SCHEMA")
+            .at(position)
+            .into()),
+    }
+}
+
+/// Parses CLUSTER.
+pub(super) fn cluster(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.expect_words(&["cluster"])?;
+    if matches!(p.peek().token, Token::LParen) {
+        p.parens(|p| p.expect_words(&["verbose"]))?;
+    }
+    p.eat(&["verbose"]);
+    if p.finished() {
+        return Ok(Statement::Ddl(SchemaChange::Cluster(None, None)));
+    }
+    let name = p.qualified()?;
+    let (table, index) = match name.0.as_slice() {
+        [index] if p.eat(&["on"]) => (p.qualified()?, index.as_ident().cloned()),
+        _ => (name, p.eat(&["using"]).then(|| p.column_id()).transpose()?),
+    };
+    Ok(Statement::Ddl(SchemaChange::Cluster(Some(table), index)))
 }
 
 /// Consumes the keywords of an object kind, if they are next.

@@ -3,12 +3,12 @@
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    AccessExpr, Distinct, Expr, Fetch, GroupByExpr, Ident, LimitClause, LockClause, LockType,
-    NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName, ObjectNamePart, Offset,
-    OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens, Query, Select,
-    SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
-    SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions, WindowFrame,
-    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
+    AccessExpr, Distinct, Expr, Fetch, GroupByExpr, GroupByWithModifier, Ident, LimitClause,
+    LockClause, LockType, NamedWindowDefinition, NamedWindowExpr, NonBlock, ObjectName,
+    ObjectNamePart, Offset, OffsetRows, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Parens,
+    Query, Select, SelectFlavor, SelectInto, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Values, WildcardAdditionalOptions,
+    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType, With,
 };
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -16,6 +16,7 @@ use super::cursor::{Parse, Parser};
 use super::depth::with_stack;
 use super::expr::expr;
 use super::from::table_list;
+use super::marker::Exclusion;
 use super::with::with_clause;
 use super::{keywords, type_name};
 use crate::error::SqlError;
@@ -374,13 +375,10 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
         out.selection = Some(expr(p)?);
     }
     if p.eat(&["group", "by"]) {
-        p.eat(&["all"]);
-        if p.at(&["distinct"]) {
-            return Err(SqlError::unsupported("GROUP BY DISTINCT")
-                .at(p.position())
-                .into());
-        }
-        out.group_by = GroupByExpr::Expressions(p.commas(group_item)?, Vec::new());
+        // sqlparser's syntax has no DISTINCT here, so it is the clause's one modifier.
+        let is_distinct = !p.eat(&["all"]) && p.eat(&["distinct"]);
+        let modifiers = Vec::from_iter(is_distinct.then_some(GroupByWithModifier::Totals));
+        out.group_by = GroupByExpr::Expressions(p.commas(group_item)?, modifiers);
     }
     if p.eat(&["having"]) {
         out.having = Some(expr(p)?);
@@ -564,7 +562,7 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
         }
         _ => None,
     };
-    let partition_by = if p.eat(&["partition", "by"]) {
+    let mut partition_by = if p.eat(&["partition", "by"]) {
         p.commas(expr)?
     } else {
         Vec::new()
@@ -593,11 +591,7 @@ fn window_body(p: &mut Parser<'_>) -> Parse<WindowSpec> {
             } else {
                 (frame_bound(p)?, None)
             };
-            if p.at(&["exclude"]) && !p.eat(&["exclude", "no", "others"]) {
-                return Err(SqlError::unsupported("EXCLUDE in a window frame")
-                    .at(p.position())
-                    .into());
-            }
+            partition_by.extend(Exclusion::parse(p)?);
             Some(WindowFrame {
                 units,
                 start_bound,

@@ -122,6 +122,22 @@ pub(crate) fn natural_joins(sql: &str) -> Result<Vec<Range<usize>>, SqlError> {
     Ok((0..tokens.len()).filter_map(join_at).collect())
 }
 
+/// The expressions of a query that may be items of a select list, with their character positions. The syntax
+/// tree does not have their ends.
+pub(crate) fn list_items(sql: &str) -> Result<Vec<(Expr, Range<usize>)>, SqlError> {
+    let tokens = lex(sql)?;
+    let item_after = |index: usize| {
+        let mut p = Parser::new(sql, tokens.get(index..)?);
+        let is_before_item = matches!(p.word(), Some("select" | "distinct" | "all"))
+            || matches!(p.peek().token, Token::Comma | Token::RParen);
+        p.advance();
+        let start = is_before_item.then(|| p.position())?;
+        let item = p.attempt(super::expr::expr)?;
+        Some((item, start..char_position(p.previous().span.end)))
+    };
+    Ok((0..tokens.len()).filter_map(item_after).collect())
+}
+
 /// Runs a parser over all tokens of one statement.
 fn run<T>(
     sql: &str,

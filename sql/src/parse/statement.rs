@@ -230,6 +230,8 @@ pub enum SchemaChange {
     AlterSequence(Box<AlterSequence>),
     /// CREATE VIEW.
     CreateView(Box<CreateView>),
+    /// CLUSTER, with its table and index.
+    Cluster(Option<Name>, Option<Ident>),
     /// CREATE TYPE name AS ENUM (labels).
     CreateEnum(Name, Vec<String>),
     /// ALTER TYPE.
@@ -319,6 +321,7 @@ impl SchemaChange {
             Self::CreateSequence(_) => "CREATE SEQUENCE",
             Self::AlterSequence(_) => "ALTER SEQUENCE",
             Self::CreateView(_) => "CREATE VIEW",
+            Self::Cluster(..) => "CLUSTER",
             Self::CreateEnum(..) => "CREATE TYPE",
             Self::AlterType(..) => "ALTER TYPE",
             Self::CreateDomain(..) => "CREATE DOMAIN",
@@ -636,8 +639,19 @@ pub enum DiscardWhat {
 pub struct LockTable {
     /// The tables.
     pub tables: Vec<Name>,
-    /// The mode ("access exclusive").
-    pub mode: String,
+    /// The mode.
+    pub mode: LockMode,
     /// NOWAIT.
     pub nowait: bool,
+}
+
+/// The modes of LOCK TABLE, by their conflicts with each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LockMode {
+    /// ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE.
+    Weak,
+    /// SHARE.
+    Shared,
+    /// The modes that conflict with themselves.
+    Exclusive,
 }

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, Parser};
 use super::statement::{SchemaChange, Statement, StorageOption};
-use super::table::refuse;
+
 use crate::error::{SqlError, SqlState};
 
 /// `WITH (...)`, `WITHOUT OIDS`, `TABLESPACE`, `USING`.
@@ -29,8 +29,8 @@ pub(super) fn storage_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
                 )
                 .into());
             }
-        } else if p.at(&["tablespace"]) {
-            return refuse(p, "TABLESPACE");
+        } else if p.eat(&["tablespace"]) {
+            tablespace(p)?;
         } else {
             return Ok(out);
         }
@@ -80,10 +80,26 @@ pub(super) fn index_options(p: &mut Parser<'_>) -> Parse<Vec<StorageOption>> {
         p.advance();
         out = parenthesized(p)?;
     }
-    if p.at(&["using", "index", "tablespace"]) {
-        return refuse(p, "TABLESPACE");
+    if p.eat(&["using", "index", "tablespace"]) {
+        tablespace(p)?;
     }
     Ok(out)
+}
+
+/// Parses the name of a tablespace. All relations are in `pg_default`.
+pub(super) fn tablespace(p: &mut Parser<'_>) -> Parse<()> {
+    let (state, message) = match p.column_id()?.value.as_str() {
+        "pg_default" => return Ok(()),
+        "pg_global" => (
+            SqlState::INVALID_PARAMETER_VALUE,
+            "only shared relations can be placed in pg_global tablespace".to_owned(),
+        ),
+        other => (
+            SqlState::UNDEFINED_OBJECT,
+            format!("tablespace \"{other}\" does not exist"),
+        ),
+    };
+    Err(SqlError::new(state, message).into())
 }
 
 /// `(fillfactor = 70, ...)`.

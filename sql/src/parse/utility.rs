@@ -6,7 +6,7 @@ use super::cursor::{Parse, Parser};
 use super::expr::expr;
 use super::statement::{
     Copy, CopyOption, CopySubject, DeclareCursor, Execute, Explain, Fetch, FetchDirection,
-    Isolation, LockTable, Maintenance, Set, SetValue, Statement, TransactionModes,
+    Isolation, LockMode, LockTable, Maintenance, Set, SetValue, Statement, TransactionModes,
 };
 use super::type_name::interval_fields;
 
@@ -551,14 +551,13 @@ pub(super) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
         p.eat(&["only"]);
         p.qualified()
     })?;
-    let mut mode = String::from("access exclusive");
+    let mut mode = LockMode::Exclusive;
     if p.eat(&["in"]) {
-        let mut words = Vec::new();
-        while !p.at(&["mode"]) {
-            words.push(p.label()?.value);
-        }
+        let Some((_, named)) = LOCK_MODES.into_iter().find(|(words, _)| p.eat(words)) else {
+            return p.unexpected();
+        };
         p.expect_words(&["mode"])?;
-        mode = words.join(" ");
+        mode = named;
     }
     let nowait = p.eat(&["nowait"]);
     Ok(Statement::Lock(LockTable {
@@ -567,3 +566,15 @@ pub(super) fn lock_table(p: &mut Parser<'_>) -> Parse<Statement> {
         nowait,
     }))
 }
+
+/// The modes of LOCK TABLE, each before those that are a prefix of it.
+const LOCK_MODES: [(&[&str], LockMode); 8] = [
+    (&["access", "share"], LockMode::Weak),
+    (&["row", "share"], LockMode::Weak),
+    (&["row", "exclusive"], LockMode::Weak),
+    (&["share", "update", "exclusive"], LockMode::Exclusive),
+    (&["share", "row", "exclusive"], LockMode::Exclusive),
+    (&["share"], LockMode::Shared),
+    (&["exclusive"], LockMode::Exclusive),
+    (&["access", "exclusive"], LockMode::Exclusive),
+];

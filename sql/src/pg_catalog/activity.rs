@@ -66,6 +66,7 @@ fn state_and_wait(backend: &Backend, locks: &[LockInfo]) -> (&'static str, Optio
                 .iter()
                 .find(is_awaited)
                 .map(|lock| match decode_key(&lock.key) {
+                    Some((lock, _)) if lock.table().is_some() => "relation",
                     Some(_) => "advisory",
                     None => "transactionid",
                 });

@@ -3,6 +3,8 @@
 //! parentheses.
 
 use crate::bind::{BindContext, Binder};
+use crate::catalog::desc::Relation;
+use crate::types::Oid;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
@@ -32,6 +34,48 @@ pub(super) fn default_text(column: &ColumnDesc) -> Option<&str> {
     column.generated.as_deref().or(column.default.as_deref())
 }
 
+fn with_bind_context<T>(
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+    bind: impl FnOnce(&BindContext<'_>) -> T,
+) -> T {
+    bind(&BindContext {
+        catalog,
+        search_path: &eval.catalog().search_path(false),
+        params: &[],
+        eval,
+        virtual_table: super::find,
+    })
+}
+
+/// For each live column of a relation, whether a write can assign it; `None` if the relation takes no writes.
+pub(super) fn writable_columns(
+    relation: Oid,
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+) -> Option<Vec<bool>> {
+    match catalog.relation(relation)? {
+        Relation::View(view) => with_bind_context(catalog, eval, |cx| {
+            crate::bind::updatable_columns(cx, &view).ok()
+        }),
+        Relation::Table(table) if !table.is_materialized() => {
+            Some(table.live_columns().map(|_| true).collect())
+        }
+        _ => None,
+    }
+}
+
+/// Whether a relation takes INSERT and UPDATE.
+pub(super) fn is_writable(
+    relation: &TableDesc,
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+) -> bool {
+    relation.view.is_none()
+        || writable_columns(relation.oid, catalog, eval)
+            .is_some_and(|columns| columns.contains(&true))
+}
+
 /// The query of a view for pg_get_viewdef. If the view's column names differ from the query's, an outer
 /// SELECT renames them, because pg_dump writes CREATE VIEW without a column list.
 pub(super) fn view_definition(
@@ -41,15 +85,11 @@ pub(super) fn view_definition(
 ) -> String {
     let text = view.view.as_deref().unwrap_or("").trim();
     let text = &with_type_names(text.strip_suffix(';').unwrap_or(text), eval);
-    let cx = BindContext {
-        catalog,
-        search_path: &eval.catalog().search_path(false),
-        params: &[],
-        eval,
-        virtual_table: super::find,
-    };
-    let bound =
-        parse_query(text).and_then(|query| Binder::new(&cx).without_folding().query(&query));
+    let bound = with_bind_context(catalog, eval, |cx| {
+        Binder::new(cx)
+            .without_folding()
+            .query(&*parse_query(text)?)
+    });
     let names = || view.live_columns().map(|(_, column)| column.name.as_str());
     if bound.is_ok_and(|bound| !bound.output.iter().map(|c| &*c.name).eq(names())) {
         let (alias, list) = (

@@ -3,6 +3,7 @@
 
 use super::access_methods::{ACCESS_METHODS, PG_AM};
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
+use super::definitions::writable_columns;
 use super::definitions::{
     check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
     view_definition,
@@ -122,9 +123,23 @@ pub fn describe(
         "pg_relation_is_publishable" => Datum::Bool(table(s, oid(0)).is_some()),
         "pg_relation_is_updatable" => {
             // Bits: 4 update, 8 insert, 16 delete.
-            Datum::Int4(if table(s, oid(0)).is_some() { 28 } else { 0 })
+            Datum::Int4(match writable_columns(oid(0), s, cx) {
+                Some(columns) if columns.contains(&true) => 28,
+                Some(_) => 16,
+                None => 0,
+            })
         }
-        "pg_column_is_updatable" => Datum::Bool(table(s, oid(0)).is_some() && number(1) > 0),
+        "pg_column_is_updatable" => {
+            let position = usize::try_from(number(1) - 1).ok();
+            let is_writable = |(columns, at): (Vec<bool>, usize)| {
+                table(s, oid(0)).is_some() || columns.get(at) == Some(&true)
+            };
+            Datum::Bool(
+                writable_columns(oid(0), s, cx)
+                    .zip(position)
+                    .is_some_and(is_writable),
+            )
+        }
         "pg_relation_size" => relation_size(s, cx, oid(0), SizeParts::of_fork(text(1))?)?,
         "pg_table_size" => relation_size(s, cx, oid(0), SizeParts::Own)?,
         "pg_indexes_size" => relation_size(s, cx, oid(0), SizeParts::Indexes)?,

@@ -3,7 +3,10 @@
 //! As in PostgreSQL they show what the user may see: everything, as there is one role.
 
 use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
-use super::definitions::{check_constraint, parenthesized, referenced_columns, view_definition};
+use super::definitions::{
+    check_constraint, is_writable, parenthesized, referenced_columns, view_definition,
+    writable_columns,
+};
 use super::domains;
 use super::registered::collation_of;
 use super::row::*;
@@ -104,14 +107,20 @@ fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable
     ]
 }
 
-fn tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+fn tables(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows: Vec<Row> = TABLES
         .iter()
         .map(|v| table_row(s, v.schema, v.name, v.kind == 'v', false))
         .collect();
     for x in standard_tables(s) {
         let view = x.kind == RelationKind::View;
-        rows.push(table_row(s, &x.schema_name, &x.name, view, !view));
+        rows.push(table_row(
+            s,
+            &x.schema_name,
+            &x.name,
+            view,
+            is_writable(x, s, cx),
+        ));
     }
     Ok(rows)
 }
@@ -223,6 +232,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         }
     }
     for table in standard_tables(s) {
+        let mut writable = writable_columns(table.oid, s, cx).into_iter().flatten();
         for (_, column) in table.live_columns() {
             rows.push(column_row(
                 s,
@@ -235,7 +245,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                     ordinal: i32::from(column.attnum),
                     ty: column.ty,
                     column: Some(column),
-                    writable: table.kind == RelationKind::Table,
+                    writable: writable.next().unwrap_or_default(),
                 },
             ));
         }
@@ -345,27 +355,27 @@ fn column_row(
 }
 
 fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let row = |schema: &str, name: &str, text: Datum| {
+    let row = |schema: &str, name: &str, view: Option<&TableDesc>| {
+        let writable = yes_or_no(view.is_some_and(|view| is_writable(view, s, cx)));
         let mut row = vec![
             catalog(s),
             Datum::text(schema),
             Datum::text(name),
-            text,
-            Datum::text("NONE"),
+            text_or_null(view.map(|view| view_definition(view, s, cx))),
+            Datum::text(
+                view.and_then(TableDesc::check_option)
+                    .map_or("NONE", |option| option.keyword()),
+            ),
+            writable.clone(),
+            writable,
         ];
         row.resize(10, yes_or_no(false));
         row
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'v');
-    let mut rows: Vec<Row> = computed.map(|v| row(v.schema, v.name, NULL)).collect();
+    let mut rows: Vec<Row> = computed.map(|v| row(v.schema, v.name, None)).collect();
     let own = s.tables.values().filter(|x| x.kind == RelationKind::View);
-    rows.extend(own.map(|x| {
-        row(
-            &x.schema_name,
-            &x.name,
-            Datum::text(view_definition(x, s, cx)),
-        )
-    }));
+    rows.extend(own.map(|x| row(&x.schema_name, &x.name, Some(x))));
     Ok(rows)
 }
 

@@ -50,7 +50,9 @@ pub(super) fn pg_locks(
         let owner = &lock.owner;
         let (advisory, database) = decode_key(&lock.key).unzip();
         let table = storages.table(&lock.key);
-        let kind = advisory.map_or("tuple", |_| "advisory");
+        let locked_table = advisory.and_then(AdvisoryLock::table);
+        let advisory = advisory.filter(|_| locked_table.is_none());
+        let kind = locked_table.map_or(advisory.map_or("tuple", |_| "advisory"), |_| "relation");
         let advisory_field =
             |part: fn(&AdvisoryLock) -> Datum| advisory.as_ref().map_or(NULL, part);
         vec![
@@ -58,7 +60,7 @@ pub(super) fn pg_locks(
             database
                 .or(table.map(|_| catalog.database))
                 .map_or(NULL, Datum::Oid),
-            table.map_or(NULL, |table| Datum::Oid(table.oid)),
+            locked_table.or(table.map(|table| table.oid)).map_or(NULL, Datum::Oid),
             NULL,
             NULL,
             NULL,

@@ -15,6 +15,7 @@ mod cursor;
 mod databases;
 mod explain;
 mod extended;
+mod lock_table;
 mod maintenance;
 mod operator;
 mod past;

@@ -11,7 +11,7 @@ use crate::catalog::desc::TableDesc;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{
-    DiscardWhat, Execute, LockTable, Name, Prepare, SchemaChange, Set, StatementClass,
+    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
 };
 use crate::parse::{Parsed, Statement, normal};
 use crate::result::{Outcome, RowsTag};
@@ -362,22 +362,6 @@ impl Session {
                 error
             },
         )
-    }
-
-    async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
-        self.require_block("LOCK TABLE")?;
-        for name in &lock.tables {
-            self.table_named(name).await?;
-        }
-        match lock.mode.to_ascii_lowercase().as_str() {
-            // These modes conflict only with schema changes, which commit validation detects.
-            "access share" | "row share" | "row exclusive" => done("LOCK TABLE"),
-            mode => Err(SqlError::unsupported(format!(
-                "LOCK TABLE in {} MODE",
-                mode.to_ascii_uppercase()
-            ))
-            .with_hint("Transactions are serializable without table locks.")),
-        }
     }
 
     async fn discard(&mut self, what: DiscardWhat) -> Result<Outcome, SqlError> {

@@ -1,5 +1,7 @@
 //! Requests from the advisory lock functions to their session.
 
+use super::Oid;
+
 /// The key of an advisory lock, as pg_locks shows it. The SQL functions take it as one int8 or as two int4
 /// numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -8,8 +10,20 @@ pub struct AdvisoryLock {
     pub class: u32,
     /// `objid`: the second of two numbers, or the lower half of one.
     pub object: u32,
-    /// `objsubid`: 1 for one number, 2 for two.
+    /// `objsubid`: 1 for one number, 2 for two, 0 for the lock of a table.
     pub key_count: u8,
+}
+
+impl AdvisoryLock {
+    /// The lock that LOCK TABLE takes.
+    pub fn of_table(table: Oid) -> Self {
+        Self { class: 0, object: table.0, key_count: 0 }
+    }
+
+    /// The table, if it is the lock of one.
+    pub fn table(self) -> Option<Oid> {
+        (self.key_count == 0).then_some(Oid(self.object))
+    }
 }
 
 /// An advisory lock request.

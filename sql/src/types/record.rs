@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::array::ArrayValue;
 use super::datum::Datum;
 use super::oid::Oid;
+use super::registry::EvalContext;
+use super::{PgType, io};
 
 /// Names of the columns of a row.
 pub type RowNames = Arc<[Arc<str>]>;
@@ -17,6 +19,32 @@ pub type Field = (Oid, Datum);
 
 /// The type OID that marks the names field of a serialized record.
 const NAMES: Oid = Oid(u32::MAX);
+
+/// Bytes after which a value is cut off in "Failing row contains", as in PostgreSQL.
+const SHOWN_BYTES_MAX: usize = 64;
+
+/// The detail of an error about a row.
+pub fn failing_row<'a>(
+    row: impl Iterator<Item = (PgType, &'a Datum)>,
+    eval: &dyn EvalContext,
+) -> String {
+    let shown = row.map(|(ty, value)| {
+        if value.is_null() {
+            return "null".to_owned();
+        }
+        let mut text = String::new();
+        io::output(value, ty, eval, &mut text);
+        if text.len() > SHOWN_BYTES_MAX {
+            text.truncate(text.floor_char_boundary(SHOWN_BYTES_MAX));
+            text.push_str("...");
+        }
+        text
+    });
+    format!(
+        "Failing row contains ({}).",
+        Vec::from_iter(shown).join(", ")
+    )
+}
 
 /// A row value; dereferences to the slice of its fields.
 ///

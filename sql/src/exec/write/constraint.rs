@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::eval::{Row, eval};
 use crate::exec::context::{BoundCheck, ExecContext};
 use crate::types::registry::EvalContext;
-use crate::types::{Datum, io};
+use crate::types::{Datum, record};
 
 /// A row in descriptor order, with positions as column ids.
 pub(crate) struct ByPosition<'a>(pub(crate) &'a [Datum]);
@@ -90,32 +90,12 @@ pub fn check_row(
     super::partition::check_bounds(table, row, cx)
 }
 
-/// Bytes after which a value is cut off in "Failing row contains", as in PostgreSQL.
-const SHOWN_BYTES_MAX: usize = 64;
-
 pub(super) fn failing_row(table: &TableDesc, row: &[Datum], eval: &dyn EvalContext) -> String {
-    let mut out = String::from("Failing row contains (");
-    for (i, (position, column)) in table.live_columns().enumerate() {
-        if i > 0 {
-            out.push_str(", ");
-        }
-        match row.get(position) {
-            None | Some(Datum::Null) => out.push_str("null"),
-            Some(value) => {
-                let mut text = String::new();
-                io::output(value, column.ty, eval, &mut text);
-                if text.len() > SHOWN_BYTES_MAX {
-                    let mut end = SHOWN_BYTES_MAX;
-                    while !text.is_char_boundary(end) {
-                        end -= 1;
-                    }
-                    text.truncate(end);
-                    text.push_str("...");
-                }
-                out.push_str(&text);
-            }
-        }
-    }
-    out.push_str(").");
-    out
+    let value = |position: usize| row.get(position).unwrap_or(&Datum::Null);
+    record::failing_row(
+        table
+            .live_columns()
+            .map(|(at, column)| (column.ty, value(at))),
+        eval,
+    )
 }

@@ -13,6 +13,7 @@ mod advisory;
 mod array;
 mod array_sets;
 mod cast;
+mod clause;
 mod cluster;
 pub(super) mod comparison;
 mod datetime;
@@ -44,6 +45,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         advisory::SCALARS,
         array::SCALARS,
         cast::SCALARS,
+        clause::SCALARS,
         comparison::SCALARS,
         datetime::SCALARS,
         formatting::SCALARS,

@@ -10,6 +10,7 @@ use crate::bind::tree::{Column, WindowCall};
 use crate::error::SqlError;
 use crate::interrupt;
 use crate::memory_limit;
+use crate::parse::Exclusion;
 use crate::plan::node::Plan;
 use crate::types::Datum;
 use crate::types::registry::FunctionBody;
@@ -75,6 +76,24 @@ impl Partition {
     fn peers_of(&self, at: usize) -> Range<usize> {
         let group = self.groups.get(self.group_of(at));
         group.cloned().unwrap_or(at..at + 1)
+    }
+
+    /// The positions that remain of the `frame` of the row at `at` after EXCLUDE.
+    fn remaining(
+        &self,
+        frame: Range<usize>,
+        at: usize,
+        exclusion: Option<Exclusion>,
+    ) -> impl DoubleEndedIterator<Item = usize> {
+        let excluded = match exclusion {
+            None => 0..0,
+            Some(Exclusion::CurrentRow) => at..at + 1,
+            Some(Exclusion::Group | Exclusion::Ties) => self.peers_of(at),
+        };
+        let own = (exclusion == Some(Exclusion::Ties) && frame.contains(&at)).then_some(at);
+        (frame.start..frame.end.min(excluded.start))
+            .chain(own)
+            .chain(frame.start.max(excluded.end)..frame.end)
     }
 
     /// The call's arguments for the row at position `at`; `None` if FILTER rejects the row.
@@ -268,16 +287,17 @@ impl Executor {
             let frame = frames.of(at, cx)?;
             if let Some((before, value)) = &last
                 && *before == frame
+                && call.exclusion.is_none()
             {
                 out.push(value.clone());
                 continue;
             }
             // A frame that only grows at its end reuses the aggregate state.
-            if frame.start != covered.start || frame.end < covered.end {
+            if frame.start != covered.start || frame.end < covered.end || call.exclusion.is_some() {
                 state = (aggregate.start)(&types);
                 covered = frame.start..frame.start;
             }
-            for i in covered.end..frame.end {
+            for i in partition.remaining(covered.end..frame.end, at, call.exclusion) {
                 rows_aggregated += 1;
                 if rows_aggregated % PAUSE_ROWS == 0 {
                     self.pause().await?;

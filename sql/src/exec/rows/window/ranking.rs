@@ -48,14 +48,13 @@ impl Executor {
                 "lead" => partition_call.neighbour(at, false),
                 "first_value" | "last_value" | "nth_value" => {
                     let frame = frames.of(at, self.cx.eval.as_ref())?;
+                    let mut rows = partition.remaining(frame, at, call.exclusion);
                     let wanted = match name {
-                        "first_value" => Some(frame.start),
-                        "last_value" => frame.end.checked_sub(1),
-                        _ => partition_call
-                            .nth(at)?
-                            .and_then(|n| frame.start.checked_add(n)),
+                        "first_value" => rows.next(),
+                        "last_value" => rows.next_back(),
+                        _ => partition_call.nth(at)?.and_then(|n| rows.nth(n)),
                     };
-                    match wanted.filter(|w| frame.contains(w)) {
+                    match wanted {
                         Some(wanted) => partition_call.arg(wanted, 0),
                         None => Datum::Null,
                     }

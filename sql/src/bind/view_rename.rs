@@ -1,0 +1,170 @@
+//! Tracks the columns that a view's query uses, and rewrites its stored text after the relations or columns
+//! that it names get new names.
+//!
+//! The text is bound with the catalog before the change, and each name is replaced by the one after it. The
+//! new text must then resolve each reference to the same column as the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sqlparser::ast::{Expr as Ast, Ident};
+
+use super::context::{BindContext, Binder};
+use super::deparse::identifier;
+use super::names::NamedColumn;
+use super::position_of;
+use super::tree::{ColId, Expr};
+use super::view_text::{ViewEdits, edited};
+use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::error::SqlError;
+use crate::parse::lexer::char_position;
+use crate::parse::list_items;
+use crate::types::Oid;
+
+/// A column of a table or view: its relation and attnum.
+pub type ColumnKey = (Oid, i16);
+
+/// The column references of a query.
+#[derive(Default)]
+pub(super) struct ColumnUses {
+    /// The columns of the relations in FROM.
+    sources: BTreeMap<ColId, ColumnKey>,
+    /// Each reference in binding order, with its identifier if it has one.
+    references: Vec<(ColId, Option<Ident>)>,
+    /// The select items without an alias, with their derived names.
+    unnamed_items: Vec<(Ast, String)>,
+}
+
+impl ColumnUses {
+    /// The columns of relations that the query uses. A whole row uses none.
+    pub(super) fn used(&self) -> BTreeSet<ColumnKey> {
+        let sources = self
+            .references
+            .iter()
+            .filter_map(|(id, _)| self.sources.get(id));
+        sources.copied().collect()
+    }
+
+    fn resolves_as(&self, other: &Self) -> bool {
+        let ids = |uses: &Self| Vec::from_iter(uses.references.iter().map(|(id, _)| *id));
+        self.sources == other.sources && ids(self) == ids(other)
+    }
+}
+
+impl Binder<'_> {
+    fn column_uses(&mut self) -> Option<&mut ColumnUses> {
+        self.view_edits.as_mut().map(|edits| &mut edits.uses)
+    }
+
+    /// In the query of a new view, records the columns of a table or view in FROM.
+    pub(super) fn note_sources(&mut self, columns: &[NamedColumn]) {
+        let Some(uses) = self.column_uses() else {
+            return;
+        };
+        for column in columns {
+            if let (Expr::Column(id, _), Some(key)) = (&column.expr, column.origin) {
+                uses.sources.insert(*id, key);
+            }
+        }
+    }
+
+    /// In the query of a new view, records a reference to a column.
+    pub(super) fn note_reference(&mut self, bound: &Expr, name: Option<&Ident>) {
+        if let (Some(uses), Expr::Column(id, _)) = (self.column_uses(), bound) {
+            uses.references.push((*id, name.cloned()));
+        }
+    }
+
+    /// In the query of a new view, records a select item whose name is derived from its expression.
+    pub(super) fn note_unnamed_item(&mut self, item: &Ast, name: &str) {
+        if let Some(uses) = self.column_uses() {
+            uses.unnamed_items.push((item.clone(), name.to_owned()));
+        }
+    }
+}
+
+impl ViewEdits {
+    /// Gives the columns their names in `after`. The select items keep their names.
+    fn rename_columns(&mut self, sql: &str, after: &CatalogSnapshot) -> Result<(), SqlError> {
+        let name_of = |id: &ColId| {
+            let key = self
+                .uses
+                .sources
+                .get(id)
+                .filter(|key| !self.aliased_columns.contains(key))?;
+            let columns = &after.tables.get(&key.0)?.columns;
+            columns
+                .iter()
+                .find(|column| column.attnum == key.1)
+                .map(|column| &column.name)
+        };
+        let named = self
+            .uses
+            .references
+            .iter()
+            .filter_map(|(id, old)| Some((old.clone()?, name_of(id)?)));
+        let renamed = Vec::from_iter(named.filter(|(old, new)| old.value != **new));
+        for (old, new) in &renamed {
+            self.replace_name(old, identifier(new));
+        }
+        let (items, unnamed) = (
+            list_items(sql)?,
+            std::mem::take(&mut self.uses.unnamed_items),
+        );
+        for (item, name) in unnamed
+            .iter()
+            .filter(|(_, name)| renamed.iter().any(|(old, _)| old.value == *name))
+        {
+            let is_it = |parsed: &Ast| parsed == item && position_of(parsed) == position_of(item);
+            if let Some((_, span)) = items.iter().find(|(parsed, _)| is_it(parsed))
+                && renamed
+                    .iter()
+                    .any(|(old, _)| span.contains(&char_position(old.span.start)))
+            {
+                self.replace(span.end, span.end, format!(" AS {}", identifier(name)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the relations their names in `after`. With `keeps_aliases`, the old name of a relation becomes its
+    /// alias.
+    fn rename_relations(&mut self, after: &CatalogSnapshot, keeps_aliases: bool) {
+        for mention in std::mem::take(&mut self.mentions) {
+            let Some(table) = after.relation(mention.oid) else {
+                continue;
+            };
+            let schema = match &table {
+                Relation::Table(t) | Relation::View(t) | Relation::Index(t, _) => &t.schema_name,
+                Relation::Sequence(sequence) => &sequence.schema_name,
+            };
+            let mut text = format!("{}.{}", identifier(schema), identifier(table.name()));
+            if keeps_aliases && !mention.has_alias && table.name() != mention.name {
+                text = format!("{text} {}", identifier(&mention.name));
+            }
+            self.replace(mention.span.start, mention.span.end, text);
+        }
+    }
+}
+
+/// The text of `view` for the catalog of `after`; `None` if edits cannot preserve its meaning.
+pub fn renamed_view_text(
+    before: &BindContext<'_>,
+    after: &BindContext<'_>,
+    view: &TableDesc,
+) -> Result<Option<String>, SqlError> {
+    // A view of an earlier release may still have wildcards and unqualified names.
+    let sql = super::view_text(before, view.view.as_deref().unwrap_or_default())?.sql;
+    for keeps_aliases in [false, true] {
+        let (mut edits, _) = edited(before, &sql)?;
+        edits.discard_replacements();
+        edits.rename_columns(&sql, after.catalog)?;
+        edits.rename_relations(after.catalog, keeps_aliases);
+        let chars: Vec<char> = sql.chars().collect();
+        edits.qualify_literals(after.catalog, &chars);
+        let renamed = edits.apply(chars);
+        if edited(after, &renamed).is_ok_and(|(now, _)| now.uses.resolves_as(&edits.uses)) {
+            return Ok(Some(renamed));
+        }
+    }
+    Ok(None)
+}

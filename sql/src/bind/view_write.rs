@@ -1,0 +1,480 @@
+//! Writes through a view: finds the table below an *updatable* view, and presents that table's rows under the
+//! view's names. A view is updatable if it selects from one table or updatable view, row for row.
+
+use std::borrow::Cow;
+use std::slice::from_mut;
+use std::sync::Arc;
+
+use sqlparser::ast::{
+    Distinct, Expr as Ast, Value, GroupByExpr, Ident, ObjectName, Query, Select, SetExpr, TableAlias, TableFactor,
+};
+
+use super::context::{BindContext, Binder};
+use super::from::{Relation, VIEW_DEPTH_MAX, aliased_namespace};
+use super::names::{Clause, Level, NamedColumn, NamedTable};
+use super::position_of;
+use super::tree::{Column, Expr, Rel};
+use super::write::{column, column_position, is_default, scope_entry};
+use crate::catalog::desc::{RelationKind, TableDesc};
+use crate::catalog::view_options::CheckOption;
+use crate::error::{SqlError, SqlState};
+use crate::parse::statement::SetClause;
+use crate::parse::{TableHints, parse_query};
+use crate::types::{Datum, Oid, PgType};
+
+const NOT_FROM_ONE: &str = "that do not select from a single table or view";
+
+/// The command of a write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Write {
+    Insert,
+    Update,
+    Delete,
+}
+
+impl Write {
+    /// Its verb, participle and keyword in messages.
+    fn words(self) -> [&'static str; 3] {
+        match self {
+            Self::Insert => ["insert into", "inserting into", "INSERT"],
+            Self::Update => ["update", "updating", "UPDATE"],
+            Self::Delete => ["delete from", "deleting from", "DELETE"],
+        }
+    }
+
+    /// The error for a view that is not updatable. `reason` follows the word "Views".
+    fn refusal(self, view: &TableDesc, reason: &str) -> SqlError {
+        let [verb, participle, keyword] = self.words();
+        let message = format!("cannot {verb} view \"{}\"", view.name);
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail(format!("Views {reason} are not automatically updatable."))
+            .with_hint(format!(
+                "To enable {participle} the view, provide an INSTEAD OF {keyword} trigger or an \
+                 unconditional ON {keyword} DO INSTEAD rule."
+            ))
+    }
+}
+
+/// One SELECT between a statement and its table.
+struct Layer {
+    view: Arc<TableDesc>,
+    select: Box<Select>,
+    /// The alias of its FROM item.
+    alias: Option<TableAlias>,
+    /// Its select list gives the view's columns. Otherwise it is a subquery of the view.
+    is_outermost: bool,
+}
+
+/// The relation that a write names, and the table that it changes.
+pub(super) struct Destination {
+    pub(super) table: Arc<TableDesc>,
+    /// The table's descendants stay unchanged.
+    pub(super) only: bool,
+    write: Write,
+    /// Outermost first. Empty if the statement names the table.
+    layers: Vec<Layer>,
+    /// The position in `table` of each column of the view; `None` for a computed one.
+    positions: Vec<Option<usize>>,
+}
+
+/// A row of the table as the statement sees it.
+struct SeenRow {
+    names: NamedTable,
+    /// The WHERE of each layer, outermost first.
+    conditions: Vec<Option<Expr>>,
+}
+
+impl Destination {
+    fn view(&self) -> Option<&TableDesc> {
+        self.layers.first().map(|layer| &*layer.view)
+    }
+
+    /// The statement's name for the relation.
+    pub(super) fn alias<'a>(&'a self, alias: Option<&'a Ident>) -> &'a str {
+        alias.map_or(&self.view().unwrap_or(&self.table).name, |a| &a.value)
+    }
+
+    /// The names of a view's columns.
+    pub(super) fn view_columns(&self) -> Vec<Ident> {
+        let columns = self.view().into_iter().flat_map(|view| &view.columns);
+        columns.map(|column| Ident::new(&column.name)).collect()
+    }
+
+    /// The table's name for a column that the statement assigns.
+    pub(super) fn column(&self, name: &Ident) -> Result<Ident, SqlError> {
+        let Some(view) = self.view() else {
+            return Ok(name.clone());
+        };
+        let Some(Some(position)) = self.positions.get(column_position(view, name)?) else {
+            let [verb, ..] = self.write.words();
+            let message = format!(
+                "cannot {verb} column \"{}\" of view \"{}\"",
+                name.value, view.name
+            );
+            return Err(
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(
+                    "View columns that are not columns of their base relation are not updatable.",
+                ),
+            );
+        };
+        Ok(Ident {
+            value: column(&self.table, *position)?.name.clone(),
+            ..name.clone()
+        })
+    }
+
+    /// SET with the table's column names.
+    pub(super) fn assignments<'s>(
+        &self,
+        set: &'s [SetClause],
+    ) -> Result<Cow<'s, [SetClause]>, SqlError> {
+        let mut set = Cow::Borrowed(set);
+        if !self.is_view() {
+            return Ok(set);
+        }
+        for clause in set.to_mut() {
+            let (names, values) = match clause {
+                SetClause::One(name, value) => (from_mut(name), from_mut(value)),
+                SetClause::Many(names, Ast::Tuple(values)) => (names.as_mut_slice(), values.as_mut_slice()),
+                SetClause::Many(names, value) => (names.as_mut_slice(), from_mut(value)),
+            };
+            // As in PostgreSQL, DEFAULT is that of the view's column, which has none.
+            for value in values.iter_mut().filter(|value| is_default(value)) {
+                *value = Ast::value(Value::Null);
+            }
+            for name in names {
+                *name = self.column(name)?;
+            }
+        }
+        Ok(set)
+    }
+
+    pub(super) fn is_view(&self) -> bool {
+        !self.layers.is_empty()
+    }
+
+    pub(super) fn has_check_option(&self) -> bool {
+        self.layers
+            .iter()
+            .any(|layer| layer.view.check_option().is_some())
+    }
+}
+
+/// The SELECT of a query that has a row for each selected row of its FROM, or the reason why it has not.
+fn simple_select(query: Query) -> Result<Box<Select>, &'static str> {
+    let has_limit = query.limit_clause.is_some() || query.fetch.is_some();
+    let select = match *query.body {
+        SetExpr::Select(select) => select,
+        SetExpr::Query(inner) => simple_select(*inner)?,
+        SetExpr::SetOperation { .. } => return Err("containing UNION, INTERSECT, or EXCEPT"),
+        _ => return Err(NOT_FROM_ONE),
+    };
+    let is_grouped =
+        !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let obstacles = [
+        (
+            !matches!(select.distinct, None | Some(Distinct::All)),
+            "containing DISTINCT",
+        ),
+        (is_grouped, "containing GROUP BY"),
+        (select.having.is_some(), "containing HAVING"),
+        (query.with.is_some(), "containing WITH"),
+        (has_limit, "containing LIMIT or OFFSET"),
+        (
+            !matches!(select.from.as_slice(), [one] if one.joins.is_empty()),
+            NOT_FROM_ONE,
+        ),
+    ];
+    match obstacles.into_iter().find(|(is_present, _)| *is_present) {
+        Some((_, reason)) => Err(reason),
+        None => Ok(select),
+    }
+}
+
+/// For each column of a view, whether a write can assign it. Fails if the view is not updatable.
+pub fn updatable_columns(
+    cx: &BindContext<'_>,
+    view: &Arc<TableDesc>,
+) -> Result<Vec<bool>, SqlError> {
+    let to = Binder::new(cx).below_view(Arc::clone(view), Write::Delete)?;
+    Ok(to.positions.iter().map(Option::is_some).collect())
+}
+
+impl Binder<'_> {
+    /// Resolves the target of a write.
+    pub(super) fn destination(
+        &mut self,
+        name: &ObjectName,
+        only: bool,
+        write: Write,
+    ) -> Result<Destination, SqlError> {
+        let to = match self.relation(name)? {
+            Relation::Table(view) if self.is_view(&view) => self.below_view(view, write)?,
+            relation => {
+                let table = self.writable(relation)?;
+                return Ok(Destination {
+                    table,
+                    only,
+                    write,
+                    layers: Vec::new(),
+                    positions: Vec::new(),
+                });
+            }
+        };
+        match to.view() {
+            Some(view) if write != Write::Delete && to.positions.iter().all(Option::is_none) => {
+                Err(write.refusal(view, "that have no updatable columns"))
+            }
+            _ => Ok(to),
+        }
+    }
+
+    /// Whether a relation is a view, and not a sequence presented as one.
+    pub(super) fn is_view(&self, relation: &TableDesc) -> bool {
+        relation.kind == RelationKind::View
+            && !self.cx.catalog.sequences.contains_key(&relation.oid)
+    }
+
+    fn below_view(
+        &mut self,
+        mut view: Arc<TableDesc>,
+        write: Write,
+    ) -> Result<Destination, SqlError> {
+        let (mut layers, mut subquery) = (Vec::new(), None);
+        let (table, only) = loop {
+            if layers.len() > VIEW_DEPTH_MAX {
+                return Err(crate::parse::depth::too_deep());
+            }
+            let is_outermost = subquery.is_none();
+            let query: Box<Query> = match subquery.take() {
+                Some(query) => query,
+                None => parse_query(view.view.as_deref().unwrap_or_default())?,
+            };
+            let mut select =
+                simple_select(*query).map_err(|reason| write.refusal(&view, reason))?;
+            let item = select.from.pop().map(|item| item.relation);
+            let layer = |alias| Layer {
+                view: Arc::clone(&view),
+                select,
+                alias,
+                is_outermost,
+            };
+            match item {
+                // `pg_get_viewdef` renames columns in this form, and a restored view stays updatable.
+                Some(TableFactor::Derived {
+                    subquery: inner,
+                    alias: Some(alias),
+                    ..
+                }) if !alias.columns.is_empty() => {
+                    layers.push(layer(Some(alias)));
+                    subquery = Some(inner);
+                }
+                Some(TableFactor::Table {
+                    name,
+                    alias,
+                    with_hints,
+                    ..
+                }) => {
+                    layers.push(layer(alias));
+                    let hints = TableHints::of(&with_hints);
+                    match self.relation(&name)? {
+                        _ if hints.sample.is_some() => {
+                            return Err(write.refusal(&view, "containing TABLESAMPLE"));
+                        }
+                        Relation::Table(below) if self.is_view(&below) => view = below,
+                        relation => match self.writable(relation) {
+                            Ok(table) => break (table, hints.only),
+                            Err(_) => return Err(write.refusal(&view, NOT_FROM_ONE)),
+                        },
+                    }
+                }
+                _ => return Err(write.refusal(&view, NOT_FROM_ONE)),
+            }
+        };
+        let mut to = Destination {
+            table,
+            only,
+            write,
+            layers,
+            positions: Vec::new(),
+        };
+        let (_, row) = self.scan(&to.table, None, false);
+        let position = |shown: &NamedColumn| match shown.expr {
+            Expr::Column(id, _) => row
+                .iter()
+                .find(|(_, column)| column.id == id)
+                .map(|(at, _)| *at),
+            _ => None,
+        };
+        to.positions = self
+            .scope_of(&to, "", &row)?
+            .columns
+            .iter()
+            .map(position)
+            .collect();
+        Ok(to)
+    }
+
+    fn seen_row(&mut self, to: &Destination, row: &[(usize, Column)]) -> Result<SeenRow, SqlError> {
+        let mut names = scope_entry(&to.table, &to.table.name, row);
+        let mut conditions = Vec::with_capacity(to.layers.len());
+        for layer in to.layers.iter().rev() {
+            let mut ns = aliased_namespace(
+                names.alias,
+                names.schema,
+                names.columns,
+                layer.alias.as_ref(),
+                false,
+            )?;
+            for table in &mut ns.tables {
+                table.table_oid = names.table_oid.take();
+            }
+            let level = Level::new(ns, None);
+            let (columns, condition) =
+                self.in_view(|binder| binder.layer(layer, &level, to.write))?;
+            conditions.insert(0, condition);
+            names = NamedTable {
+                columns,
+                table_oid: None,
+                ..scope_entry(&layer.view, &layer.view.name, &[])
+            };
+        }
+        Ok(SeenRow { names, conditions })
+    }
+
+    /// Binds the select list and the WHERE of a layer.
+    fn layer(
+        &mut self,
+        layer: &Layer,
+        level: &Level<'_>,
+        write: Write,
+    ) -> Result<(Vec<NamedColumn>, Option<Expr>), SqlError> {
+        let Layer { view, select, .. } = layer;
+        if !select.named_window.is_empty() {
+            return Err(write.refusal(view, "that return window functions"));
+        }
+        let items = self.targets(&select.projection, level, true)?;
+        let calls = level.collected.take();
+        let obstacles = [
+            (
+                calls.aggregates.is_empty(),
+                "that return aggregate functions",
+            ),
+            (calls.windows.is_empty(), "that return window functions"),
+            (
+                calls.set_calls.is_empty(),
+                "that return set-returning functions",
+            ),
+        ];
+        if let Some((_, reason)) = obstacles.iter().find(|(is_absent, _)| !is_absent) {
+            return Err(write.refusal(view, reason));
+        }
+        let mut columns = Vec::from_iter(items.into_iter().map(|item| NamedColumn {
+            name: item.name,
+            expr: item.expr,
+            origin: None,
+        }));
+        if layer.is_outermost {
+            columns.truncate(view.columns.len());
+            for (column, own) in columns.iter_mut().zip(&view.columns) {
+                (column.name, column.origin) =
+                    (own.name.as_str().into(), Some((view.oid, own.attnum)));
+            }
+        }
+        level.clause.set(Clause::Plain("WHERE"));
+        let condition = select.selection.as_ref().map(|condition| {
+            let bound = self.expr(condition, level)?;
+            self.coerce_to_bool(bound, "WHERE", position_of(condition))
+        });
+        Ok((columns, condition.transpose()?))
+    }
+
+    /// The scope entry for a row of the table, with the columns of the relation that the statement names.
+    pub(super) fn scope_of(
+        &mut self,
+        to: &Destination,
+        alias: &str,
+        row: &[(usize, Column)],
+    ) -> Result<NamedTable, SqlError> {
+        if !to.is_view() {
+            return Ok(scope_entry(&to.table, alias, row));
+        }
+        let names = self.seen_row(to, row)?.names;
+        Ok(NamedTable {
+            schema: names.schema.filter(|_| names.alias == alias),
+            alias: alias.to_owned(),
+            ..names
+        })
+    }
+
+    /// The rows of `rel` that the view shows.
+    pub(super) fn shown_rows(
+        &mut self,
+        to: &Destination,
+        mut rel: Rel,
+        row: &[(usize, Column)],
+    ) -> Result<Rel, SqlError> {
+        if to.is_view() {
+            for predicate in self
+                .seen_row(to, row)?
+                .conditions
+                .into_iter()
+                .rev()
+                .flatten()
+            {
+                rel = Rel::Filter {
+                    input: Box::new(rel),
+                    predicate,
+                };
+            }
+        }
+        Ok(rel)
+    }
+
+    /// `rel`, which fails for a new `row` that violates a CHECK OPTION.
+    pub(super) fn checked_rows(
+        &mut self,
+        to: &Destination,
+        mut rel: Rel,
+        row: &[(usize, Column)],
+    ) -> Result<Rel, SqlError> {
+        if !to.has_check_option() {
+            return Ok(rel);
+        }
+        let (mut checks, mut cascades) = (Vec::new(), false);
+        for (layer, condition) in to.layers.iter().zip(self.seen_row(to, row)?.conditions) {
+            let option = layer.view.check_option();
+            cascades |= option == Some(CheckOption::Cascaded);
+            if cascades || option.is_some() {
+                checks.extend(condition.map(|condition| (&layer.view.name, condition)));
+            }
+        }
+        let is_shown = |position: &usize| {
+            to.table
+                .columns
+                .get(*position)
+                .is_some_and(|c| c.attnum != 0)
+        };
+        let values = row.iter().filter(|(position, _)| is_shown(position));
+        let values = Vec::from_iter(values.map(|(_, column)| Expr::Column(column.id, column.ty)));
+        let ty = PgType::new(Oid::BOOL);
+        for (view, condition) in checks.into_iter().rev() {
+            let view = Expr::Const(Datum::text(view.as_str()), PgType::new(Oid::TEXT));
+            let fail = self.internal_call(
+                "pontoon_check_option",
+                vec![view, Expr::Row(values.clone(), None)],
+                ty,
+            )?;
+            let predicate = Expr::Case {
+                whens: vec![(condition, Expr::Const(Datum::Bool(true), ty))],
+                otherwise: Some(Box::new(fail)),
+                ty,
+            };
+            rel = Rel::Filter {
+                input: Box::new(rel),
+                predicate,
+            };
+        }
+        Ok(rel)
+    }
+}

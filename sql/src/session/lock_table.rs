@@ -1,0 +1,36 @@
+//! LOCK TABLE.
+//!
+//! The modes up to ROW EXCLUSIVE conflict only with schema changes, which the commit detects, and take no
+//! lock. The others take a lock of the table that only LOCK TABLE waits for. Other statements proceed, so the
+//! holder's reads are validated at every isolation level: it commits only if it has run as if alone.
+
+use super::state::Session;
+use super::statement::done;
+use crate::engine::advisory;
+use crate::error::{SqlError, SqlState};
+use crate::parse::statement::{LockMode, LockTable};
+use crate::result::Outcome;
+use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
+
+impl Session {
+    pub(super) async fn lock_tables(&mut self, lock: &LockTable) -> Result<Outcome, SqlError> {
+        self.require_block("LOCK TABLE")?;
+        for name in &lock.tables {
+            let table = self.table_named(name).await?;
+            if lock.mode == LockMode::Weak {
+                continue;
+            }
+            let take = AdvisoryCall::Take {
+                lock: AdvisoryLock::of_table(table.oid),
+                shared: lock.mode == LockMode::Shared,
+                in_transaction: true,
+                waits: !lock.nowait,
+            };
+            if !Box::pin(advisory::call(&self.shared, take)).await? {
+                let message = format!("could not obtain lock on relation \"{}\"", table.name);
+                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message));
+            }
+        }
+        done("LOCK TABLE")
+    }
+}

@@ -1,0 +1,70 @@
+//! The functions that implement clauses: WITH CHECK OPTION and TABLESAMPLE.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use crate::error::{SqlError, SqlState};
+use crate::types::body::{Args, DatumResult, Scalar};
+use crate::types::datum::Datum;
+use crate::types::record::{Field, failing_row};
+use crate::types::registry::EvalContext;
+use crate::types::{PgType, io};
+
+fn fields(row: &Datum) -> &[Field] {
+    match row {
+        Datum::Record(row) => row,
+        _ => &[],
+    }
+}
+
+/// Fails for a row that a view does not show. The arguments are the view's name and the row.
+fn check_option(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let view = a.datum(0).as_str().unwrap_or_default();
+    let row = fields(a.datum(1))
+        .iter()
+        .map(|(oid, value)| (PgType::new(*oid), value));
+    let message = format!("new row violates check option for view \"{view}\"");
+    Err(
+        SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
+            .with_detail(failing_row(row, cx)),
+    )
+}
+
+/// Whether a row is in a sample. The arguments are the percentage, the seed and the row's key.
+fn sample(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let invalid = |message| {
+        Err(SqlError::new(
+            SqlState::INVALID_TABLESAMPLE_ARGUMENT,
+            message,
+        ))
+    };
+    let (percent, seed) = match (a.datum(0), a.datum(1)) {
+        (Datum::Float8(percent), Datum::Float8(seed)) => (*percent, *seed),
+        (Datum::Null, _) => return invalid("TABLESAMPLE parameter cannot be null"),
+        _ => {
+            let message = "TABLESAMPLE REPEATABLE parameter cannot be null";
+            return Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_REPEAT, message));
+        }
+    };
+    if !(0.0..=100.0).contains(&percent) {
+        return invalid("sample percentage must be between 0 and 100");
+    }
+    let mut key = String::new();
+    for (oid, value) in fields(a.datum(2))
+        .iter()
+        .filter(|(_, value)| !value.is_null())
+    {
+        io::output(value, PgType::new(*oid), cx, &mut key);
+        key.push('\0');
+    }
+    let mut hasher = DefaultHasher::new();
+    (seed.to_bits(), key).hash(&mut hasher);
+    let drawn = u32::try_from(hasher.finish() >> 32).unwrap_or(u32::MAX);
+    Ok(Datum::Bool(
+        f64::from(drawn) / (f64::from(u32::MAX) + 1.0) * 100.0 < percent,
+    ))
+}
+
+pub(super) const SCALARS: &[Scalar] = &[
+    ("pontoon_check_option", check_option),
+    ("pontoon_sample", sample),
+];
