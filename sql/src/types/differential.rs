@@ -233,6 +233,15 @@ fn extra_float_digits_round_output_as_in_postgresql_but_not_stored_text() {
 }
 
 #[test]
+fn the_longest_text_search_query_is_rewritten() {
+    let phrase = |lexeme: &str| Datum::text([lexeme; 1_000].join(" <-> "));
+    let function = registry().function(Oid(3684)).unwrap();
+    let args = [phrase("a"), Datum::text("a"), Datum::text("b")];
+    let rewritten = call(function, &args, &FixedContext::UTC).unwrap();
+    assert_eq!(rewritten.as_str(), phrase("'b'").as_str());
+}
+
+#[test]
 fn min_and_max_return_the_last_of_equal_values() {
     use super::numeric::Numeric;
     use super::registry::FunctionBody;

@@ -71,17 +71,18 @@ pub(super) fn operator_tag(connective: Option<Connective>) -> u8 {
 
 impl Term {
     /// The weights and `:*` do not count.
-    pub(super) fn append_key(&self, out: &mut Vec<u8>) {
-        out.push(operator_tag(None) + 1);
-        out.extend((checksum(&self.lexeme) ^ i32::MAX).to_be_bytes());
-        append_bytes(self.lexeme.as_bytes(), out);
+    pub(super) fn key(&self) -> Vec<u8> {
+        let mut key = vec![operator_tag(None) + 1];
+        key.extend((checksum(&self.lexeme) ^ i32::MAX).to_be_bytes());
+        append_bytes(self.lexeme.as_bytes(), &mut key);
+        key
     }
 }
 
 impl QueryTree {
     fn append_key(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Term(term) => term.append_key(out),
+            Self::Term(term) => out.extend(term.key()),
             Self::Not(operand) => {
                 out.push(operator_tag(None));
                 operand.append_key(out);

@@ -1,9 +1,12 @@
 //! Transformations of a `tsquery`: `ts_rewrite`, which replaces a part of it, and `querytree`.
 
+use std::cmp::Ordering;
+
 use super::order::operator_tag;
 use super::query::{Connective, QueryTree, Term, TextQuery};
 use crate::error::SqlError;
 use crate::interrupt;
+use crate::parse::depth::with_ample_stack;
 
 /// A query in which a chain of `&` or of `|` is one node, so that its operands can be matched in any order.
 #[derive(Clone)]
@@ -38,22 +41,30 @@ impl<'a> FlatQuery<'a> {
         }
     }
 
-    /// Bytes that are equal for equal queries, and order operands as PostgreSQL does.
-    fn key(&self) -> Vec<u8> {
-        let mut key = Vec::new();
-        match self {
-            Self::Term(term) => term.append_key(&mut key),
-            Self::Replaced(inner) => return inner.key(),
-            Self::Operator(connective, operands) => {
-                key.push(operator_tag(*connective));
-                key.extend((!(operands.len() as u32)).to_be_bytes());
-                key.extend(operands.iter().flat_map(Self::key));
-                if let Some(Connective::Phrase(distance)) = connective {
-                    key.extend((!distance).to_be_bytes());
-                }
+    /// The order that PostgreSQL gives the operands of a chain.
+    fn order(&self, other: &Self) -> Ordering {
+        let distance = |connective: &Option<Connective>| match connective {
+            Some(Connective::Phrase(distance)) => *distance,
+            _ => 0,
+        };
+        match (self, other) {
+            (Self::Replaced(inner), _) => inner.order(other),
+            (_, Self::Replaced(inner)) => self.order(inner),
+            (Self::Term(a), Self::Term(b)) => a.key().cmp(&b.key()),
+            (Self::Term(_), _) => Ordering::Greater,
+            (_, Self::Term(_)) => Ordering::Less,
+            (Self::Operator(a, own), Self::Operator(b, theirs)) => {
+                let mut operands = own.iter().zip(theirs).map(|(a, b)| a.order(b));
+                (operator_tag(*a), theirs.len())
+                    .cmp(&(operator_tag(*b), own.len()))
+                    .then_with(|| {
+                        operands
+                            .find(|order| order.is_ne())
+                            .unwrap_or(Ordering::Equal)
+                    })
+                    .then(distance(b).cmp(&distance(a)))
             }
         }
-        key
     }
 
     fn sort(&mut self) -> Result<(), SqlError> {
@@ -64,7 +75,7 @@ impl<'a> FlatQuery<'a> {
             Self::Operator(connective, operands) => {
                 operands.iter_mut().try_for_each(Self::sort)?;
                 if !matches!(connective, Some(Connective::Phrase(_))) {
-                    operands.sort_by_cached_key(Self::key);
+                    interrupt::sort_by(operands, Self::order)?;
                 }
             }
         }
@@ -79,10 +90,10 @@ impl<'a> FlatQuery<'a> {
         if own != theirs || operands.len() <= wanted.len() {
             return false;
         }
-        let mut wanted = wanted.iter().map(Self::key).peekable();
+        let mut wanted = wanted.iter().peekable();
         let others = operands
             .iter()
-            .filter(|operand| wanted.next_if_eq(&operand.key()).is_none());
+            .filter(|operand| wanted.next_if(|next| next.order(operand).is_eq()).is_none());
         let others = others.cloned().collect();
         let has_all = wanted.peek().is_none();
         if has_all {
@@ -100,7 +111,7 @@ impl<'a> FlatQuery<'a> {
         interrupt::check()?;
         if matches!(self, Self::Replaced(_)) {
             return Ok(Some(self));
-        } else if self.key() == target.key() {
+        } else if self.order(target).is_eq() {
             return Ok(substitute.cloned());
         }
         if self.remove_operands(target)
@@ -152,14 +163,16 @@ pub(super) fn rewrite(
     let (Some(tree), Some(target)) = (&query.tree, &target.tree) else {
         return Ok(query);
     };
-    let (mut tree, mut target) = (FlatQuery::of(tree, true), FlatQuery::of(target, true));
-    tree.sort()?;
-    target.sort()?;
-    let substitute = substitute.tree.as_ref();
-    let substitute =
-        substitute.map(|tree| FlatQuery::Replaced(Box::new(FlatQuery::of(tree, false))));
-    let result = tree.replace(&target, substitute.as_ref())?;
-    result.map_or(Ok(TextQuery::default()), |tree| tree.to_query())
+    with_ample_stack(|| {
+        let (mut tree, mut target) = (FlatQuery::of(tree, true), FlatQuery::of(target, true));
+        tree.sort()?;
+        target.sort()?;
+        let substitute = substitute.tree.as_ref();
+        let substitute =
+            substitute.map(|tree| FlatQuery::Replaced(Box::new(FlatQuery::of(tree, false))));
+        let result = tree.replace(&target, substitute.as_ref())?;
+        result.map_or(Ok(TextQuery::default()), |tree| tree.to_query())
+    })
 }
 
 /// The part of a query that an index can search for; `None` if any document may match.
