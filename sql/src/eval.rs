@@ -615,7 +615,7 @@ impl Interpreter<'_> {
                 if l.is_null() || r.is_null() {
                     return Ok(Datum::Null);
                 }
-                match crate::types::compare_operands(l, r, self.cx) {
+                match crate::types::compare_fields(function, l, r, self.cx)? {
                     Ordering::Equal => continue,
                     ordering => return Ok(Datum::Bool(satisfies(comparison, ordering))),
                 }

@@ -483,6 +483,11 @@ impl Binder<'_> {
         let l = left.as_ref().map_or(Oid::INVALID, |e| e.ty().oid);
         let r = right.ty().oid;
         let op = self.operator(name, l, r, at)?;
+        if op.left == Oid::ANYARRAY
+            && let Some(element) = element_of(l).or(element_of(r))
+        {
+            self.require_equality(PgType::new(element), 0)?;
+        }
         let found = CandidateMatch {
             function: op.function,
             declared: if left.is_some() {

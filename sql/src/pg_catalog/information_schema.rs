@@ -161,6 +161,7 @@ pub(super) fn shape(ty: PgType) -> Shape {
             s.octets = Datum::Int4((ty.typmod - 4).saturating_mul(4));
         }
         Oid::VARCHAR | Oid::BPCHAR => s.octets = Datum::Int4(1 << 30),
+        Oid::BIT | Oid::VARBIT if ty.typmod >= 0 => s.length = Datum::Int4(ty.typmod),
         Oid::INT2 => {
             (s.precision, s.radix, s.scale) = (Datum::Int4(16), Datum::Int4(2), Datum::Int4(0))
         }

@@ -100,7 +100,7 @@ pub(crate) use compare::is_unordered;
 pub use datum::{Datum, Interval};
 pub use format_type::format_type;
 pub(crate) use functions::SEQUENCE_COLUMNS;
-pub(crate) use functions::comparison::compare_operands;
+pub(crate) use functions::comparison::compare_fields;
 pub use numeric::Numeric;
 pub use oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 pub use other::OtherValue;

@@ -5,11 +5,12 @@ use std::cmp::Ordering;
 
 use crate::error::SqlError;
 use crate::types::body::{Args, DatumResult, Scalar};
-use crate::types::compare::{compare, compare_as};
+use crate::types::compare::{compare, compare_as, is_unordered};
 use crate::types::datetime::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, INFINITY, NEG_INFINITY};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
-use crate::types::registry::{Comparison, EvalContext, ScalarFn};
+use crate::types::registry::{Comparison, EvalContext, Function, ScalarFn};
+use crate::types::search;
 
 fn order(cx: &dyn EvalContext, args: &[Datum]) -> Result<Ordering, SqlError> {
     Ok(compare_operands(args.datum(0), args.datum(1), cx))
@@ -25,6 +26,22 @@ pub(crate) fn compare_operands(a: &Datum, b: &Datum, cx: &dyn EvalContext) -> Or
             instant(cx, a, zoned).cmp(&instant(cx, b, zoned))
         }
         _ => compare(a, b),
+    }
+}
+
+/// The order of two fields in a comparison of rows, whose `operator` is for that pair of fields.
+pub(crate) fn compare_fields(
+    operator: &Function,
+    a: &Datum,
+    b: &Datum,
+    cx: &dyn EvalContext,
+) -> Result<Ordering, SqlError> {
+    match operator.args {
+        [ty, ..] if is_unordered(*ty) => Err(SqlError::unsupported(
+            "a row comparison of a type without an order",
+        )),
+        [ty, ..] if search::has_key(*ty) => Ok(compare_as(*ty, a, b)),
+        _ => Ok(compare_operands(a, b, cx)),
     }
 }
 
