@@ -65,7 +65,7 @@ impl Binder<'_> {
         ns.add(Namespace::of_table(excluded))?;
         let level = Level::new(ns, None);
         level.clause.set(Clause::Plain("ON CONFLICT DO UPDATE"));
-        let set = self.assignments(t, &to.assignments(set)?, &level)?;
+        let set = self.assignments((t, &existing), &to.assignments(set)?, &level)?;
         let filter = match filter {
             Some(f) => {
                 let bound = self.expr(f, &level)?;

@@ -485,6 +485,7 @@ impl Binder<'_> {
         let op = self.operator(name, l, r, at)?;
         if op.left == Oid::ANYARRAY
             && let Some(element) = element_of(l).or(element_of(r))
+            && element != Oid::JSON
         {
             self.require_equality(PgType::new(element), 0)?;
         }

@@ -547,7 +547,10 @@ impl Binder<'_> {
             self.steps.steps(keys.len())?;
             let key = self.output_expr(e, items, level, "DISTINCT ON")?;
             let key = trimmed_for_comparison(self.resolve_listed_key(key, items)?);
-            self.require_equality(key.ty(), position_of(e))?;
+            // Earlier releases accept `json` here, and compare its text.
+            if key.ty().oid != Oid::JSON {
+                self.require_equality(key.ty(), position_of(e))?;
+            }
             if !keys.iter().any(|earlier| same(earlier, &key)) {
                 keys.push(key);
             }

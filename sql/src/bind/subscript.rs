@@ -1,6 +1,6 @@
 //! Binds subscripts: of arrays, and of `jsonb`, `hstore`, `name` and the geometric types of a fixed size.
 
-use sqlparser::ast::{Expr as Ast, Subscript};
+use sqlparser::ast::{Expr as Ast, Ident, Subscript};
 
 use super::coerce::{Context, element_of};
 use super::context::Binder;
@@ -8,9 +8,13 @@ use super::names::Level;
 use super::position_of;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
+use crate::parse::lexer::char_position;
 use crate::types::geometry::is_geometric;
 use crate::types::registry::registry;
-use crate::types::{Datum, Oid, PgType, check_dimensions, format_type};
+use crate::types::{ArrayValue, Datum, Oid, PgType, check_dimensions, format_type};
+
+/// The most subscripts of a `jsonb` value.
+const JSON_SUBSCRIPTS_MAX: usize = 1_000;
 
 /// The lower and the upper bound in one dimension. A single index is an upper bound.
 type Bounds = (Option<Expr>, Option<Expr>);
@@ -77,6 +81,79 @@ impl Binder<'_> {
         })
     }
 
+    /// The value `old` of the column `name` with `value` at `subscripts`.
+    pub(super) fn with_part(
+        &mut self,
+        (name, old): (&Ident, Expr),
+        subscripts: &[Subscript],
+        value: &Ast,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let (ty, at, subscripts) = (
+            old.ty(),
+            char_position(name.span.start),
+            Vec::from_iter(subscripts),
+        );
+        let constant = |value| Expr::Const(value, ty);
+        let (function, empty, path, part) =
+            match self.subscripts(constant(Datum::Null), &subscripts, at, level)? {
+                _ if ty.oid == Oid::JSONB => {
+                    let (keys, starts_with_index) = self.json_path(&subscripts, at, level)?;
+                    let empty = Datum::Json(if starts_with_index { "[]" } else { "{}" }.into());
+                    ("pontoon_set_member", empty, keys, ty)
+                }
+                Expr::Subscript { bounds, slice, .. }
+                    if part_type(ty.oid) == element_of(ty.oid) =>
+                {
+                    let element = element_of(ty.oid).unwrap_or(ty.oid);
+                    let empty = Datum::Array(ArrayValue::empty(element).into());
+                    let omitted = || Expr::Const(Datum::Bool(true), PgType::new(Oid::BOOL));
+                    let bounds = bounds.into_iter().flat_map(|(first, last)| {
+                        [first, last].into_iter().skip(usize::from(!slice))
+                    });
+                    let path = bounds.map(|bound| bound.unwrap_or_else(omitted)).collect();
+                    match slice {
+                        true => ("pontoon_set_slice", empty, path, ty),
+                        false => (
+                            "pontoon_set_element",
+                            empty,
+                            path,
+                            PgType::with_typmod(element, ty.typmod),
+                        ),
+                    }
+                }
+                _ => {
+                    return Err(SqlError::unsupported(format!(
+                        "assignment to a part of type {}",
+                        format_type(ty, self)
+                    ))
+                    .at(at));
+                }
+            };
+        if super::write::is_default(value) {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot set an array element to DEFAULT",
+            )
+            .at(at));
+        }
+        let bound = self.expr(value, level)?;
+        if !self.can_coerce(bound.ty().oid, part.oid, Context::Assignment) {
+            let [wanted, found] =
+                [part, bound.ty()].map(|ty| format_type(PgType::new(ty.oid), self));
+            let message = format!(
+                "subscripted assignment to \"{}\" requires type {wanted} but expression is of type {found}",
+                name.value
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .with_hint("You will need to rewrite or cast the expression.")
+                .at(at));
+        }
+        let part = self.coerce(bound, part, Context::Assignment, position_of(value))?;
+        let old = Expr::Coalesce(vec![old, constant(empty)], ty);
+        self.internal_call(function, vec![old, part, Expr::Row(path, None)], ty)
+    }
+
     fn subscript_bounds(
         &mut self,
         subscripts: &[&Subscript],
@@ -120,6 +197,24 @@ impl Binder<'_> {
         at: usize,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
+        let ((items, _), ty) = (
+            self.json_path(subscripts, at, level)?,
+            PgType::new(Oid::TEXT_ARRAY),
+        );
+        self.apply_operator("#>", Some(value), Expr::Array { items, ty }, [at, at, at])
+    }
+
+    /// The subscripts as text, and whether the first is an integer.
+    fn json_path(
+        &mut self,
+        subscripts: &[&Subscript],
+        at: usize,
+        level: &Level<'_>,
+    ) -> Result<(Vec<Expr>, bool), SqlError> {
+        if subscripts.len() > JSON_SUBSCRIPTS_MAX {
+            return Err(crate::parse::depth::too_deep());
+        }
+        let mut starts_with_index = false;
         let mismatch = |message: String| SqlError::new(SqlState::DATATYPE_MISMATCH, message);
         let mut items = Vec::with_capacity(subscripts.len());
         for subscript in subscripts {
@@ -134,10 +229,10 @@ impl Binder<'_> {
                 let hint = "jsonb subscript must be coercible to either integer or text.";
                 return Err(mismatch(message).with_hint(hint).at(position_of(index)));
             }
+            starts_with_index |= items.is_empty() && !fits(Oid::TEXT);
             items.push(self.coerce(key, PgType::new(Oid::TEXT), Context::Explicit, at)?);
         }
-        let ty = PgType::new(Oid::TEXT_ARRAY);
-        self.apply_operator("#>", Some(value), Expr::Array { items, ty }, [at, at, at])
+        Ok((items, starts_with_index))
     }
 
     /// `name[i]`: a name is a zero-based array of characters.

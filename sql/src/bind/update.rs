@@ -1,5 +1,6 @@
 //! UPDATE and DELETE: binds the row source and the SET assignments.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
@@ -53,56 +54,90 @@ impl Binder<'_> {
         self.match_markers.keep_in_output(rel);
     }
 
-    /// Binds SET: each assigned column's position in `t.columns`, and its new value.
+    /// Binds SET for the row `old`: each assigned column's position in `t.columns`, and its new value.
     pub(super) fn assignments(
         &mut self,
-        t: &TableDesc,
+        (t, old): (&TableDesc, &[(usize, Column)]),
         clauses: &[SetClause],
         level: &Level<'_>,
     ) -> Result<Vec<(usize, Expr)>, SqlError> {
         let mut out: Vec<(usize, Expr)> = Vec::new();
+        // The columns that get parts, with their values so far.
+        let mut in_parts: BTreeMap<usize, (Expr, &Ident)> = BTreeMap::new();
         for clause in clauses {
             match clause {
+                SetClause::Part(name, subscripts, e) => {
+                    let position = column_position(t, name)?;
+                    check_assignable(column(t, position)?, name)?;
+                    let stored = old
+                        .iter()
+                        .find(|(own, _)| *own == position)
+                        .map(|(_, c)| Expr::Column(c.id, c.ty));
+                    let before = in_parts
+                        .remove(&position)
+                        .map(|(value, _)| value)
+                        .or(stored);
+                    let before = before.ok_or_else(|| SqlError::internal("column position"))?;
+                    in_parts.insert(
+                        position,
+                        (self.with_part((name, before), subscripts, e, level)?, name),
+                    );
+                }
                 SetClause::One(name, e) => {
                     let value = self.assignment(t, name, e, level)?;
                     push_assignment(t, &mut out, value, name)?;
                 }
                 SetClause::Many(names, e) => {
-                    let inner = match e {
-                        Ast::Nested(inner) if names.len() == 1 => std::slice::from_ref(&**inner),
-                        e => row_items(e).unwrap_or_default(),
-                    };
-                    if let Ast::Subquery(q) = strip_parens(e) {
-                        for (value, name) in
-                            self.assign_row(t, names, q, level)?.into_iter().zip(names)
-                        {
-                            push_assignment(t, &mut out, value, name)?;
-                        }
-                        continue;
-                    }
-                    if inner.is_empty() {
-                        return Err(SqlError::new(
-                            SqlState::FEATURE_NOT_SUPPORTED,
-                            "source for a multiple-column UPDATE item must be a sub-SELECT or \
-                             ROW() expression",
-                        )
-                        .at(position_of(e)));
-                    }
-                    if inner.len() != names.len() {
-                        return Err(SqlError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "number of columns does not match number of values",
-                        )
-                        .at(position_of(e)));
-                    }
-                    for (name, e) in names.iter().zip(inner) {
-                        let value = self.assignment(t, name, e, level)?;
+                    for (value, name) in
+                        self.assign_many(t, names, e, level)?.into_iter().zip(names)
+                    {
                         push_assignment(t, &mut out, value, name)?;
                     }
                 }
             }
         }
+        self.count_chain(clauses.len() - out.len().min(clauses.len()))?;
+        for (position, (value, name)) in in_parts {
+            push_assignment(t, &mut out, (position, value), name)?;
+        }
         Ok(out)
+    }
+
+    /// Binds `SET (a, b) = ...`.
+    fn assign_many(
+        &mut self,
+        t: &TableDesc,
+        names: &[Ident],
+        e: &Ast,
+        level: &Level<'_>,
+    ) -> Result<Vec<(usize, Expr)>, SqlError> {
+        let inner = match e {
+            Ast::Nested(inner) if names.len() == 1 => std::slice::from_ref(&**inner),
+            e => row_items(e).unwrap_or_default(),
+        };
+        if let Ast::Subquery(q) = strip_parens(e) {
+            return self.assign_row(t, names, q, level);
+        }
+        if inner.is_empty() {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "source for a multiple-column UPDATE item must be a sub-SELECT or \
+                             ROW() expression",
+            )
+            .at(position_of(e)));
+        }
+        if inner.len() != names.len() {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "number of columns does not match number of values",
+            )
+            .at(position_of(e)));
+        }
+        names
+            .iter()
+            .zip(inner)
+            .map(|(name, e)| self.assignment(t, name, e, level))
+            .collect()
     }
 
     fn assignment(
@@ -219,7 +254,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<BoundUpdate, SqlError> {
         level.clause.set(Clause::Plain("UPDATE"));
-        let values = self.assignments(&t, set, level)?;
+        let values = self.assignments((&t, &old), set, level)?;
         let mut new = Vec::with_capacity(values.len());
         let mut source = self.with_new_values(&t, rel, values, &mut new)?;
         // Generated columns read the results of SET, so that a volatile value is computed once.

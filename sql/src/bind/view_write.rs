@@ -6,7 +6,8 @@ use std::slice::from_mut;
 use std::sync::Arc;
 
 use sqlparser::ast::{
-    Distinct, Expr as Ast, Value, GroupByExpr, Ident, ObjectName, Query, Select, SetExpr, TableAlias, TableFactor,
+    Distinct, Expr as Ast, GroupByExpr, Ident, ObjectName, Query, Select, SetExpr, TableAlias,
+    TableFactor, Value,
 };
 
 use super::context::{BindContext, Binder};
@@ -135,7 +136,10 @@ impl Destination {
         for clause in set.to_mut() {
             let (names, values) = match clause {
                 SetClause::One(name, value) => (from_mut(name), from_mut(value)),
-                SetClause::Many(names, Ast::Tuple(values)) => (names.as_mut_slice(), values.as_mut_slice()),
+                SetClause::Part(name, ..) => (from_mut(name), &mut [][..]),
+                SetClause::Many(names, Ast::Tuple(values)) => {
+                    (names.as_mut_slice(), values.as_mut_slice())
+                }
                 SetClause::Many(names, value) => (names.as_mut_slice(), from_mut(value)),
             };
             // As in PostgreSQL, DEFAULT is that of the view's column, which has none.

@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::execute::Ddl;
-use crate::catalog::desc::{ColumnDesc, 
-    INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
+use crate::catalog::desc::{
+    ColumnDesc, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::catalog::named_relations::uses_sequence;

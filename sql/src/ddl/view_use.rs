@@ -31,7 +31,9 @@ impl Ddl {
     }
 
     /// Drops the views that use a column. Fails without `cascade` if there is one.
-    pub(super) fn drop_views_of_column(&mut self, table: &Arc<TableDesc>,
+    pub(super) fn drop_views_of_column(
+        &mut self,
+        table: &Arc<TableDesc>,
         column: &ColumnDesc,
         cascade: bool,
     ) -> Result<(), SqlError> {

@@ -282,7 +282,12 @@ impl AdvisoryLocks {
 
     /// Whether the transaction has locked a table.
     pub(crate) fn holds_table(&self) -> bool {
-        self.state().is_some_and(|state| state.in_transaction.iter().any(|lock| lock.table().is_some()))
+        self.state().is_some_and(|state| {
+            state
+                .in_transaction
+                .iter()
+                .any(|lock| lock.table().is_some())
+        })
     }
 
     /// Whether a lock was lost because this node's lease lapsed, so that another session may hold it.

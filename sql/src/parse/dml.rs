@@ -51,9 +51,11 @@ fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
 fn target_column(p: &mut Parser<'_>) -> Parse<Ident> {
     let name = p.column_id()?;
     if matches!(p.peek().token, Token::LBracket | Token::Period) {
-        return Err(SqlError::unsupported("assignment to a part of a column")
-            .at(p.position())
-            .into());
+        return Err(
+            SqlError::unsupported("this assignment to a part of a column")
+                .at(p.position())
+                .into(),
+        );
     }
     Ok(name)
 }
@@ -170,11 +172,23 @@ pub(super) fn set_clause(p: &mut Parser<'_>) -> Parse<SetClause> {
         }
         return Ok(SetClause::Many(columns, expr(p)?));
     }
-    let column = target_column(p)?;
+    let has_subscripts = matches!(p.ahead(1), Token::LBracket);
+    let column = if has_subscripts {
+        p.column_id()?
+    } else {
+        target_column(p)?
+    };
+    let mut subscripts = Vec::new();
+    while p.eat_token(&Token::LBracket) {
+        subscripts.push(super::primary::subscript(p)?);
+    }
     if !p.eat_token(&Token::Eq) {
         return p.unexpected();
     }
-    Ok(SetClause::One(column, expr(p)?))
+    Ok(match has_subscripts {
+        true => SetClause::Part(column, subscripts, expr(p)?),
+        false => SetClause::One(column, expr(p)?),
+    })
 }
 
 fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {

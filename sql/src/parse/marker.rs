@@ -24,10 +24,16 @@ pub(crate) struct TableHints<'q> {
 impl<'q> TableHints<'q> {
     pub(crate) fn of(hints: &'q [Expr]) -> Self {
         let sample = match hints.last() {
-            Some(Expr::Tuple(arguments)) => arguments.first().map(|percent| Sample { percent, seed: arguments.get(1) }),
+            Some(Expr::Tuple(arguments)) => arguments.first().map(|percent| Sample {
+                percent,
+                seed: arguments.get(1),
+            }),
             _ => None,
         };
-        Self { only: matches!(hints.first(), Some(Expr::Identifier(_))), sample }
+        Self {
+            only: matches!(hints.first(), Some(Expr::Identifier(_))),
+            sample,
+        }
     }
 
     /// The hint for ONLY.
@@ -43,9 +49,16 @@ impl<'q> TableHints<'q> {
         let method = p.column_id()?;
         let mut arguments = p.parens(|p| p.commas(expr))?;
         let (name, count) = (&method.value, arguments.len());
-        let refuse = |state, message| Err(SqlError::new(state, message).at(char_position(method.span.start)).into());
+        let refuse = |state, message| {
+            Err(SqlError::new(state, message)
+                .at(char_position(method.span.start))
+                .into())
+        };
         if !matches!(name.as_str(), "bernoulli" | "system") {
-            return refuse(SqlState::UNDEFINED_OBJECT, format!("tablesample method {name} does not exist"));
+            return refuse(
+                SqlState::UNDEFINED_OBJECT,
+                format!("tablesample method {name} does not exist"),
+            );
         }
         if count != 1 {
             let message = format!("tablesample method {name} requires 1 argument, not {count}");
@@ -70,11 +83,17 @@ pub enum Exclusion {
 }
 
 impl Exclusion {
-    const WORDS: [(Self, &'static [&'static str]); 3] =
-        [(Self::CurrentRow, &["current", "row"]), (Self::Group, &["group"]), (Self::Ties, &["ties"])];
+    const WORDS: [(Self, &'static [&'static str]); 3] = [
+        (Self::CurrentRow, &["current", "row"]),
+        (Self::Group, &["group"]),
+        (Self::Ties, &["ties"]),
+    ];
 
     fn marker(words: &[&str]) -> Expr {
-        Expr::Identifier(Ident { quote_style: Some('!'), ..Ident::new(words.concat()) })
+        Expr::Identifier(Ident {
+            quote_style: Some('!'),
+            ..Ident::new(words.concat())
+        })
     }
 
     /// Parses an optional EXCLUDE into a marker.
@@ -91,7 +110,9 @@ impl Exclusion {
     /// Separates the keys of PARTITION BY from the exclusion.
     pub(crate) fn split(keys: &[Expr]) -> (&[Expr], Option<Self>) {
         let found = keys.split_last().and_then(|(last, rest)| {
-            let (exclusion, _) = Self::WORDS.into_iter().find(|(_, words)| Self::marker(words) == *last)?;
+            let (exclusion, _) = Self::WORDS
+                .into_iter()
+                .find(|(_, words)| Self::marker(words) == *last)?;
             Some((rest, Some(exclusion)))
         });
         found.unwrap_or((keys, None))

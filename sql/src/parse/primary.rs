@@ -63,7 +63,8 @@ fn chained(root: Expr, access_chain: Vec<AccessExpr>) -> Expr {
     }
 }
 
-fn subscript(p: &mut Parser<'_>) -> Parse<Subscript> {
+/// Parses a subscript after its opening bracket.
+pub(super) fn subscript(p: &mut Parser<'_>) -> Parse<Subscript> {
     let bound = |p: &mut Parser<'_>| -> Parse<Option<Expr>> {
         match p.peek().token {
             Token::Colon | Token::RBracket => Ok(None),

@@ -395,6 +395,8 @@ pub enum ConflictTarget {
 pub enum SetClause {
     /// `a = expr`
     One(Ident, Expr),
+    /// `a[i] = expr`
+    Part(Ident, Vec<sqlparser::ast::Subscript>, Expr),
     /// `(a, b) = (...)` or `= (SELECT ...)`
     Many(Vec<Ident>, Expr),
 }

@@ -4,7 +4,6 @@
 
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::Relation;
-use crate::types::Oid;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
@@ -13,6 +12,7 @@ use crate::catalog::pretty::{is_wrapped, pretty};
 use crate::catalog::type_scope::with_type_names;
 use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::parse::{keywords, parse_query};
+use crate::types::Oid;
 use crate::types::registry::EvalContext;
 
 /// An identifier as PostgreSQL prints it.

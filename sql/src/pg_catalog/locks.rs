@@ -60,7 +60,9 @@ pub(super) fn pg_locks(
             database
                 .or(table.map(|_| catalog.database))
                 .map_or(NULL, Datum::Oid),
-            locked_table.or(table.map(|table| table.oid)).map_or(NULL, Datum::Oid),
+            locked_table
+                .or(table.map(|table| table.oid))
+                .map_or(NULL, Datum::Oid),
             NULL,
             NULL,
             NULL,

@@ -17,6 +17,7 @@ mod indexes;
 mod inverted;
 mod limits;
 mod memory;
+mod partitions;
 mod past;
 
 async fn engine() -> Arc<Engine> {

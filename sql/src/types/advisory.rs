@@ -17,7 +17,11 @@ pub struct AdvisoryLock {
 impl AdvisoryLock {
     /// The lock that LOCK TABLE takes.
     pub fn of_table(table: Oid) -> Self {
-        Self { class: 0, object: table.0, key_count: 0 }
+        Self {
+            class: 0,
+            object: table.0,
+            key_count: 0,
+        }
     }
 
     /// The table, if it is the lock of one.

@@ -10,9 +10,10 @@ use super::registry::registry;
 use super::{json, search};
 
 /// Whether a type has no order and no equality by which its values could be sorted, grouped or made a key.
+/// Unlike in PostgreSQL, `json[]` has them, as in earlier releases.
 pub(crate) fn is_unordered(ty: Oid) -> bool {
     let element = registry().element_of(ty).unwrap_or(ty);
-    matches!(element, Oid::JSON | Oid::JSONPATH | Oid::XML) || is_geometric(element)
+    ty == Oid::JSON || matches!(element, Oid::JSONPATH | Oid::XML) || is_geometric(element)
 }
 
 /// PostgreSQL's order of floats: NaN is the greatest and equal to itself, -0 equals 0.

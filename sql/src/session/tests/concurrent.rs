@@ -1,4 +1,4 @@
-//! Exclusion constraints, domains and statements of several steps under concurrent transactions.
+//! Exclusion constraints, domains, table locks and statements of several steps under concurrent transactions.
 
 use super::{connect, engine};
 
@@ -6,7 +6,7 @@ const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
 /// Runs two overlapping transactions after `schema`, at each level and in both orders of their commits. Checks
 /// whether the later commit succeeds.
-async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
+pub(super) async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
     for (level, statements) in LEVELS
         .iter()
         .flat_map(|level| [(level, [one, other]), (level, [other, one])])
@@ -86,4 +86,22 @@ async fn a_retried_statement_applies_each_step_once() {
         "40\n40\nSELECT 2",
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_lock_excludes_others_and_protects_the_holders_reads() {
+    for level in LEVELS {
+        let engine = engine().await;
+        let (mut holder, mut other) = (connect(&engine), connect(&engine));
+        holder.sql("CREATE TABLE t (n int)").await;
+        holder.try_sql(&format!("BEGIN ISOLATION LEVEL {level}; LOCK t IN SHARE MODE"), "").await.unwrap();
+        holder.check("SELECT count(*) FROM t", "0\nSELECT 1").await;
+        other.check("BEGIN; LOCK t IN SHARE MODE NOWAIT", "BEGIN\nLOCK TABLE").await;
+        other.check("LOCK t NOWAIT", "55P03 could not obtain lock on relation \"t\"").await;
+        other.try_sql("ROLLBACK; INSERT INTO t VALUES (1)", "").await.unwrap();
+        let end = holder.sql("INSERT INTO t VALUES (1); COMMIT").await;
+        assert!(end.starts_with("40001"), "{level}: {end}");
+        holder.sql("ROLLBACK").await;
+        other.check("BEGIN; LOCK t NOWAIT; COMMIT", "BEGIN\nLOCK TABLE\nCOMMIT").await;
+    }
 }

@@ -12,6 +12,7 @@ mod access;
 mod advisory;
 mod array;
 mod array_sets;
+mod assignment;
 mod cast;
 mod clause;
 mod cluster;
@@ -44,6 +45,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         access::SCALARS,
         advisory::SCALARS,
         array::SCALARS,
+        assignment::SCALARS,
         cast::SCALARS,
         clause::SCALARS,
         comparison::SCALARS,
