@@ -6,8 +6,8 @@
 //!
 //! With each timestamp, the timestamp oracle reports when the catalog last changed. If it has not changed
 //! since the cached snapshot was loaded, nothing is read. Otherwise the *version row*, a counter that every
-//! change of a permanent object increments, is read, and the descriptors are scanned only if the version
-//! differs.
+//! change of a permanent object increments, is read, and descriptors are read only if the version
+//! differs: those that [`RecentChanges`] lists, or else all.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,8 +21,10 @@ use super::desc::{
     CatalogSnapshot, FIRST_USER_OID, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC,
     SchemaDesc,
 };
-use super::descriptor::{load_all, scan_into};
+use super::descriptor::{load_all, scan};
+use super::recent::RecentChanges;
 use super::rows::{self, RowKind};
+use super::shared_map::SharedMap;
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
@@ -115,13 +117,11 @@ impl CatalogCache {
             }
             None => return Err(rows::damaged("there is no version row")),
         };
-        {
-            let cached = self.current.read();
-            if cached.version == version {
-                return Ok(Arc::clone(&cached));
-            }
+        let cached = self.latest();
+        if cached.version == version {
+            return Ok(cached);
         }
-        let snapshot = Arc::new(self.scan(txn, version).boxed().await?);
+        let snapshot = Arc::new(self.updated(&cached, txn, version).boxed().await?);
         let mut current = self.current.write();
         if current.version < version {
             *current = Arc::clone(&snapshot);
@@ -141,15 +141,29 @@ impl CatalogCache {
         Arc::clone(&self.current.read())
     }
 
-    async fn scan(&self, txn: &Txn, version: u64) -> Result<CatalogSnapshot, SqlError> {
+    /// Reads what has changed since `cached` if that is known, and else all descriptors.
+    async fn updated(
+        &self,
+        cached: &CatalogSnapshot,
+        txn: &Txn,
+        version: u64,
+    ) -> Result<CatalogSnapshot, SqlError> {
+        if let Some(snapshot) = RecentChanges::read(txn, version)
+            .await?
+            .apply(cached, txn)
+            .await?
+        {
+            return Ok(snapshot);
+        }
         let mut snapshot =
             CatalogSnapshot::empty(self.database, self.scan_databases(txn, version).await?);
         snapshot.version = version;
         if self.database != POSTGRES_DATABASE {
-            snapshot.schemas = initial_schemas().map(|s| (s.oid, Arc::new(s))).into();
+            snapshot.schemas =
+                SharedMap::from_iter(initial_schemas().map(|s| (s.oid, Arc::new(s))));
         }
         load_all(&mut snapshot, txn).await?;
-        snapshot.rebuild_names();
+
         add_internal(&mut snapshot);
         Ok(snapshot)
     }
@@ -160,7 +174,11 @@ impl CatalogCache {
             return Ok(known);
         }
         let mut databases = Databases::default();
-        scan_into(&mut databases.0, txn, RowKind::Database.span(self.database)).await?;
+        let store = |oid, database| match database {
+            Some(database) => drop(databases.0.insert(oid, database)),
+            None => drop(databases.0.remove(&oid)),
+        };
+        scan(txn, RowKind::Database.span(self.database), store).await?;
         let databases = if databases == *known {
             known
         } else {

@@ -2,7 +2,6 @@
 //!
 //! Fields marked `stored_only` are kept in the catalog but left out of plan fragments sent to other nodes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +12,7 @@ use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
 use super::index::{BoundCache, IndexSql};
 use super::inheritance::Inheritance;
+use super::shared_map::SharedMap;
 use super::temporary::TEMPORARY;
 use super::tuning::{ColumnTuning, TableTuning};
 use crate::error::{SqlError, SqlState};
@@ -424,17 +424,19 @@ pub struct CatalogSnapshot {
     /// All databases; excludes this one once it is dropped.
     pub databases: Arc<Databases>,
     /// Schemas by OID.
-    pub schemas: BTreeMap<Oid, Arc<SchemaDesc>>,
+    pub schemas: SharedMap<Oid, Arc<SchemaDesc>>,
     /// Tables and views by OID.
-    pub tables: BTreeMap<Oid, Arc<TableDesc>>,
+    pub tables: SharedMap<Oid, Arc<TableDesc>>,
     /// Sequences by OID.
-    pub sequences: BTreeMap<Oid, Arc<SequenceDesc>>,
+    pub sequences: SharedMap<Oid, Arc<SequenceDesc>>,
     /// User-defined types by OID.
-    pub types: BTreeMap<Oid, Arc<TypeDesc>>,
+    pub types: SharedMap<Oid, Arc<TypeDesc>>,
     /// The extensions that have a catalog row, by OID.
-    pub extensions: BTreeMap<Oid, Arc<ExtensionDesc>>,
+    pub extensions: SharedMap<Oid, Arc<ExtensionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
-    pub names: BTreeMap<(Oid, String), Oid>,
+    pub names: SharedMap<(Oid, String), Oid>,
+    /// OID of the table of each index.
+    pub indexed_tables: SharedMap<Oid, Oid>,
     /// The inheritance trees that statements have bound.
     pub trees: BoundCache,
 }
@@ -505,28 +507,48 @@ impl CatalogSnapshot {
             temporary_version: 0,
             database,
             databases,
-            schemas: BTreeMap::new(),
-            tables: BTreeMap::new(),
-            sequences: BTreeMap::new(),
-            types: BTreeMap::new(),
-            extensions: BTreeMap::new(),
-            names: BTreeMap::new(),
+            schemas: SharedMap::default(),
+            tables: SharedMap::default(),
+            sequences: SharedMap::default(),
+            types: SharedMap::default(),
+            extensions: SharedMap::default(),
+            names: SharedMap::default(),
+            indexed_tables: SharedMap::default(),
             trees: BoundCache::default(),
         }
     }
 
-    /// Rebuilds [`Self::names`].
-    pub(super) fn rebuild_names(&mut self) {
-        let names = &mut self.names;
-        names.clear();
-        for table in self.tables.values() {
-            names.insert((table.schema, table.name.clone()), table.oid);
-            for index in &table.indexes {
-                names.insert((table.schema, index.name.clone()), index.oid);
-            }
+    /// Adds or replaces a table or view, with its names.
+    pub(crate) fn add_table(&mut self, table: Arc<TableDesc>) {
+        self.remove_relation(table.oid);
+        self.names
+            .insert((table.schema, table.name.clone()), table.oid);
+        for index in &table.indexes {
+            self.names
+                .insert((table.schema, index.name.clone()), index.oid);
+            self.indexed_tables.insert(index.oid, table.oid);
         }
-        for sequence in self.sequences.values() {
-            names.insert((sequence.schema, sequence.name.clone()), sequence.oid);
+        self.tables.insert(table.oid, table);
+    }
+
+    /// Adds or replaces a sequence, with its name.
+    pub(crate) fn add_sequence(&mut self, sequence: Arc<SequenceDesc>) {
+        self.remove_relation(sequence.oid);
+        self.names
+            .insert((sequence.schema, sequence.name.clone()), sequence.oid);
+        self.sequences.insert(sequence.oid, sequence);
+    }
+
+    /// Removes a table, view or sequence, with its names.
+    pub(crate) fn remove_relation(&mut self, oid: Oid) {
+        if let Some(table) = self.tables.remove(&oid) {
+            self.names.remove(&(table.schema, table.name.clone()));
+            for index in &table.indexes {
+                self.names.remove(&(table.schema, index.name.clone()));
+                self.indexed_tables.remove(&index.oid);
+            }
+        } else if let Some(sequence) = self.sequences.remove(&oid) {
+            self.names.remove(&(sequence.schema, sequence.name.clone()));
         }
     }
 
@@ -570,12 +592,9 @@ impl CatalogSnapshot {
         if let Some(sequence) = self.sequences.get(&oid) {
             return Some(Relation::Sequence(Arc::clone(sequence)));
         }
-        self.tables.values().find_map(|t| {
-            t.indexes
-                .iter()
-                .find(|i| i.oid == oid)
-                .map(|i| Relation::Index(Arc::clone(t), Arc::clone(i)))
-        })
+        let table = self.tables.get(self.indexed_tables.get(&oid)?)?;
+        let index = table.indexes.iter().find(|index| index.oid == oid)?;
+        Some(Relation::Index(Arc::clone(table), Arc::clone(index)))
     }
 
     /// Looks up the OID of a schema by name.

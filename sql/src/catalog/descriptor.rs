@@ -1,6 +1,5 @@
 //! [`Descriptor`]: what the catalog needs to store, load and remove one kind of object of a database.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_kv::{ScanOptions, Span, Txn};
@@ -10,6 +9,7 @@ use serde::de::DeserializeOwned;
 use super::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
 use super::extension::ExtensionDesc;
 use super::rows::{self, RowKind};
+
 use crate::error::SqlError;
 use crate::types::{Oid, TypeDesc};
 
@@ -22,14 +22,14 @@ pub(crate) trait Descriptor: Serialize + DeserializeOwned {
     /// The schema that contains it; for a schema, itself.
     fn schema(&self) -> Oid;
 
-    /// The objects of this kind in a snapshot.
-    fn all_in(snapshot: &mut CatalogSnapshot) -> &mut BTreeMap<Oid, Arc<Self>>;
+    /// Sets the object with an OID in a snapshot; `None` removes it.
+    fn set(snapshot: &mut CatalogSnapshot, oid: Oid, object: Option<Arc<Self>>);
 }
 
-/// Implements [`Descriptor`] and defines `load_all`. For each type, `rows` is its [`RowKind`], `snapshot` its
-/// map in [`CatalogSnapshot`], and `schema` its field that [`Descriptor::schema`] returns.
+/// Implements [`Descriptor`] and defines `load_all`. For each type, `rows` is its [`RowKind`], `add` and
+/// `remove` change a [`CatalogSnapshot`], and `schema` its field that [`Descriptor::schema`] returns.
 macro_rules! descriptors {
-    ($($ty:ty { rows: $kind:ident, snapshot: $field:ident, schema: $schema:ident })*) => {
+    ($($ty:ty { rows: $kind:ident, schema: $schema:ident, add: $add:expr, remove: $remove:expr })*) => {
         $(impl Descriptor for $ty {
             const KIND: RowKind = RowKind::$kind;
 
@@ -41,43 +41,70 @@ macro_rules! descriptors {
                 self.$schema
             }
 
-            fn all_in(snapshot: &mut CatalogSnapshot) -> &mut BTreeMap<Oid, Arc<Self>> {
-                &mut snapshot.$field
+            fn set(snapshot: &mut CatalogSnapshot, oid: Oid, object: Option<Arc<Self>>) {
+                let add: fn(&mut CatalogSnapshot, Arc<Self>) = $add;
+                let remove: fn(&mut CatalogSnapshot, Oid) = $remove;
+                match object {
+                    Some(object) => add(snapshot, object),
+                    None => remove(snapshot, oid),
+                }
             }
         })*
 
         /// Adds the stored objects of the snapshot's database.
         pub(super) async fn load_all(snapshot: &mut CatalogSnapshot, txn: &Txn) -> Result<(), SqlError> {
-            $(scan_into(&mut snapshot.$field, txn, RowKind::$kind.span(snapshot.database)).await?;)*
+            let database = snapshot.database;
+            $(load::<$ty>(snapshot, txn, RowKind::$kind.span(database)).await?;)*
             Ok(())
         }
     };
 }
 
 descriptors! {
-    SchemaDesc { rows: Schema, snapshot: schemas, schema: oid }
-    TableDesc { rows: Table, snapshot: tables, schema: schema }
-    SequenceDesc { rows: Sequence, snapshot: sequences, schema: schema }
-    TypeDesc { rows: Type, snapshot: types, schema: schema }
-    ExtensionDesc { rows: Extension, snapshot: extensions, schema: schema }
+    SchemaDesc {
+        rows: Schema, schema: oid,
+        add: |s, new| drop(s.schemas.insert(new.oid, new)), remove: |s, oid| drop(s.schemas.remove(&oid))
+    }
+    TableDesc {
+        rows: Table, schema: schema,
+        add: CatalogSnapshot::add_table, remove: CatalogSnapshot::remove_relation
+    }
+    SequenceDesc {
+        rows: Sequence, schema: schema,
+        add: CatalogSnapshot::add_sequence, remove: CatalogSnapshot::remove_relation
+    }
+    TypeDesc {
+        rows: Type, schema: schema,
+        add: |s, new| drop(s.types.insert(new.oid, new)), remove: |s, oid| drop(s.types.remove(&oid))
+    }
+    ExtensionDesc {
+        rows: Extension, schema: schema,
+        add: |s, new| drop(s.extensions.insert(new.oid, new)), remove: |s, oid| drop(s.extensions.remove(&oid))
+    }
 }
 
-/// Merges the stored descriptors of a span into `objects`. A row that holds JSON `null` removes its object:
-/// this records the drop of a built-in object, which exists without a row.
-pub(super) async fn scan_into<T: DeserializeOwned>(
-    objects: &mut BTreeMap<Oid, Arc<T>>,
+/// Merges the stored descriptors of a span into a snapshot.
+pub(super) async fn load<D: Descriptor>(
+    snapshot: &mut CatalogSnapshot,
     txn: &Txn,
     span: Span,
+) -> Result<(), SqlError> {
+    scan(txn, span, |oid, object| D::set(snapshot, oid, object)).await
+}
+
+/// Calls `store` for each descriptor of a span. A row that holds JSON `null` has none: this records the drop of
+/// a built-in object, which exists without a row.
+pub(super) async fn scan<T: DeserializeOwned>(
+    txn: &Txn,
+    span: Span,
+    mut store: impl FnMut(Oid, Option<Arc<T>>),
 ) -> Result<(), SqlError> {
     let prefix = span.start.len();
     let mut scan = txn.scan(span, ScanOptions::default());
     while let Some(batch) = scan.next_batch().await? {
         for (key, value) in batch.iter() {
             let oid = Oid(rows::decode_u32(key.get(prefix..).unwrap_or_default())?);
-            match rows::decode(value)? {
-                Some(object) => objects.insert(oid, Arc::new(object)),
-                None => objects.remove(&oid),
-            };
+            store(oid, rows::decode::<Option<T>>(value)?.map(Arc::new));
         }
     }
     Ok(())

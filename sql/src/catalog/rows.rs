@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! catalog ‖ 'v'                 version of the catalog (8 bytes)
+//! catalog ‖ 'r'                 the descriptors that the latest versions have changed
 //! catalog ‖ 'o'                 next OID (4 bytes)
 //! catalog ‖ 'b' ‖ oid (4)       database
 //! catalog ‖ 'n' ‖ oid (4)       schema
@@ -108,6 +109,13 @@ impl RowKind {
 /// The version row.
 pub(crate) fn version_key() -> Key {
     Key::from_static(keys::CATALOG_VERSION)
+}
+
+/// Key of [`RecentChanges`](super::recent::RecentChanges).
+pub(crate) fn recent_changes_key() -> Key {
+    let mut key = keys::catalog_prefix();
+    key.push(b'r');
+    key.into()
 }
 
 /// Key of the OID counter.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, Span, Txn, keys};
 
 use super::cache::POSTGRES_ROLE;
-use super::desc::{CatalogSnapshot, SchemaDesc};
-use super::descriptor::scan_into;
+use super::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
+use super::descriptor::load;
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
@@ -64,12 +64,16 @@ pub(crate) async fn version(txn: &Txn) -> Result<u64, SqlError> {
 pub(crate) async fn merged(base: &CatalogSnapshot, txn: &Txn) -> Result<CatalogSnapshot, SqlError> {
     let mut snapshot = base.clone();
     snapshot.temporary_version = version(txn).await?;
-    snapshot.tables.retain(|_, old| old.schema != TEMPORARY);
-    snapshot.sequences.retain(|_, old| old.schema != TEMPORARY);
+    if base.schemas.contains_key(&TEMPORARY) {
+        let own = base
+            .names
+            .iter()
+            .filter(|((schema, _), _)| *schema == TEMPORARY);
+        own.for_each(|(_, oid)| snapshot.remove_relation(*oid));
+    }
     let span = |kind| Span::prefix(&prefix(kind));
-    scan_into(&mut snapshot.tables, txn, span(RowKind::Table)).await?;
-    scan_into(&mut snapshot.sequences, txn, span(RowKind::Sequence)).await?;
+    load::<TableDesc>(&mut snapshot, txn, span(RowKind::Table)).await?;
+    load::<SequenceDesc>(&mut snapshot, txn, span(RowKind::Sequence)).await?;
     add_schema(&mut snapshot);
-    snapshot.rebuild_names();
     Ok(snapshot)
 }

@@ -1,8 +1,14 @@
 //! Parses COPY FROM input into records and fields. A decoder does no IO: it accepts chunks split at any byte
 //! and returns complete records.
 
-use super::options::{CopyFormat, CopyOptions};
+use super::options::{CopyFormat, CopyOptions, Header};
 use crate::error::{SqlError, SqlState};
+use crate::types::encoding::{Encoding, TextDecoder};
+
+/// What Windows programs write at the start of a file in UTF-8.
+pub(super) const BYTE_ORDER_MARK: &str = "\u{feff}";
+/// The same in UTF-16, in both byte orders.
+const UTF16_MARKS: [[u8; 2]; 2] = [[0xff, 0xfe], [0xfe, 0xff]];
 
 /// Longest record in bytes.
 const RECORD_BYTES_MAX: usize = 1 << 30;
@@ -24,6 +30,14 @@ fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError 
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
+fn invalid_utf8(byte: Option<&u8>) -> SqlError {
+    let message = format!(
+        "invalid byte sequence for encoding \"UTF8\": 0x{:02x}",
+        byte.unwrap_or(&0)
+    );
+    SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
+}
+
 /// Incremental parser for the text and CSV formats.
 pub(crate) struct Decoder {
     csv: bool,
@@ -32,7 +46,17 @@ pub(crate) struct Decoder {
     null: Vec<u8>,
     quote: u8,
     escape: u8,
+    /// `None` for UTF-8.
+    converter: Option<TextDecoder>,
+    /// A byte-order mark at the start is no data. In a dump, which is text without a header, it is.
+    skips_mark: bool,
+    /// Whether CR alone ends a line; `None` until the end of the first is known.
+    return_ends_lines: Option<bool>,
+    /// The previous record has ended with CR, which LF may follow.
+    is_after_return: bool,
     buffer: Vec<u8>,
+    /// Offset of the current record.
+    start: usize,
     /// Offset at which the search for the end of the record resumes.
     searched: usize,
     in_quote: bool,
@@ -53,6 +77,11 @@ impl Decoder {
             null: options.null.as_bytes().to_vec(),
             quote: options.quote,
             escape: options.escape,
+            converter: options.encoding.map(Encoding::decoder),
+            skips_mark: options.format == CopyFormat::Csv || options.header != Header::No,
+            return_ends_lines: None,
+            is_after_return: false,
+            start: 0,
             buffer: Vec::new(),
             searched: 0,
             in_quote: false,
@@ -70,17 +99,48 @@ impl Decoder {
 
     /// Consumes a chunk and appends the completed records to `out`.
     pub(crate) fn push(&mut self, chunk: &[u8], out: &mut Vec<Record>) -> Result<(), SqlError> {
+        self.decode(chunk, false, out)
+    }
+
+    fn decode(
+        &mut self,
+        chunk: &[u8],
+        is_last: bool,
+        out: &mut Vec<Record>,
+    ) -> Result<(), SqlError> {
         if self.end_marker_seen {
             return Ok(());
         }
-        self.buffer.extend_from_slice(chunk);
-        let mut start = 0;
+        let mut text = String::new();
+        let converted = self
+            .converter
+            .as_mut()
+            .map(|converter| converter.push(chunk, is_last, &mut text));
+        self.buffer.extend_from_slice(if converted.is_some() {
+            text.as_bytes()
+        } else {
+            chunk
+        });
+        if self.line == 1
+            && self
+                .buffer
+                .first_chunk()
+                .is_some_and(|mark| UTF16_MARKS.contains(mark))
+        {
+            return Err(invalid_utf8(self.buffer.first())
+                .with_hint("The data is in UTF-16. Save it as UTF-8."));
+        }
         while !self.end_marker_seen {
             let Some(end) = self.find_end() else { break };
-            let record = self.buffer.get(start..end).unwrap_or_default().to_vec();
-            start = end + 1;
+            let record = self
+                .buffer
+                .get(self.start..end)
+                .unwrap_or_default()
+                .to_vec();
+            self.start = end + 1;
             self.parse_record(record, out)?;
         }
+        let start = std::mem::take(&mut self.start);
         self.buffer.drain(..start.min(self.buffer.len()));
         self.searched -= start.min(self.searched);
         if self.buffer.len() > RECORD_BYTES_MAX {
@@ -89,11 +149,14 @@ impl Decoder {
                 "a line of COPY data is too long",
             ));
         }
-        Ok(())
+        converted
+            .filter(|_| !self.end_marker_seen)
+            .unwrap_or(Ok(()))
     }
 
-    /// Ends the input; the last record may lack a newline.
+    /// Ends the input; the last record may lack a line end.
     pub(crate) fn finish(&mut self, out: &mut Vec<Record>) -> Result<(), SqlError> {
+        self.decode(&[], true, out)?;
         if self.in_quote {
             return Err(format_error("unterminated CSV quoted field"));
         }
@@ -104,37 +167,39 @@ impl Decoder {
         Ok(())
     }
 
-    /// Position of the newline that ends the record, searching on from where it stopped.
+    /// Position of the byte that ends the record, searching on from where it stopped. LF and CRLF end a record,
+    /// and so does CR if the first record ends with it alone.
     fn find_end(&mut self) -> Option<usize> {
         while let Some(&byte) = self.buffer.get(self.searched) {
             let at = self.searched;
             self.searched += 1;
-            if self.csv {
-                if self.in_quote {
-                    if self.escape != self.quote && byte == self.escape && !self.escaped {
-                        self.escaped = true;
-                        continue;
-                    }
-                    if byte == self.quote && !self.escaped {
-                        self.in_quote = false;
-                    }
-                    if byte == b'\n' {
-                        self.more_lines += 1;
-                    }
-                    self.escaped = false;
-                } else if byte == self.quote {
-                    self.in_quote = true;
-                } else if byte == b'\n' {
-                    return Some(at);
+            if std::mem::take(&mut self.is_after_return) {
+                let is_pair = byte == b'\n';
+                self.return_ends_lines.get_or_insert(!is_pair);
+                if is_pair {
+                    self.start = self.searched;
+                    continue;
                 }
-            } else if self.escaped {
+            }
+            if self.in_quote {
+                if self.escape != self.quote && byte == self.escape && !self.escaped {
+                    self.escaped = true;
+                    continue;
+                }
+                self.in_quote = byte != self.quote || self.escaped;
+                self.more_lines += u64::from(byte == b'\n');
                 self.escaped = false;
-                if byte == b'\n' {
-                    self.more_lines += 1;
-                }
-            } else if byte == b'\\' {
+            } else if std::mem::take(&mut self.escaped) {
+                self.more_lines += u64::from(byte == b'\n');
+            } else if self.csv && byte == self.quote {
+                self.in_quote = true;
+            } else if !self.csv && byte == b'\\' {
                 self.escaped = true;
             } else if byte == b'\n' {
+                self.return_ends_lines.get_or_insert(false);
+                return Some(at);
+            } else if byte == b'\r' && self.return_ends_lines != Some(false) {
+                self.is_after_return = true;
                 return Some(at);
             }
         }
@@ -145,26 +210,25 @@ impl Decoder {
         if bytes.last() == Some(&b'\r') {
             bytes.pop();
         }
-        let line = self.line;
-        self.line += 1 + std::mem::take(&mut self.more_lines);
+        if self.line == 1 && self.skips_mark && bytes.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+            bytes.drain(..BYTE_ORDER_MARK.len());
+        }
         self.escaped = false;
         if bytes == b"\\." {
             self.end_marker_seen = true;
             return Ok(());
         }
         let raw = String::from_utf8(bytes).map_err(|e| {
-            let at = e.utf8_error().valid_up_to();
-            let byte = e.as_bytes().get(at).copied().unwrap_or_default();
-            SqlError::new(
-                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                format!("invalid byte sequence for encoding \"UTF8\": 0x{byte:02x}"),
-            )
+            invalid_utf8(e.as_bytes().get(e.utf8_error().valid_up_to()))
+                .with_hint("If the data is in another encoding, name it, as in ENCODING 'WIN1252'.")
         })?;
         let (fields, quoted) = if self.csv {
             self.csv_fields(&raw)?
         } else {
             self.text_fields(&raw)?
         };
+        let line = self.line;
+        self.line += 1 + std::mem::take(&mut self.more_lines);
         out.push(Record {
             line,
             raw,

@@ -35,6 +35,7 @@ pub(crate) fn csv_field(
     let special = |b: u8| b == options.delimiter || b == options.quote || b == b'\n' || b == b'\r';
     let quote = force_quote
         || value == options.null
+        || value.starts_with(super::decode::BYTE_ORDER_MARK)
         || (is_only_column && value == "\\.")
         || value.bytes().any(special);
     if !quote {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::decode::{BinaryDecoder, Decoder, Record, Tuple};
+use super::decode::{BYTE_ORDER_MARK, BinaryDecoder, Decoder, Record, Tuple};
 use super::options::{CopyFormat, CopyOptions, Header};
 use crate::bind::stored::position_columns;
 use crate::bind::tree::{Column, Expr};
@@ -23,6 +23,7 @@ use crate::exec::write::ByPosition;
 use crate::exec::{self, ExecContext};
 use crate::parse::statement::Name;
 use crate::result::{CopySink, Outcome};
+use crate::types::backend::Progress;
 use crate::types::{Datum, io, typmod};
 
 /// Rows inserted at once.
@@ -59,6 +60,10 @@ struct CopyIn {
     tuples: u64,
     /// Rows inserted so far.
     count: u64,
+    /// Bytes received so far.
+    bytes: u64,
+    /// Rows that the WHERE clause has rejected.
+    excluded: u64,
 }
 
 /// Truncates input text for a message.
@@ -88,13 +93,45 @@ impl CopyIn {
             .map_or("", |c| c.name.as_str())
     }
 
+    /// Adds a hint to the error of a record, if the record shows a mistake in the options.
+    fn with_cause(&self, error: SqlError, record: &Record) -> SqlError {
+        let (raw, columns) = (&record.raw, self.columns.len());
+        let fits = |delimiter: char| {
+            record.fields.len() != columns && raw.split(delimiter).count() == columns && columns > 1
+        };
+        let delimiter = [(';', "';'"), (',', "','"), ('\t', "E'\\t'"), ('|', "'|'")]
+            .into_iter()
+            .find(|(c, _)| fits(*c));
+        let is_name = |(field, position): (&Option<String>, &usize)| {
+            field
+                .as_ref()
+                .is_some_and(|text| text.eq_ignore_ascii_case(self.name(*position)))
+        };
+        match delimiter {
+            _ if error.hint.is_some() => error,
+            Some((_, literal)) => error.with_hint(format!(
+                "The line has the expected number of fields with DELIMITER {literal}."
+            )),
+            None if raw.is_empty() => error.with_hint("The line is empty. Remove it."),
+            None if raw.starts_with(BYTE_ORDER_MARK) => error
+                .with_hint("The line starts with a byte-order mark. Save the data without one."),
+            None if !self.header_seen
+                && record.line == 1
+                && record.fields.iter().zip(&self.columns).any(is_name) =>
+            {
+                error.with_hint("The line holds column names. Skip it with the option HEADER.")
+            }
+            None => error,
+        }
+    }
+
     /// With HEADER MATCH, checks the header line against the column names.
     fn header(&self, record: &Record) -> Result<(), SqlError> {
         if self.options.header != Header::Match {
             return Ok(());
         }
         let context = |e: SqlError| {
-            e.with_context(format!(
+            self.with_cause(e, record).with_context(format!(
                 "COPY {}, line 1: \"{}\"",
                 self.table.name,
                 shown(&record.raw)
@@ -130,7 +167,7 @@ impl CopyIn {
             return self.header(&record);
         }
         let at_line = |e: SqlError| {
-            e.with_context(format!(
+            self.with_cause(e, &record).with_context(format!(
                 "COPY {}, line {}: \"{}\"",
                 self.table.name,
                 record.line,
@@ -169,7 +206,7 @@ impl CopyIn {
             let value = io::input(text, column.ty, self.context.eval.as_ref())
                 .and_then(|v| typmod::apply(v, column.ty, false))
                 .map_err(|e| {
-                    e.with_context(format!(
+                    self.with_cause(e, &record).with_context(format!(
                         "COPY {}, line {}, column {}: \"{}\"",
                         self.table.name,
                         record.line,
@@ -237,6 +274,7 @@ impl CopyIn {
         if let Some(filter) = &self.filter
             && !eval::holds(filter, &ByPosition(&row), eval, &[])?
         {
+            self.excluded += 1;
             return Ok(());
         }
         let live = self
@@ -334,6 +372,15 @@ impl CopyIn {
         if chunk.is_none() {
             self.flush().await?;
         }
+        self.bytes += chunk.map_or(0, |chunk| chunk.len() as u64);
+        self.context
+            .eval
+            .report_progress(chunk.map(|_| Progress::Copy {
+                table: self.table.oid,
+                bytes: self.bytes,
+                rows: self.count + self.rows.len() as u64,
+                excluded: self.excluded,
+            }));
         Ok(())
     }
 }
@@ -511,6 +558,8 @@ pub(crate) fn copy_in(
         rows_bytes: 0,
         tuples: 0,
         count: 0,
+        bytes: 0,
+        excluded: 0,
         table,
     })))
 }

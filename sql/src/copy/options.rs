@@ -3,6 +3,7 @@
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::CopyOption;
 use crate::settings::variables::option_flag;
+use crate::types::encoding::Encoding;
 
 /// The FORMAT option.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,6 +53,8 @@ pub(crate) struct CopyOptions {
     pub(crate) force_quote: Columns,
     pub(crate) force_not_null: Columns,
     pub(crate) force_null: Columns,
+    /// `None` for UTF-8.
+    pub(crate) encoding: Option<Encoding>,
 }
 
 fn not_supported(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
@@ -122,6 +125,7 @@ struct GivenOptions {
     force_quote: Columns,
     force_not_null: Columns,
     force_null: Columns,
+    encoding: Option<Encoding>,
 }
 
 impl GivenOptions {
@@ -165,10 +169,9 @@ impl GivenOptions {
                 "force_null" => options.force_null = columns(name, value)?,
                 "encoding" => {
                     let word = text(name, value)?;
-                    let folded: String = word.chars().filter(char::is_ascii_alphanumeric).collect();
-                    if !folded.eq_ignore_ascii_case("utf8") {
-                        return Err(SqlError::unsupported(format!("COPY encoding \"{word}\"")));
-                    }
+                    let invalid =
+                        || format!("argument to option \"{name}\" must be a valid encoding name");
+                    options.encoding = Encoding::named(&word, invalid)?;
                 }
                 other => {
                     return Err(SqlError::new(
@@ -292,6 +295,7 @@ impl CopyOptions {
             force_quote: given.force_quote,
             force_not_null: given.force_not_null,
             force_null: given.force_null,
+            encoding: given.encoding.filter(|_| format != CopyFormat::Binary),
         })
     }
 }

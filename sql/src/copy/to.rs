@@ -86,6 +86,16 @@ impl CopyOut {
         }
     }
 
+    /// A line in the encoding of the option ENCODING.
+    fn converted(&self, line: Vec<u8>) -> Result<Vec<u8>, SqlError> {
+        match self.options.encoding {
+            Some(encoding) => Ok(encoding
+                .encode(&String::from_utf8_lossy(&line))?
+                .into_owned()),
+            None => Ok(line),
+        }
+    }
+
     /// Encodes one row. `text` is a buffer that is reused for the text form of each value.
     fn row(&self, row: &[Datum], text: &mut String) -> Result<Vec<u8>, SqlError> {
         let _reservation = memory_limit::reserve(row.iter().map(Datum::estimated_memory).sum())?;
@@ -149,7 +159,7 @@ impl CopySource for CopyOut {
             if !std::mem::replace(&mut self.header_sent, true)
                 && let Some(first) = self.header()
             {
-                return Ok(Some(vec![first]));
+                return Ok(Some(vec![self.converted(first)?]));
             }
             if self.source_exhausted {
                 return Ok(None);
@@ -169,7 +179,7 @@ impl CopySource for CopyOut {
             let mut text = String::new();
             self.count += rows.len() as u64;
             rows.iter()
-                .map(|row| self.row(row, &mut text))
+                .map(|row| self.converted(self.row(row, &mut text)?))
                 .collect::<Result<_, _>>()
                 .map(Some)
         })

@@ -9,6 +9,7 @@
 //! when the data is replaced, as by TRUNCATE. Ids from `FIRST_PRIVATE_TABLE_ID` on belong to temporary objects, whose
 //! keys exist only in their session.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -24,6 +25,7 @@ use crate::catalog::desc::{
 use crate::catalog::descriptor::Descriptor;
 use crate::catalog::names;
 use crate::catalog::placement::rule_of;
+use crate::catalog::recent::RecentChanges;
 use crate::catalog::rows::{self, DroppedName, RowKind};
 use crate::catalog::temporary::{self, TEMPORARY};
 use crate::error::{SqlError, SqlState};
@@ -43,6 +45,8 @@ pub(crate) struct CatalogChange {
     next_version: Option<u64>,
     /// A permanent object has changed.
     dirty: bool,
+    /// `None` once the statement has made a change that this list cannot hold.
+    recent: Option<RecentChanges>,
 }
 
 impl CatalogChange {
@@ -84,6 +88,7 @@ impl CatalogChange {
             txn: txn.clone(),
             snapshot: base.clone(),
             next_version: (base.version < UNCOMMITTED_VERSIONS).then_some(stored + 1),
+            recent: Some(RecentChanges::read(txn, stored).await?),
             dirty: false,
         })
     }
@@ -94,24 +99,24 @@ impl CatalogChange {
             txn: txn.clone(),
             snapshot: base.clone(),
             next_version: (base.version < UNCOMMITTED_VERSIONS).then(|| base.version + 1),
+            recent: None,
             dirty: false,
         }
     }
 
-    /// Writes a new or changed object. For relations use [`Self::put_table`] or [`Self::put_sequence`], which
-    /// also maintain the snapshot's index of names.
+    /// Writes a new or changed object. For relations use [`Self::put_table`] or [`Self::put_sequence`].
     pub(crate) fn put<D: Descriptor>(&mut self, object: D) -> Result<Arc<D>, SqlError> {
         let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
         self.txn.put(row, rows::encode(&object)?)?;
         let object = Arc::new(object);
-        D::all_in(&mut self.snapshot).insert(object.oid(), Arc::clone(&object));
+        D::set(&mut self.snapshot, object.oid(), Some(Arc::clone(&object)));
         Ok(object)
     }
 
     /// Removes an object.
     pub(crate) fn remove<D: Descriptor>(&mut self, object: &D) -> Result<(), SqlError> {
         let row = self.key_for_write(D::KIND, object.schema(), object.oid())?;
-        D::all_in(&mut self.snapshot).remove(&object.oid());
+        D::set(&mut self.snapshot, object.oid(), None);
         Ok(self.txn.delete(row)?)
     }
 
@@ -119,7 +124,7 @@ impl CatalogChange {
     /// have their own, in the session.
     fn key_for_write(&mut self, kind: RowKind, schema: Oid, oid: Oid) -> Result<Key, SqlError> {
         if schema != TEMPORARY {
-            self.touch()?;
+            self.touch_relation(matches!(kind, RowKind::Table | RowKind::Sequence).then_some(oid))?;
             return Ok(self.key(kind, oid));
         }
         let version = NEXT_UNCOMMITTED_VERSION
@@ -142,6 +147,7 @@ impl CatalogChange {
             txn: self.txn.clone(),
             snapshot,
             next_version: None,
+            recent: None,
             dirty: true,
         })
     }
@@ -187,14 +193,24 @@ impl CatalogChange {
         }
     }
 
-    /// Marks the catalog as changed and writes the version row once. Called before each write.
+    /// Called before each write of anything but a table or sequence.
     fn touch(&mut self) -> Result<(), SqlError> {
+        self.touch_relation(None)
+    }
+
+    /// Marks the catalog as changed, writes the version row once, and lists the `relation` that changes.
+    fn touch_relation(&mut self, relation: Option<Oid>) -> Result<(), SqlError> {
         if let Some(version) = self.next_version.take() {
             self.txn
                 .put(rows::version_key(), version.to_be_bytes().to_vec().into())?;
+            self.recent.iter_mut().for_each(RecentChanges::advance);
         }
         self.dirty = true;
-        Ok(())
+        if let Some((recent, oid)) = self.recent.as_mut().zip(relation) {
+            return recent.write(&self.txn, self.snapshot.database, oid);
+        }
+        self.recent = None;
+        Ok(self.txn.delete(rows::recent_changes_key())?)
     }
 
     /// Returns the changed catalog; `None` if no permanent object changed.
@@ -219,26 +235,13 @@ impl CatalogChange {
         self.check_no_type(table.schema, &table.name)?;
         table.version += 1;
         table.trim_inheritance();
-        table.referencing_tables = self.referencing_tables(&table);
+        table.referencing_tables = self.referencing_tables(&table, table.oid);
         let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
         table
             .constraint_comments
             .retain(|(oid, _)| constraints.contains(oid));
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.sync_placement_rule(old.as_deref(), Some(&table))?;
-        if let Some(old) = &old {
-            self.remove_names(old);
-        }
-        self.snapshot
-            .names
-            .insert((table.schema, table.name.clone()), table.oid);
-        if table.kind == RelationKind::Table {
-            for index in &table.indexes {
-                self.snapshot
-                    .names
-                    .insert((table.schema, index.name.clone()), index.oid);
-            }
-        }
         let table = self.put(table)?;
         for version in old.iter().chain([&table]) {
             self.update_referenced_tables(version)?;
@@ -246,22 +249,40 @@ impl CatalogChange {
         Ok(table)
     }
 
-    /// The tables with a foreign key to `table`. For a self-reference, `table` is examined rather than its
-    /// descriptor in the snapshot, which may be older.
-    fn referencing_tables(&self, table: &TableDesc) -> Vec<Oid> {
-        let others = self.snapshot.tables.values().filter(|t| t.oid != table.oid);
-        let all = others.map(Arc::as_ref).chain([table]);
-        let children = all.filter(|t| t.foreign_keys.iter().any(|key| key.parent == table.oid));
+    /// The tables with a foreign key to `table`, among those known to have had one, and `candidate`. For a
+    /// self-reference, `table` is examined rather than its descriptor in the snapshot, which may be older.
+    fn referencing_tables(&self, table: &TableDesc, candidate: Oid) -> Vec<Oid> {
+        let stored = self
+            .snapshot
+            .tables
+            .get(&table.oid)
+            .into_iter()
+            .flat_map(|stored| &stored.referencing_tables);
+        let known: BTreeSet<&Oid> = stored
+            .chain(&table.referencing_tables)
+            .chain([&candidate])
+            .collect();
+        let children = known.into_iter().filter_map(|oid| match *oid == table.oid {
+            true => Some(table),
+            false => self.snapshot.tables.get(oid).map(Arc::as_ref),
+        });
+        let children =
+            children.filter(|t| t.foreign_keys.iter().any(|key| key.parent == table.oid));
         children.map(|child| child.oid).collect()
     }
 
     /// Updates the list of referencing tables in each table that a foreign key of `child` references.
     fn update_referenced_tables(&mut self, child: &TableDesc) -> Result<(), SqlError> {
         for key in &child.foreign_keys {
-            if let Some(parent) = self.snapshot.tables.get(&key.parent)
-                && parent.referencing_tables != self.referencing_tables(parent)
-            {
-                self.put_table(TableDesc::clone(parent))?;
+            let Some(parent) = self.snapshot.tables.get(&key.parent) else {
+                continue;
+            };
+            let referencing_tables = self.referencing_tables(parent, child.oid);
+            if parent.referencing_tables != referencing_tables {
+                self.put_table(TableDesc {
+                    referencing_tables,
+                    ..TableDesc::clone(parent)
+                })?;
             }
         }
         Ok(())
@@ -293,17 +314,6 @@ impl CatalogChange {
             self.txn.put(key.into(), rule.encode()?)?;
         }
         Ok(())
-    }
-
-    fn remove_names(&mut self, table: &TableDesc) {
-        self.snapshot
-            .names
-            .remove(&(table.schema, table.name.clone()));
-        for index in &table.indexes {
-            self.snapshot
-                .names
-                .remove(&(table.schema, index.name.clone()));
-        }
     }
 
     /// Removes a table from the children of `parent`, unless that is dropped.
@@ -346,7 +356,7 @@ impl CatalogChange {
     fn erase_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
         self.remove(table)?;
         self.sync_placement_rule(Some(table), None)?;
-        self.remove_names(table);
+
         match table.kind {
             RelationKind::Table => self.drop_storage(table.storage),
             RelationKind::View => Ok(()),
@@ -396,20 +406,13 @@ impl CatalogChange {
             if old.storage != sequence.storage {
                 self.drop_sequence_storage(old.storage)?;
             }
-            self.snapshot.names.remove(&(old.schema, old.name.clone()));
         }
-        self.snapshot
-            .names
-            .insert((sequence.schema, sequence.name.clone()), sequence.oid);
         self.put(sequence).map(drop)
     }
 
     /// Removes a sequence; its counter is deleted after the commit.
     pub(crate) fn remove_sequence(&mut self, sequence: &SequenceDesc) -> Result<(), SqlError> {
         self.remove(sequence)?;
-        self.snapshot
-            .names
-            .remove(&(sequence.schema, sequence.name.clone()));
         self.drop_sequence_storage(sequence.storage)
     }
 

@@ -31,7 +31,7 @@ use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
 use crate::types::UserTypes;
 use crate::types::advisory::AdvisoryCall;
-use crate::types::backend::{Activity, Backend, BackendState, Signal};
+use crate::types::backend::{Activity, Backend, BackendState, Progress, Signal};
 use crate::types::datetime::Zone;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
@@ -481,6 +481,10 @@ impl EvalContext for StatementContext {
 
     fn check_cancelled(&self) -> Result<(), SqlError> {
         self.interrupts.check()
+    }
+
+    fn report_progress(&self, progress: Option<Progress>) {
+        self.shared.activity.lock().progress = progress;
     }
 
     fn sleep(&self, micros: i64) -> Result<(), SqlError> {

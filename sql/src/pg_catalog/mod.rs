@@ -28,6 +28,7 @@ mod key_text;
 mod locks;
 mod objects;
 mod partitions;
+mod progress;
 mod registered;
 mod relations;
 mod roles;

@@ -134,6 +134,8 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_views" => relations::pg_views,
         "pg_indexes" => relations::pg_indexes,
         "pg_sequences" => relations::pg_sequences,
+        "pg_stat_progress_copy" => super::progress::copy,
+        "pg_stat_progress_create_index" => super::progress::create_index,
         "pg_stat_user_tables" | "pg_stat_all_tables" => relations::pg_stat_tables,
         "pg_stat_user_indexes" | "pg_stat_all_indexes" => relations::pg_stat_indexes,
         "pg_constraint" => constraints::pg_constraint,

@@ -153,11 +153,9 @@ fn sample() -> CatalogSnapshot {
         comment: Some("numbers".to_owned()),
         storage: 20_001,
     };
-    s.names.insert((PUBLIC, "thing".to_owned()), Oid(20_000));
-    s.names.insert((PUBLIC, "v".to_owned()), Oid(20_010));
-    s.tables.insert(table.oid, Arc::new(table));
-    s.tables.insert(view.oid, Arc::new(view));
-    s.sequences.insert(sequence.oid, Arc::new(sequence));
+    s.add_table(Arc::new(table));
+    s.add_table(Arc::new(view));
+    s.add_sequence(Arc::new(sequence));
     s
 }
 

@@ -55,7 +55,7 @@ impl Session {
     /// Marks the session as idle. The server calls it with each ReadyForQuery.
     pub fn report_idle(&self) {
         let mut activity = self.shared.activity.lock();
-        activity.state_changed = now_micros();
+        (activity.state_changed, activity.progress) = (now_micros(), None);
         activity.state = match self.status() {
             TransactionStatus::Idle => BackendState::Idle,
             TransactionStatus::InBlock => BackendState::IdleInTransaction,

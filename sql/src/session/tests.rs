@@ -12,7 +12,9 @@ use crate::error::SqlError;
 use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use crate::types::io;
 
+mod catalog_cache;
 mod concurrent;
+mod copy_input;
 mod indexes;
 mod inverted;
 mod limits;

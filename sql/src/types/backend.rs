@@ -52,6 +52,34 @@ pub struct Activity {
     pub query_started: Option<i64>,
     /// When the open transaction began.
     pub transaction_started: Option<i64>,
+    /// Known only on the session's own node.
+    #[serde(skip)]
+    pub progress: Option<Progress>,
+}
+
+/// How far a long statement has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Progress {
+    /// COPY FROM.
+    Copy {
+        /// Its table.
+        table: Oid,
+        /// Bytes received.
+        bytes: u64,
+        /// Rows accepted.
+        rows: u64,
+        /// Rows that WHERE has rejected.
+        excluded: u64,
+    },
+    /// The build of an index.
+    Index {
+        /// Its table.
+        table: Oid,
+        /// The index.
+        index: Oid,
+        /// Rows scanned.
+        rows: u64,
+    },
 }
 
 /// A signal from one session to another.

@@ -52,6 +52,7 @@ pub mod datum;
 mod differential;
 pub(crate) mod domain;
 pub mod elements;
+pub(crate) mod encoding;
 pub(crate) mod enumeration;
 pub mod errors;
 pub(crate) mod extension;

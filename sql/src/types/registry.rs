@@ -152,6 +152,8 @@ pub trait EvalContext: Send + Sync {
     fn random_u64(&self) -> u64;
     /// Fails when the statement was cancelled or timed out; long loops call it.
     fn check_cancelled(&self) -> Result<(), SqlError>;
+    /// Publishes the progress of the statement; `None` ends it.
+    fn report_progress(&self, _: Option<super::backend::Progress>) {}
     /// Sleeps (`pg_sleep`), ended early by a cancel.
     fn sleep(&self, micros: i64) -> Result<(), SqlError>;
 }

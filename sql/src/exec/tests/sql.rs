@@ -31,10 +31,7 @@ fn catalog() -> CatalogSnapshot {
     };
     snapshot.schemas.insert(PUBLIC, Arc::new(schema));
     for table in [table(), heap()] {
-        snapshot
-            .names
-            .insert((PUBLIC, table.name.clone()), table.oid);
-        snapshot.tables.insert(table.oid, table);
+        snapshot.add_table(table);
     }
     snapshot
 }

@@ -13,6 +13,7 @@ use crate::exec::integrity::Exclusion;
 use crate::exec::vector::batch_size::{BATCH_ROWS, next_batch_length};
 use crate::table::key;
 use crate::types::Datum;
+use crate::types::backend::Progress;
 
 use super::change::{RowChange, apply, index_values_text, rows_per_batch};
 use super::constraint::check_row;
@@ -102,9 +103,16 @@ pub async fn backfill_index(
         ScanOptions::default(),
     );
     let (mut seen, exclusion) = (HashSet::new(), Exclusion::new(table, index, cx));
+    let mut rows = 0;
     while let Some(batch) = scan.next_batch().await? {
         cx.eval.check_cancelled()?;
+        cx.eval.report_progress(Some(Progress::Index {
+            table: table.oid,
+            index: index.oid,
+            rows,
+        }));
         for (row_key, value) in batch.iter() {
+            rows += 1;
             let row = layout.datums(value)?;
             let Some(indexed) = indexed_row(table, index, &row, cx)? else {
                 continue;
@@ -130,6 +138,7 @@ pub async fn backfill_index(
             cx.txn.spill_if_full().await?;
         }
     }
+    cx.eval.report_progress(None);
     Ok(())
 }
 

@@ -94,14 +94,32 @@ async fn a_table_lock_excludes_others_and_protects_the_holders_reads() {
         let engine = engine().await;
         let (mut holder, mut other) = (connect(&engine), connect(&engine));
         holder.sql("CREATE TABLE t (n int)").await;
-        holder.try_sql(&format!("BEGIN ISOLATION LEVEL {level}; LOCK t IN SHARE MODE"), "").await.unwrap();
+        holder
+            .try_sql(
+                &format!("BEGIN ISOLATION LEVEL {level}; LOCK t IN SHARE MODE"),
+                "",
+            )
+            .await
+            .unwrap();
         holder.check("SELECT count(*) FROM t", "0\nSELECT 1").await;
-        other.check("BEGIN; LOCK t IN SHARE MODE NOWAIT", "BEGIN\nLOCK TABLE").await;
-        other.check("LOCK t NOWAIT", "55P03 could not obtain lock on relation \"t\"").await;
-        other.try_sql("ROLLBACK; INSERT INTO t VALUES (1)", "").await.unwrap();
+        other
+            .check("BEGIN; LOCK t IN SHARE MODE NOWAIT", "BEGIN\nLOCK TABLE")
+            .await;
+        other
+            .check(
+                "LOCK t NOWAIT",
+                "55P03 could not obtain lock on relation \"t\"",
+            )
+            .await;
+        other
+            .try_sql("ROLLBACK; INSERT INTO t VALUES (1)", "")
+            .await
+            .unwrap();
         let end = holder.sql("INSERT INTO t VALUES (1); COMMIT").await;
         assert!(end.starts_with("40001"), "{level}: {end}");
         holder.sql("ROLLBACK").await;
-        other.check("BEGIN; LOCK t NOWAIT; COMMIT", "BEGIN\nLOCK TABLE\nCOMMIT").await;
+        other
+            .check("BEGIN; LOCK t NOWAIT; COMMIT", "BEGIN\nLOCK TABLE\nCOMMIT")
+            .await;
     }
 }

@@ -14,7 +14,9 @@ async fn a_plan_scans_only_the_partitions_that_can_match() {
     let engine = engine().await;
     let mut c = connect(&engine);
     c.try_sql(SCHEMA, "").await.unwrap();
-    c.try_sql("PREPARE q (int) AS SELECT * FROM p WHERE k = $1", "").await.unwrap();
+    c.try_sql("PREPARE q (int) AS SELECT * FROM p WHERE k = $1", "")
+        .await
+        .unwrap();
     for (statement, expected) in [
         ("SELECT * FROM p", "low high rest"),
         ("SELECT * FROM p WHERE k = 10", "high"),
@@ -26,17 +28,32 @@ async fn a_plan_scans_only_the_partitions_that_can_match() {
         ("EXECUTE q (12)", "high"),
     ] {
         let plan = c.sql(&format!("EXPLAIN {statement}")).await;
-        let scanned = ["low", "high", "rest"].into_iter().filter(|name| plan.contains(&format!("Scan on {name}")));
-        assert_eq!(Vec::from_iter(scanned).join(" "), expected, "{statement}\n{plan}");
+        let scanned = ["low", "high", "rest"]
+            .into_iter()
+            .filter(|name| plan.contains(&format!("Scan on {name}")));
+        assert_eq!(
+            Vec::from_iter(scanned).join(" "),
+            expected,
+            "{statement}\n{plan}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_row_commits_outside_the_bounds_of_its_partition() {
     for statements in [
-        ["INSERT INTO p VALUES (25)", "CREATE TABLE new PARTITION OF p FOR VALUES FROM (20) TO (30)"],
-        ["INSERT INTO rest VALUES (25)", "ALTER TABLE p ATTACH PARTITION loose FOR VALUES FROM (20) TO (30)"],
-        ["INSERT INTO loose VALUES (1)", "ALTER TABLE p ATTACH PARTITION loose FOR VALUES FROM (20) TO (30)"],
+        [
+            "INSERT INTO p VALUES (25)",
+            "CREATE TABLE new PARTITION OF p FOR VALUES FROM (20) TO (30)",
+        ],
+        [
+            "INSERT INTO rest VALUES (25)",
+            "ALTER TABLE p ATTACH PARTITION loose FOR VALUES FROM (20) TO (30)",
+        ],
+        [
+            "INSERT INTO loose VALUES (1)",
+            "ALTER TABLE p ATTACH PARTITION loose FOR VALUES FROM (20) TO (30)",
+        ],
     ] {
         check_both_commit(SCHEMA, statements, false).await;
     }

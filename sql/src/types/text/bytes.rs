@@ -7,6 +7,7 @@ use crate::interrupt::{InterruptCounter, catch_interrupt, push_escaped};
 use crate::types::binary::invalid_utf8;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
+use crate::types::encoding::Encoding;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::oid::Oid;
@@ -264,15 +265,17 @@ fn bit_count(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     ))
 }
 
-fn require_utf8(name: &str) -> Result<(), SqlError> {
-    match name.to_ascii_uppercase().replace(['-', '_'], "").as_str() {
-        "UTF8" | "UNICODE" | "SQLASCII" => Ok(()),
-        _ => Err(SqlError::unsupported(format!("encoding \"{name}\""))),
-    }
+/// The encoding that argument `at` names. `role` is "source" or "destination".
+fn encoding(a: &[Datum], at: usize, role: &str) -> Result<Option<Encoding>, SqlError> {
+    let name = a.text(at)?;
+    Encoding::named(name, || format!("invalid {role} encoding name \"{name}\""))
 }
 fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    require_utf8(a.text(1)?)?;
-    let bytes = a.bytes(0)?;
+    let (mut bytes, mut decoded) = (a.bytes(0)?, String::new());
+    if let Some(encoding) = encoding(a, 1, "source")? {
+        encoding.decoder().push(bytes, true, &mut decoded)?;
+        bytes = decoded.as_bytes();
+    }
     match std::str::from_utf8(bytes) {
         Ok(text) if let Some(at) = text.find('\0') => Err(invalid_utf8(bytes, at)),
         Ok(text) => Ok(Datum::text(text)),
@@ -280,8 +283,10 @@ fn convert_from(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     }
 }
 fn convert_to(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    require_utf8(a.text(1)?)?;
-    Ok(bytea(a.text(0)?.as_bytes().to_vec()))
+    Ok(bytea(match encoding(a, 1, "destination")? {
+        Some(encoding) => encoding.encode(a.text(0)?)?.into_owned(),
+        None => a.text(0)?.as_bytes().to_vec(),
+    }))
 }
 
 fn quote_ident(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {

@@ -1,0 +1,109 @@
+//! [`RecentChanges`]: the row that lists the tables and sequences that the latest catalog versions have changed.
+//! With it a node updates its snapshot by reading those descriptors, and not all.
+//!
+//! Invariant: if the row's `through` is the catalog's version, then no descriptor has changed after the version
+//! `since` but those that it lists. Any other change deletes the row. A release that does not know the row
+//! leaves `through` behind.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use pontoon_kv::Txn;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::desc::{CatalogSnapshot, SequenceDesc, TableDesc};
+use super::rows::{self, RowKind};
+use crate::error::SqlError;
+use crate::types::Oid;
+
+/// The most changes that the row lists.
+const CHANGES_MAX: usize = 64;
+
+/// A version, and the database and the OID of a table or sequence that it has changed.
+type Change = (u64, Oid, Oid);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RecentChanges {
+    since: u64,
+    through: u64,
+    /// Oldest first.
+    changes: VecDeque<Change>,
+}
+
+impl RecentChanges {
+    /// The changes up to `version`, which is the one that `txn` sees.
+    pub(crate) async fn read(txn: &Txn, version: u64) -> Result<Self, SqlError> {
+        let row = txn.get(&rows::recent_changes_key()).await?;
+        let stored: Option<Self> = row.map(|row| rows::decode(&row)).transpose()?;
+        Ok(stored
+            .filter(|stored| stored.through == version)
+            .unwrap_or(Self {
+                since: version,
+                through: version,
+                changes: VecDeque::new(),
+            }))
+    }
+
+    /// Continues the list for the next version.
+    pub(crate) fn advance(&mut self) {
+        self.through += 1;
+    }
+
+    /// Records the change of a table or sequence.
+    pub(crate) fn write(&mut self, txn: &Txn, database: Oid, oid: Oid) -> Result<(), SqlError> {
+        self.changes
+            .retain(|change| (change.1, change.2) != (database, oid));
+        self.changes.push_back((self.through, database, oid));
+        if self.changes.len() > CHANGES_MAX
+            && let Some((forgotten, ..)) = self.changes.pop_front()
+        {
+            self.since = self.since.max(forgotten);
+        }
+        Ok(txn.put(rows::recent_changes_key(), rows::encode(self)?)?)
+    }
+
+    /// The snapshot that `txn` sees, made from an earlier one; `None` if the list does not reach back to that.
+    pub(super) async fn apply(
+        &self,
+        old: &CatalogSnapshot,
+        txn: &Txn,
+    ) -> Result<Option<CatalogSnapshot>, SqlError> {
+        if !(self.since..self.through).contains(&old.version) {
+            return Ok(None);
+        }
+        let is_new = |change: &&Change| change.0 > old.version && change.1 == old.database;
+        let changed: BTreeSet<Oid> = self
+            .changes
+            .iter()
+            .filter(is_new)
+            .map(|change| change.2)
+            .collect();
+        let mut new = old.clone();
+        new.version = self.through;
+        // All old names go first, since two relations may have swapped theirs.
+        changed.iter().for_each(|oid| new.remove_relation(*oid));
+        for oid in changed {
+            if let Some(table) =
+                descriptor::<TableDesc>(txn, RowKind::Table, old.database, oid).await?
+            {
+                new.add_table(table);
+            } else if let Some(sequence) =
+                descriptor::<SequenceDesc>(txn, RowKind::Sequence, old.database, oid).await?
+            {
+                new.add_sequence(sequence);
+            }
+        }
+        Ok(Some(new))
+    }
+}
+
+async fn descriptor<D: DeserializeOwned>(
+    txn: &Txn,
+    kind: RowKind,
+    database: Oid,
+    oid: Oid,
+) -> Result<Option<Arc<D>>, SqlError> {
+    let row = txn.get(&kind.key(database, oid)).await?;
+    row.map(|row| rows::decode(&row).map(Arc::new)).transpose()
+}

@@ -1,0 +1,77 @@
+//! pg_stat_progress_copy and pg_stat_progress_create_index: the long statements of this node's sessions.
+
+use super::row::*;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::error::SqlError;
+use crate::types::Datum;
+use crate::types::backend::Progress;
+use crate::types::registry::EvalContext;
+
+fn count(number: u64) -> Datum {
+    Datum::Int8(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+/// A row for each session whose progress has `columns`. They follow its pid and its database.
+fn rows(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    columns: fn(Progress) -> Option<Row>,
+) -> Result<Vec<Row>, SqlError> {
+    let rows = cx.backends()?.into_iter().filter_map(|backend| {
+        let database = catalog.databases.0.get(&backend.database);
+        let mut row = vec![
+            Datum::Int4(backend.pid),
+            Datum::Oid(backend.database),
+            text_or_null(database.map(|database| database.name.as_str())),
+        ];
+        row.extend(columns(backend.activity.progress?)?);
+        Some(row)
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn copy(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
+    rows(catalog, cx, |progress| match progress {
+        Progress::Copy {
+            table,
+            bytes,
+            rows,
+            excluded,
+        } => {
+            let head = [
+                Datum::Oid(table),
+                Datum::text("COPY FROM"),
+                Datum::text("PIPE"),
+            ];
+            Some(
+                head.into_iter()
+                    .chain([bytes, 0, rows, excluded].map(count))
+                    .collect(),
+            )
+        }
+        Progress::Index { .. } => None,
+    })
+}
+
+/// Only `tuples_done` is counted.
+pub(super) fn create_index(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    rows(catalog, cx, |progress| match progress {
+        Progress::Index { table, index, rows } => {
+            let head = [
+                Datum::Oid(table),
+                Datum::Oid(index),
+                Datum::text("CREATE INDEX"),
+                Datum::text("building index: scanning table"),
+            ];
+            Some(
+                head.into_iter()
+                    .chain([0, 0, 0, 0, 0, 0, rows, 0, 0].map(count))
+                    .collect(),
+            )
+        }
+        Progress::Copy { .. } => None,
+    })
+}
