@@ -1,7 +1,7 @@
 //! A joining node's certificate signing request: its public key and a proof of possession.
 //!
 //! ```text
-//! request        = format byte (1) | public key (65 bytes) | signature (DER) made with its private key
+//! request        = version 1 (1 byte) | public key (65 bytes) | signature (DER) made with its private key
 //! signed message = CONTEXT | SHA-256 of the join token's secret | public key
 //! ```
 //!

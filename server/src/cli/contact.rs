@@ -25,8 +25,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(3);
 /// The retry interval while the node knows no coordinator.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
-/// Timeout of a split or unsplit statement, and of a range change by the coordinator.
-const STATEMENT_TIME_MAX: Duration = Duration::from_secs(600);
+/// Timeout of a split or unsplit statement, and of any request to the coordinator, such as a move.
+const LONG_OPERATION_TIME_MAX: Duration = Duration::from_secs(600);
 /// The polling interval for long-running operations.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1_000);
 
@@ -114,7 +114,7 @@ impl Contact {
             }
         };
         let answer = self
-            .with_majority(timeout(ANSWER_TIME_MAX, attempts))
+            .unless_majority_lost(timeout(ANSWER_TIME_MAX, attempts))
             .await?;
         Err(Failure::Message(match answer {
             Ok(Ok(answer)) => return Ok(answer),
@@ -143,7 +143,7 @@ impl Contact {
     }
 
     /// Waits for `work`, unless the node at `--host` reports that the cluster has lost quorum.
-    async fn with_majority<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+    async fn unless_majority_lost<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
         let quorum_lost = async {
             loop {
                 sleep(POLL_INTERVAL).await;
@@ -175,7 +175,7 @@ impl Contact {
         let address = row.map_or_else(|| self.host.clone(), |row| row.rpc.clone());
         let called = self.network.call(Recipient::Address(address.clone()), call);
         let reason = match self
-            .with_majority(timeout(STATEMENT_TIME_MAX, called))
+            .unless_majority_lost(timeout(LONG_OPERATION_TIME_MAX, called))
             .await?
         {
             Ok(Ok(answer)) => return Ok(Some(answer)),
@@ -206,7 +206,7 @@ impl Contact {
     pub(super) async fn split_or_unsplit(&self, statement: String) -> Result<(), Failure> {
         let operation = Operation::SplitOrUnsplit(statement);
         match self
-            .with_majority(self.run_in_sql_layer(operation, STATEMENT_TIME_MAX))
+            .unless_majority_lost(self.run_in_sql_layer(operation, LONG_OPERATION_TIME_MAX))
             .await?
         {
             Ok(OperationResult::SplitOutcome(notices)) => {

@@ -77,7 +77,7 @@ pub(super) fn start(format: LogFormat, is_quiet: bool) {
 
 /// The operating system's error message, if the event comes from fjall (the storage engine) and contains an
 /// I/O error in `Debug` format.
-fn store_io_error(event: &Event<'_>) -> Option<String> {
+fn storage_os_error_message(event: &Event<'_>) -> Option<String> {
     if event.metadata().target() != "log" {
         return None;
     }
@@ -108,7 +108,7 @@ where
         let component = known.map_or(target, |(_, component)| component);
         SystemTime.format_time(&mut line)?;
         write!(line, " {level:>5} {component}: ")?;
-        match store_io_error(event) {
+        match storage_os_error_message(event) {
             Some(cause) => write!(line, "the store could not access its files: {cause}")?,
             None => context.format_fields(line.by_ref(), event)?,
         }
@@ -149,7 +149,7 @@ impl<S: Subscriber> Layer<S> for Repeats {
             return true;
         }
         let mut line = DefaultHasher::new();
-        match store_io_error(event) {
+        match storage_os_error_message(event) {
             Some(cause) => cause.hash(&mut line),
             None => event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
                 format!("{value:?}").hash(&mut line)

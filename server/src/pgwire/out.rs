@@ -188,7 +188,7 @@ pub(crate) fn error(out: &mut Vec<u8>, e: &SqlError) {
     });
 }
 
-/// Notices and changed parameters.
+/// NoticeResponse, or ParameterStatus for a changed setting.
 pub(crate) fn side_message(out: &mut Vec<u8>, message: &SideMessage) {
     match message {
         SideMessage::Notice(e) => error(out, e),

@@ -16,7 +16,7 @@ use super::permanent_failure::PermanentFailure;
 use super::socket::PeerAuthentication;
 use crate::certs::Credentials;
 
-/// The version of the encoding. Nodes talk to each other only when theirs are the same.
+/// The version of the protocol between nodes. Nodes talk to each other only when theirs are the same.
 pub(super) const PROTOCOL: u32 = 6;
 
 const PROTOCOL_KEY: &str = "pontoon-protocol";
@@ -82,7 +82,7 @@ impl Identity {
 /// The caller's handshake, sent as stream metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Hello {
-    /// The version of its encoding.
+    /// Its version of the protocol between nodes.
     pub(super) protocol: u32,
     /// Its cluster, 0 if it has none yet.
     pub(super) cluster: u64,

@@ -209,7 +209,7 @@ impl NodeService {
             outbox,
             in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize)),
             bytes_in_flight: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
-            ended: watch::Sender::new(false),
+            cancel_on_drop: watch::Sender::new(false),
         };
         let requests = FrameReader::new(body, self.frame_bytes_max(caller));
         tokio::spawn(accepted_stream.run(requests));
@@ -234,7 +234,7 @@ struct AcceptedStream {
     in_flight: Arc<Semaphore>,
     bytes_in_flight: Arc<Semaphore>,
     /// Never set; it is dropped with the stream, which cancels the stream's plan fragments.
-    ended: watch::Sender<bool>,
+    cancel_on_drop: watch::Sender<bool>,
 }
 
 impl AcceptedStream {
@@ -323,7 +323,7 @@ impl AcceptedStream {
             in_flight: Some(in_flight),
         };
         let (rpc_listener, class) = (Arc::clone(&self.rpc_listener), self.hello.class);
-        let ended = self.ended.subscribe();
+        let ended = self.cancel_on_drop.subscribe();
         tokio::spawn(async move {
             let RpcListener {
                 handler, network, ..

@@ -134,7 +134,8 @@ impl Binder<'_> {
                     .iter()
                     .filter(|i| i.is_unique() && t.is_valid_index(i))
                 {
-                    let bound = BoundIndex::of(&self.cx, t, index)?.over(&positions);
+                    let bound =
+                        BoundIndex::of(&self.cx, t, index)?.with_statement_columns(&positions);
                     if bound.is_some_and(|bound| is_inferred(&bound, &keys, &filter)) {
                         found.push(Arc::clone(index));
                     }

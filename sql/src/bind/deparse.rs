@@ -225,15 +225,15 @@ impl Printer<'_> {
         ))
     }
 
-    /// Prints a cast, or only `arg` unless `explicit`. [`Self::operand`] sets that for implicit casts too.
+    /// Prints `arg`, with its cast if `shows_cast`. [`Self::operand`] sets that for implicit casts too.
     fn cast(
         &self,
         arg: &Expr,
         kind: &CastKind,
         ty: PgType,
-        explicit: bool,
+        shows_cast: bool,
     ) -> Result<String, SqlError> {
-        if !explicit {
+        if !shows_cast {
             // The cast is implicit; rebinding restores it.
             return self.print(arg);
         }

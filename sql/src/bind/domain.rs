@@ -1,4 +1,4 @@
-//! Binds the constraints of a domain to a cast that tests them. Writes apply the same cast to their columns.
+//! Binds the constraints of a domain, and builds the cast that tests them. Writes apply that cast to their columns.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// The domain of a cast to one, or of a reference to a table's column.
+    /// The domain of an expression that is a cast to a domain, or a table's column declared with one.
     pub(super) fn domain_of(&self, expr: &Expr, level: &Level<'_>) -> Option<Oid> {
         match expr {
             Expr::Cast {

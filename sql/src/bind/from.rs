@@ -73,13 +73,13 @@ fn common_names(left: &Namespace, right: &Namespace) -> Vec<Ident> {
 
 impl Binder<'_> {
     /// The items of FROM, joined.
-    pub(crate) fn joined_items(
+    pub(crate) fn bind_from(
         &mut self,
         items: &[TableWithJoins],
         parent: Option<&Level<'_>>,
     ) -> Result<BoundFromItem, SqlError> {
         self.last_from_id += 1;
-        self.join_list(self.last_from_id, items, parent)
+        self.comma_list(self.last_from_id, items, parent)
     }
 
     /// The items of `UPDATE ... FROM` or `DELETE ... USING`, joined. They may not reference `target`.
@@ -92,10 +92,10 @@ impl Binder<'_> {
         let mut level = Level::new(target.clone(), None);
         level.lateral_from_id = Some(self.last_from_id);
         level.forbidden = Some(Forbidden::Target);
-        self.join_list(self.last_from_id, items, Some(&level))
+        self.comma_list(self.last_from_id, items, Some(&level))
     }
 
-    fn join_list(
+    fn comma_list(
         &mut self,
         from_id: u32,
         items: &[TableWithJoins],
@@ -112,7 +112,7 @@ impl Binder<'_> {
             let mut lateral = Level::new(left_ns.clone(), parent);
             lateral.lateral_from_id = Some(from_id);
             lateral.clause.set(Clause::Plain("functions in FROM"));
-            let (rel, ns) = self.joined(item, &lateral)?;
+            let (rel, ns) = self.item_with_joins(item, &lateral)?;
             acc = Some(match left_rel {
                 None => (rel, ns),
                 Some(left) => {
@@ -133,7 +133,7 @@ impl Binder<'_> {
     }
 
     /// Binds one item of the FROM list with its JOIN clauses.
-    fn joined(
+    fn item_with_joins(
         &mut self,
         item: &TableWithJoins,
         outer: &Level<'_>,
@@ -382,7 +382,7 @@ impl Binder<'_> {
                 table_with_joins,
                 alias,
             } => {
-                let (rel, ns) = self.joined(table_with_joins, outer)?;
+                let (rel, ns) = self.item_with_joins(table_with_joins, outer)?;
                 match alias {
                     None => Ok((rel, ns)),
                     Some(a) => {
@@ -607,7 +607,7 @@ impl Binder<'_> {
             None => Rel::Scan {
                 table: Arc::clone(t),
                 columns: columns.clone(),
-                indexes: BoundIndex::all_computed(&self.cx, t),
+                indexes: BoundIndex::bind_non_simple(&self.cx, t),
             },
         };
         (rel, columns)

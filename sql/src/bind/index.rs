@@ -18,8 +18,8 @@ use crate::parse::depth::with_stack;
 use crate::types::registry::{Function, Volatility};
 use crate::types::{Oid, RangeType, Representation};
 
-/// The expressions of a partial or expression index. Unless [`Self::over`] has made it, its column ids are
-/// positions in the table's descriptor.
+/// The expressions of a partial or expression index. Their column ids are positions in the table's descriptor,
+/// except in the result of [`Self::with_statement_columns`].
 #[derive(Clone)]
 pub struct BoundIndex {
     /// OID of the index.
@@ -30,8 +30,8 @@ pub struct BoundIndex {
     pub predicate: Option<Expr>,
 }
 
-/// Omits the column ids: subqueries are compared by their `Debug` output, in which the ids would pass for
-/// those of the statement.
+/// Omits the expressions. A scan holds the indexes of its table, and `bind::same` compares subqueries by their
+/// `Debug` output. It would take the positions in these expressions for column ids of the statement.
 impl fmt::Debug for BoundIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "BoundIndex({})", self.oid.0)
@@ -60,7 +60,7 @@ impl BoundIndex {
 
     /// The partial, expression and inverted indexes of a table. A plan is correct without an index that does not
     /// bind; writes report the error.
-    pub(super) fn all_computed(cx: &BindContext<'_>, table: &TableDesc) -> Vec<Arc<Self>> {
+    pub(super) fn bind_non_simple(cx: &BindContext<'_>, table: &TableDesc) -> Vec<Arc<Self>> {
         let computed = table.indexes.iter().filter(|index| !index.is_simple());
         computed
             .flat_map(|index| Self::of(cx, table, index))
@@ -68,9 +68,12 @@ impl BoundIndex {
     }
 
     /// The same expressions over a statement's columns, given with their positions; `None` if one is missing.
-    pub(crate) fn over(&self, positions: &BTreeMap<ColId, usize>) -> Option<Self> {
+    pub(crate) fn with_statement_columns(
+        &self,
+        positions: &BTreeMap<ColId, usize>,
+    ) -> Option<Self> {
         let mut moved = self.clone();
-        over_columns(moved.keys.iter_mut().chain(&mut moved.predicate), positions).then_some(moved)
+        remap_columns(moved.keys.iter_mut().chain(&mut moved.predicate), positions).then_some(moved)
     }
 }
 
@@ -99,7 +102,7 @@ pub(super) fn bind_keys(
 }
 
 /// Replaces positions, as column ids, by a statement's columns at those positions; false if one is missing.
-pub(crate) fn over_columns<'a>(
+pub(crate) fn remap_columns<'a>(
     exprs: impl IntoIterator<Item = &'a mut Expr>,
     positions: &BTreeMap<ColId, usize>,
 ) -> bool {

@@ -20,7 +20,7 @@ fn constant(value: Value) -> Ast {
     Ast::Value(value.with_empty_span())
 }
 
-/// The names of functions and of their parameters.
+/// Functions that share their parameters, and those parameters in order; both separated by blanks.
 const SIGNATURES: &[(&str, &str)] = &[
     ("make_interval", "years months weeks days hours mins secs"),
     ("make_date", "year month day"),
@@ -59,7 +59,7 @@ pub(super) struct WrittenArguments<'q> {
 }
 
 impl<'q> WrittenArguments<'q> {
-    /// Adds the next argument of the call at `position`.
+    /// Adds the next argument. `position` is that of the call in the SQL text.
     pub(super) fn push(
         &mut self,
         name: Option<&'q str>,

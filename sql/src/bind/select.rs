@@ -164,7 +164,7 @@ impl Binder<'_> {
     ) -> Result<BoundSubquery, SqlError> {
         check_clauses(s)?;
         let before = std::mem::replace(&mut self.locked, LockedItems::of(tail));
-        let from = self.joined_items(&s.from, parent);
+        let from = self.bind_from(&s.from, parent);
         self.locked = before;
         let (mut rel, ns) = from?;
         let mut level = Level::new(ns, parent);

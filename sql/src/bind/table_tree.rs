@@ -163,7 +163,7 @@ impl TableTree {
         Ok(Member {
             table: Arc::clone(table),
             tree_positions,
-            indexes: BoundIndex::all_computed(cx, table),
+            indexes: BoundIndex::bind_non_simple(cx, table),
             parent,
             partitioning,
         })

@@ -35,7 +35,7 @@ pub(super) struct ColumnUses {
 }
 
 impl ColumnUses {
-    /// The columns of relations that the query uses. A whole row uses none.
+    /// The columns of relations that the query uses. A whole-row reference, as in `SELECT t FROM t`, adds none.
     pub(super) fn used(&self) -> BTreeSet<ColumnKey> {
         let sources = self
             .references
@@ -44,7 +44,7 @@ impl ColumnUses {
         sources.copied().collect()
     }
 
-    fn resolves_as(&self, other: &Self) -> bool {
+    fn resolves_to_same_columns(&self, other: &Self) -> bool {
         let ids = |uses: &Self| Vec::from_iter(uses.references.iter().map(|(id, _)| *id));
         self.sources == other.sources && ids(self) == ids(other)
     }
@@ -126,9 +126,9 @@ impl ViewEdits {
         Ok(())
     }
 
-    /// Gives the relations their names in `after`. With `keeps_aliases`, the old name of a relation becomes its
+    /// Gives the relations their names in `after`. With `old_name_as_alias`, the old name of a relation becomes its
     /// alias.
-    fn rename_relations(&mut self, after: &CatalogSnapshot, keeps_aliases: bool) {
+    fn rename_relations(&mut self, after: &CatalogSnapshot, old_name_as_alias: bool) {
         for mention in std::mem::take(&mut self.mentions) {
             let Some(table) = after.relation(mention.oid) else {
                 continue;
@@ -138,7 +138,7 @@ impl ViewEdits {
                 Relation::Sequence(sequence) => &sequence.schema_name,
             };
             let mut text = format!("{}.{}", identifier(schema), identifier(table.name()));
-            if keeps_aliases && !mention.has_alias && table.name() != mention.name {
+            if old_name_as_alias && !mention.has_alias && table.name() != mention.name {
                 text = format!("{text} {}", identifier(&mention.name));
             }
             self.replace(mention.span.start, mention.span.end, text);
@@ -154,15 +154,17 @@ pub fn renamed_view_text(
 ) -> Result<Option<String>, SqlError> {
     // A view of an earlier release may still have wildcards and unqualified names.
     let sql = super::view_text(before, view.view.as_deref().unwrap_or_default())?.sql;
-    for keeps_aliases in [false, true] {
+    for old_name_as_alias in [false, true] {
         let (mut edits, _) = edited(before, &sql)?;
         edits.discard_replacements();
         edits.rename_columns(&sql, after.catalog)?;
-        edits.rename_relations(after.catalog, keeps_aliases);
+        edits.rename_relations(after.catalog, old_name_as_alias);
         let chars: Vec<char> = sql.chars().collect();
         edits.qualify_literals(after.catalog, &chars);
         let renamed = edits.apply(chars);
-        if edited(after, &renamed).is_ok_and(|(now, _)| now.uses.resolves_as(&edits.uses)) {
+        if edited(after, &renamed)
+            .is_ok_and(|(now, _)| now.uses.resolves_to_same_columns(&edits.uses))
+        {
             return Ok(Some(renamed));
         }
     }

@@ -236,7 +236,7 @@ pub(crate) async fn bootstrap(db: &Db) -> Result<(), SqlError> {
             txn.put(key, rows::encode(&schema)?)?;
         }
         txn.put(
-            rows::oid_key(),
+            rows::next_oid_key(),
             FIRST_USER_OID.to_be_bytes().to_vec().into(),
         )?;
         txn.put(rows::version_key(), 1_u64.to_be_bytes().to_vec().into())?;

@@ -119,7 +119,7 @@ pub(crate) fn indexed_as(ty: Oid) -> Oid {
 }
 
 /// Whether `from` is `to` or has an implicit cast to it.
-pub(crate) fn is_implicit(from: Oid, to: Oid) -> bool {
+pub(crate) fn casts_implicitly(from: Oid, to: Oid) -> bool {
     let cast = registry().cast(from, to);
     from == to || cast.is_some_and(|cast| cast.context == CastContext::Implicit)
 }
@@ -134,5 +134,5 @@ pub(crate) fn compared_types(parent: Oid, child: Oid) -> Option<(Oid, Oid)> {
     {
         return Some((parent, child));
     }
-    is_implicit(child, parent).then_some((parent, parent))
+    casts_implicitly(child, parent).then_some((parent, parent))
 }

@@ -39,7 +39,7 @@ impl OidAllocator {
 /// Reserves the next block. OIDs also serve as table ids in keys, so they stay below
 /// `FIRST_PRIVATE_TABLE_ID`, where the ids of temporary tables start.
 async fn take_block(db: &Db) -> Result<std::ops::Range<u32>, SqlError> {
-    let key = rows::oid_key();
+    let key = rows::next_oid_key();
     let mut attempt = 0;
     loop {
         let txn = db.begin(TxnOptions::default()).await?;

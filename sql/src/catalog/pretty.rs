@@ -215,7 +215,7 @@ fn cast_length(tokens: &[Token<'_>]) -> usize {
 const TYPE_WORDS: &[&str] = &["varying", "precision", "with", "without", "time", "zone"];
 
 /// Whether parentheses after this token only group, as opposed to those of a call, a type or ANY.
-fn groups_after(before: Option<&Token<'_>>) -> bool {
+fn is_grouping_paren_after(before: Option<&Token<'_>>) -> bool {
     match before {
         None | Some(Token::Operator(_)) => true,
         Some(Token::Word(word)) => matches!(
@@ -275,12 +275,15 @@ fn print(tokens: &[Token<'_>], out: &mut String) {
                     left: !seen_operator,
                 });
                 let place = place_between(before, tokens.get(at + 1), operand);
-                if groups_after(before) && is_simple(kind(inside), place) {
+                if is_grouping_paren_after(before) && is_simple(kind(inside), place) {
                     print(inside, out);
                     continue;
                 }
                 let rest = tokens.get(at + 1..).unwrap_or_default();
-                if is_operation && groups_after(before) && casts_to_text(rest, kind(inside)) {
+                if is_operation
+                    && is_grouping_paren_after(before)
+                    && casts_to_text(rest, kind(inside))
+                {
                     out.push('(');
                     cast_end = Some(at + 1 + cast_length(rest));
                 }

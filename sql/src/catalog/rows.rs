@@ -13,7 +13,7 @@
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
-//! state   ‖ 'u' ‖ oid (4)       name of a dropped table, for UNDROP TABLE; its timestamp is the drop's
+//! state   ‖ 'u' ‖ oid (4)       name of a dropped table, for UNDROP TABLE; committed with the drop
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   history marker of a dropped table or index
 //! ```
 //!
@@ -22,9 +22,11 @@
 //! records that the data of a dropped object has yet to be deleted; a history marker, that its old MVCC
 //! versions may still exist.
 //!
-//! These are the keys of the database `postgres`. In any other, `'D' ‖ database (4)` precedes `'n'`, `'t'`,
-//! `'s'`, `'x'` and `'y'` of the catalog, and `database (4)` follows the OID in a `'u'` key. Some built-in objects,
-//! such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
+//! The table shows the keys for the database `postgres`. Only these differ in other databases:
+//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'` and `'y'` of the catalog, and `database (4)` follows
+//! the OID in a `'u'` key.
+//!
+//! Some built-in objects, such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
 //!
 //! A descriptor is a format byte and JSON: readable, and a new field with a default needs no
 //! conversion. An unknown format byte is an error, never a guess.
@@ -51,7 +53,7 @@ pub(crate) const DROPPED_INDEX: u8 = 3;
 
 /// History marker value: the rows are deleted, and old versions stay for the retention period.
 pub(crate) const HISTORY_KEPT: &[u8] = &[1];
-/// History marker value: rows and old versions are discarded as of the marker's commit.
+/// History marker value: from the marker's commit on, the old versions cannot be read, and may be erased.
 pub(crate) const HISTORY_DISCARDED: &[u8] = &[2];
 
 /// A kind of descriptor rows.
@@ -119,7 +121,7 @@ pub(crate) fn recent_changes_key() -> Key {
 }
 
 /// Key of the OID counter.
-pub(crate) fn oid_key() -> Key {
+pub(crate) fn next_oid_key() -> Key {
     let mut key = keys::catalog_prefix();
     key.push(b'o');
     key.into()
@@ -133,7 +135,7 @@ pub(crate) fn sequence_key(storage: u32) -> Key {
 }
 
 /// Key of the removal marker of a table's rows or a sequence's counter.
-pub(crate) fn dropped_key(storage: u32) -> Key {
+pub(crate) fn removal_marker_key(storage: u32) -> Key {
     let mut key = keys::sql_state_prefix();
     key.push(b'd');
     key.extend_from_slice(&storage.to_be_bytes());
@@ -141,8 +143,8 @@ pub(crate) fn dropped_key(storage: u32) -> Key {
 }
 
 /// Key of the removal marker of an index.
-pub(crate) fn dropped_index_key(storage: u32, index: u32) -> Key {
-    let mut key = dropped_key(storage).to_vec();
+pub(crate) fn index_removal_marker_key(storage: u32, index: u32) -> Key {
+    let mut key = removal_marker_key(storage).to_vec();
     key.extend_from_slice(&index.to_be_bytes());
     key.into()
 }
@@ -175,7 +177,7 @@ pub(crate) fn undrop_span() -> Span {
 }
 
 /// Span of all removal markers.
-pub(crate) fn dropped_span() -> Span {
+pub(crate) fn removal_marker_span() -> Span {
     let mut prefix = keys::sql_state_prefix();
     prefix.push(b'd');
     Span::prefix(&prefix)
@@ -201,7 +203,7 @@ pub(crate) fn history_span() -> Span {
 }
 
 /// Decodes the storage and index id from the key of a removal or history marker.
-pub(crate) fn dropped_storage(key: &[u8]) -> Option<(u32, Option<u32>)> {
+pub(crate) fn decode_marker_key(key: &[u8]) -> Option<(u32, Option<u32>)> {
     let prefix = keys::sql_state_prefix().len() + 1;
     let (storage, rest) = key.get(prefix..)?.split_first_chunk::<4>()?;
     let index = rest.first_chunk::<4>().map(|b| u32::from_be_bytes(*b));

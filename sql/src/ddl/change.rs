@@ -369,9 +369,10 @@ impl CatalogChange {
             self.txn.drop_private(storage, None);
             return Ok(());
         }
-        Ok(self
-            .txn
-            .put(rows::dropped_key(storage), vec![rows::DROPPED_TABLE].into())?)
+        Ok(self.txn.put(
+            rows::removal_marker_key(storage),
+            vec![rows::DROPPED_TABLE].into(),
+        )?)
     }
 
     /// Marks the keys of an index for removal after the commit.
@@ -385,7 +386,7 @@ impl CatalogChange {
             self.txn.drop_private(storage, Some(index));
             return Ok(());
         }
-        let key = rows::dropped_index_key(storage, index);
+        let key = rows::index_removal_marker_key(storage, index);
         Ok(self.txn.put(key, vec![rows::DROPPED_INDEX].into())?)
     }
 
@@ -395,17 +396,17 @@ impl CatalogChange {
             return Ok(());
         }
         Ok(self.txn.put(
-            rows::dropped_key(storage),
+            rows::removal_marker_key(storage),
             vec![rows::DROPPED_SEQUENCE].into(),
         )?)
     }
 
     /// Writes a sequence, new or changed.
     pub(crate) fn put_sequence(&mut self, sequence: SequenceDesc) -> Result<(), SqlError> {
-        if let Some(old) = self.snapshot.sequences.get(&sequence.oid).map(Arc::clone) {
-            if old.storage != sequence.storage {
-                self.drop_sequence_storage(old.storage)?;
-            }
+        if let Some(old) = self.snapshot.sequences.get(&sequence.oid)
+            && old.storage != sequence.storage
+        {
+            self.drop_sequence_storage(old.storage)?;
         }
         self.put(sequence).map(drop)
     }

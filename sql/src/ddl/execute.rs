@@ -79,7 +79,7 @@ pub(crate) async fn execute(
         }
         SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
-        SchemaChange::SchemaOwner(name, role) => ddl.schema_owner(name, role)?.to_owned(),
+        SchemaChange::SchemaOwner(name, role) => ddl.alter_schema_owner(name, role)?.to_owned(),
         SchemaChange::Database(name, command) => ddl
             .execute_database_command(name, command)
             .await?

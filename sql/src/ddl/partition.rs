@@ -342,7 +342,7 @@ impl Ddl {
                         error.0.detail = error
                             .detail
                             .as_ref()
-                            .map(|detail| detail.replace(&missing, &referenced).into());
+                            .map(|detail| detail.replace(&missing, &referenced));
                     }
                     error
                 })?;

@@ -25,7 +25,7 @@ fn check_name(name: &str) -> Result<(), SqlError> {
 }
 
 impl Ddl {
-    fn check_free_schema(&self, name: &str) -> Result<(), SqlError> {
+    fn check_schema_name_unused(&self, name: &str) -> Result<(), SqlError> {
         match self.catalog().schema_named(name) {
             Some(_) => Err(SqlError::new(
                 SqlState::DUPLICATE_SCHEMA,
@@ -44,7 +44,7 @@ impl Ddl {
         if let Some(owner) = &create.owner {
             check_owner(owner)?;
         }
-        if let Err(error) = self.check_free_schema(&create.name) {
+        if let Err(error) = self.check_schema_name_unused(&create.name) {
             if create.if_not_exists {
                 self.notice(
                     SqlState::DUPLICATE_SCHEMA,
@@ -116,7 +116,11 @@ impl Ddl {
 
     /// OWNER TO only checks the names, since there is one role. That role owns every database, so
     /// `pg_database_owner` means it too.
-    pub(crate) fn schema_owner(&self, name: &Ident, role: &str) -> Result<&'static str, SqlError> {
+    pub(crate) fn alter_schema_owner(
+        &self,
+        name: &Ident,
+        role: &str,
+    ) -> Result<&'static str, SqlError> {
         if role != "pg_database_owner" {
             check_owner(role)?;
         }
@@ -131,7 +135,7 @@ impl Ddl {
         let schema = self.schema(&name.value)?;
         check_name(&schema.name)?;
         check_name(&to.value)?;
-        self.check_free_schema(&to.value)?;
+        self.check_schema_name_unused(&to.value)?;
         let tables = self.catalog().tables.values().map(|t| (t.schema, t.oid));
         let all = tables.chain(self.catalog().sequences.values().map(|s| (s.schema, s.oid)));
         let members =

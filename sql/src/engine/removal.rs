@@ -86,7 +86,7 @@ impl RemovalMarker {
         let mut scan = txn.scan(span, ScanOptions::default());
         while let Some(batch) = scan.next_batch().await? {
             marks.extend(batch.iter().filter_map(|(key, value)| {
-                let (storage, index) = rows::dropped_storage(key)?;
+                let (storage, index) = rows::decode_marker_key(key)?;
                 Some(Self {
                     key: Key::copy_from_slice(key),
                     value: Value::copy_from_slice(value),
@@ -111,7 +111,8 @@ impl Engine {
     /// Deletes the keys of all storage marked as dropped, in bounded transactions. Returns whether it
     /// finished: it stops at storage that this or another node should discard instead.
     async fn remove_dropped(&self) -> Result<bool, SqlError> {
-        let marks = RemovalMarker::all(&self.begin_reading().await?, rows::dropped_span()).await?;
+        let marks =
+            RemovalMarker::all(&self.begin_reading().await?, rows::removal_marker_span()).await?;
         for mark in marks {
             if *mark.value == [rows::DROPPED_SEQUENCE] {
                 self.sequences.forget(mark.storage);
@@ -196,7 +197,7 @@ impl Engine {
     /// The keys of all dropped tables and indexes that may still have rows or history.
     pub(crate) async fn dropped_spans(&self) -> Result<Vec<Span>, SqlError> {
         let txn = self.begin_reading().await?;
-        let mut marks = RemovalMarker::all(&txn, rows::dropped_span()).await?;
+        let mut marks = RemovalMarker::all(&txn, rows::removal_marker_span()).await?;
         marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);
         marks.extend(RemovalMarker::all(&txn, rows::history_span()).await?);
         let whole = marks.iter().filter(|mark| mark.index.is_none());
@@ -216,7 +217,7 @@ impl Engine {
     /// Takes the next step in discarding dropped storage that occupies much space on this node.
     async fn discard_dropped(&self) -> Result<(), SqlError> {
         let txn = self.begin_reading().await?;
-        let mut marks = RemovalMarker::all(&txn, rows::dropped_span()).await?;
+        let mut marks = RemovalMarker::all(&txn, rows::removal_marker_span()).await?;
         marks.retain(|mark| *mark.value != [rows::DROPPED_SEQUENCE]);
         let mut histories = RemovalMarker::all(&txn, rows::history_span()).await?;
         drop(txn);

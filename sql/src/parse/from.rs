@@ -181,7 +181,7 @@ fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
         && !only
         && starts_special_call(&w.value, matches!(p.ahead(1), Token::LParen))
     {
-        let Some(e) = special::word(p, &w.value, token.span)? else {
+        let Some(e) = special::keyword_expr(p, &w.value, token.span)? else {
             return p.unexpected();
         };
         return function(p, e, lateral);

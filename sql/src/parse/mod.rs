@@ -5,12 +5,13 @@
 //! * `command`: chooses a statement's grammar rule. `cursor`: the token cursor. `depth`: nesting limits.
 //! * `primary`: operands, such as names and calls. `special`: expressions that start with a keyword.
 //! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
-//! * `normal`: removes constants for `pg_stat_statements`. `past`: `AS OF SYSTEM TIME`.
+//! * `normal`: removes constants for `pg_stat_statements`. `as_of`: `AS OF SYSTEM TIME`.
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
 //! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text.
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
+mod as_of;
 mod command;
 mod constraint;
 mod cursor;
@@ -30,7 +31,6 @@ mod marker;
 pub(crate) mod merge;
 pub(crate) mod normal;
 mod object;
-mod past;
 mod primary;
 mod query;
 mod special;

@@ -1,4 +1,4 @@
-//! Parses the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
+//! Parses the DDL of sequences, views (also materialized) and schemas, and CLUSTER, DROP, TRUNCATE and COMMENT.
 
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;

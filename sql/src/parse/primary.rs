@@ -134,7 +134,7 @@ pub(super) fn primary(p: &mut Parser<'_>) -> Parse<Expr> {
         Token::LParen => parenthesised(p),
         Token::Word(w) if w.quote_style.is_some() => name_or_call(p),
         Token::Word(w) => {
-            if let Some(e) = special::word(p, &w.value, token.span)? {
+            if let Some(e) = special::keyword_expr(p, &w.value, token.span)? {
                 return Ok(e);
             }
             if let Some(e) = typed_literal(p, &w.value)? {

@@ -40,7 +40,7 @@ fn bare_function(word: &str, span: Span, args: FunctionArguments) -> Expr {
 /// Parses the expression that `word`, the next token, starts, if any; otherwise consumes nothing. DEFAULT
 /// becomes the unquoted identifier `default`, which the binder recognizes.
 #[expect(clippy::too_many_lines, reason = "one arm for each keyword")]
-pub(super) fn word(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
+pub(super) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<Option<Expr>> {
     let value = |value: Value| Some(Expr::Value(ValueWithSpan { value, span }));
     let paren = matches!(p.ahead(1), Token::LParen);
     Ok(match word {

@@ -13,7 +13,7 @@ use super::depth::{self, with_stack};
 use super::lexer::char_position;
 use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
 use super::statement::Parsed;
-use super::{normal, past};
+use super::{as_of, normal};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::memory_limit;
 
@@ -44,17 +44,17 @@ pub fn split(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         memory_limit::track_allocation(size_of::<Parsed>())?;
         depth::check(part)?;
         // AS OF SYSTEM TIME is parsed apart; the grammar sees the remaining tokens.
-        let as_of = past::extract_as_of(sql, part)?;
+        let as_of = as_of::extract_as_of(sql, part)?;
         let tokens = as_of.as_ref().map_or(part, |(rest, _)| rest);
         let statement = match as_of
             .as_ref()
-            .and_then(|_| past::bare_set_transaction(tokens))
+            .and_then(|_| as_of::bare_set_transaction(tokens))
         {
             Some(statement) => statement,
             None => run(sql, tokens, statement)?,
         };
         if as_of.is_some() {
-            past::check(&statement)?;
+            as_of::check(&statement)?;
         }
         out.push(Parsed {
             text: Arc::from(sql.get(first.start..last.end).unwrap_or("")),

@@ -395,7 +395,7 @@ mod tests {
     #[test]
     fn checks() {
         let mut check = CheckDesc {
-            oid: crate::types::Oid(1),
+            oid: Oid(1),
             name: "c".to_owned(),
             expr: "(a > 0)".to_owned(),
             not_valid: false,

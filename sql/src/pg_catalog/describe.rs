@@ -28,6 +28,55 @@ use crate::types::NoUserTypes;
 use crate::types::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
+/// The functions that describe partitions.
+fn of_partitions(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    function: &str,
+    relation: Oid,
+) -> Datum {
+    match function {
+        "pg_get_partkeydef" => {
+            text_or_null(table(s, relation).and_then(|t| partitions::key_definition(t, cx)))
+        }
+        "pg_get_partition_constraintdef" => text_or_null(
+            table(s, relation).and_then(|t| partitions::constraint_definition(s, t, cx)),
+        ),
+        "pg_partition_root" => partitions::ancestors(s, relation)
+            .pop()
+            .map_or(NULL, Datum::Oid),
+        "pg_partition_ancestors" => array(
+            Oid::OID,
+            partitions::ancestors(s, relation)
+                .into_iter()
+                .map(Datum::Oid)
+                .collect(),
+        ),
+        // pg_partition_tree: the values of all rows, in turn.
+        _ => array(Oid::ANYELEMENT, partitions::tree(s, relation).concat()),
+    }
+}
+
+/// The writes that a relation takes, as bits: 4 for UPDATE, 8 for INSERT, 16 for DELETE.
+fn write_events(s: &CatalogSnapshot, cx: &dyn EvalContext, relation: Oid) -> i32 {
+    match writable_columns(relation, s, cx) {
+        Some(columns) if columns.contains(&true) => 28,
+        Some(_) => 16,
+        None => 0,
+    }
+}
+
+fn is_column_updatable(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    relation: Oid,
+    attnum: i64,
+) -> bool {
+    let found = writable_columns(relation, s, cx).zip(usize::try_from(attnum - 1).ok());
+    found
+        .is_some_and(|(columns, at)| table(s, relation).is_some() || columns.get(at) == Some(&true))
+}
+
 /// Evaluates the catalog information function named `function`. A missing object yields NULL wherever it does
 /// in PostgreSQL.
 pub fn describe(
@@ -55,24 +104,9 @@ pub fn describe(
         "pg_get_expr" if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) => {
             text_or_null(text(0))
         }
-        "pg_get_partkeydef" => {
-            text_or_null(table(s, oid(0)).and_then(|t| partitions::key_definition(t, cx)))
+        name if name.starts_with("pg_get_part") || name.starts_with("pg_partition_") => {
+            of_partitions(s, cx, name, oid(0))
         }
-        "pg_get_partition_constraintdef" => {
-            text_or_null(table(s, oid(0)).and_then(|t| partitions::constraint_definition(s, t, cx)))
-        }
-        "pg_partition_root" => partitions::ancestors(s, oid(0))
-            .pop()
-            .map_or(NULL, Datum::Oid),
-        "pg_partition_ancestors" => array(
-            Oid::OID,
-            partitions::ancestors(s, oid(0))
-                .into_iter()
-                .map(Datum::Oid)
-                .collect(),
-        ),
-        // The values of all rows, in turn.
-        "pg_partition_tree" => array(Oid::ANYELEMENT, partitions::tree(s, oid(0)).concat()),
         "pg_get_expr" => {
             let shown =
                 text(0).map(|expr| for_search_path(&with_type_names(expr, cx), s, search_path));
@@ -121,25 +155,8 @@ pub fn describe(
         "pg_describe_object" => text_or_null(object_text(s, oid(0), oid(1))),
         "pg_tablespace_location" => Datum::text(""),
         "pg_relation_is_publishable" => Datum::Bool(table(s, oid(0)).is_some()),
-        "pg_relation_is_updatable" => {
-            // Bits: 4 update, 8 insert, 16 delete.
-            Datum::Int4(match writable_columns(oid(0), s, cx) {
-                Some(columns) if columns.contains(&true) => 28,
-                Some(_) => 16,
-                None => 0,
-            })
-        }
-        "pg_column_is_updatable" => {
-            let position = usize::try_from(number(1) - 1).ok();
-            let is_writable = |(columns, at): (Vec<bool>, usize)| {
-                table(s, oid(0)).is_some() || columns.get(at) == Some(&true)
-            };
-            Datum::Bool(
-                writable_columns(oid(0), s, cx)
-                    .zip(position)
-                    .is_some_and(is_writable),
-            )
-        }
+        "pg_relation_is_updatable" => Datum::Int4(write_events(s, cx, oid(0))),
+        "pg_column_is_updatable" => Datum::Bool(is_column_updatable(s, cx, oid(0), number(1))),
         "pg_relation_size" => relation_size(s, cx, oid(0), SizeParts::of_fork(text(1))?)?,
         "pg_table_size" => relation_size(s, cx, oid(0), SizeParts::Own)?,
         "pg_indexes_size" => relation_size(s, cx, oid(0), SizeParts::Indexes)?,

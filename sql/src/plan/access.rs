@@ -219,7 +219,7 @@ fn computed_candidates(
             .find(|index| index.oid == bound.oid && !index.is_inverted())?;
         let BoundIndex {
             keys, predicate, ..
-        } = bound.over(scan_columns)?;
+        } = bound.with_statement_columns(scan_columns)?;
         let rows = match &predicate {
             Some(predicate) if !implies(&conditions, predicate) => return None,
             Some(_) => (table_rows * PARTIAL_INDEX_SHARE).max(1.0),

@@ -14,7 +14,7 @@ use super::build::{RowEstimates, extract, filter, table_scan};
 use super::free;
 use super::node::{KeyTerm, Op, Plan};
 use crate::bind::comparable::strip_binary_casts;
-use crate::bind::index::{normalized, over_columns};
+use crate::bind::index::{normalized, remap_columns};
 use crate::bind::same::same;
 use crate::bind::table_tree::{Member, TableTree};
 use crate::bind::tree::{ColId, Column, Expr};
@@ -257,7 +257,7 @@ fn pruned(
             continue;
         };
         let mut keys = partitioning.keys.clone();
-        if over_columns(&mut keys, positions) {
+        if remap_columns(&mut keys, positions) {
             pruning
                 .conditions
                 .push((number, KeyConditions::of(&conditions, &keys, positions)));

@@ -27,7 +27,7 @@ use crate::types::registry::{EvalContext, Operator, registry};
 use crate::types::terms::{TermKind, TermQuery};
 use crate::types::{Datum, Oid};
 
-/// A key of an inverted index that has entries for all rows of the scan.
+/// A key of an inverted index that is not partial, or whose predicate the scan's conditions imply.
 struct SearchableKey<'a> {
     index: &'a Arc<IndexDesc>,
     number: u8,
@@ -43,14 +43,14 @@ impl SearchableKey<'_> {
             true => (operator.name, right),
             false => (operator.commutator.filter(|_| is_key(right))?, left),
         };
-        let is_of_class = match self.kind {
+        let kind_supports_operator = match self.kind {
             TermKind::Value => operator.comparison.is_some(),
             // The operators of arrays have the same names, and another meaning for empty arrays.
             TermKind::Paths => operator.left != Oid::ANYARRAY,
             _ => true,
         };
         Some(TermSearch {
-            query: self.kind.query(name).filter(|_| is_of_class)?,
+            query: self.kind.query(name).filter(|_| kind_supports_operator)?,
             index: Arc::clone(self.index),
             key: self.number,
             operand: operand.clone(),
@@ -106,7 +106,7 @@ pub(super) fn choose(
     let mut keys = Vec::new();
     for index in indexes {
         let bound = bound.iter().find(|bound| bound.oid == index.oid);
-        if let Some(bound) = bound.and_then(|bound| bound.over(scan_columns))
+        if let Some(bound) = bound.and_then(|bound| bound.with_statement_columns(scan_columns))
             && bound
                 .predicate
                 .iter()

@@ -14,7 +14,7 @@ use super::node::{Access, KeyTerm, Op, Plan, TableScan};
 use super::prune;
 
 /// One column of a scan's output order.
-struct Ordered {
+struct OrderColumn {
     column: ColId,
     descending: bool,
     /// Where NULLs are; `None` if the column has none.
@@ -103,7 +103,7 @@ fn scan_direction_for(plan: &Plan, keys: &[SortKey]) -> Option<bool> {
     }
 }
 
-fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<Vec<Ordered>> {
+fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<Vec<OrderColumn>> {
     let (index, fixed): (Option<&Arc<IndexDesc>>, usize) = match &scan.access {
         Access::Full => (None, 0),
         Access::Inverted(_) => return None,
@@ -128,7 +128,7 @@ fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<V
                 let Some(column) = column_at(*position) else {
                     break;
                 };
-                order.push(Ordered {
+                order.push(OrderColumn {
                     column,
                     descending: false,
                     nulls_first: None,
@@ -141,7 +141,7 @@ fn order_of(scan: &TableScan, columns: &[crate::bind::tree::Column]) -> Option<V
                     break;
                 };
                 let not_null = scan.table.columns.get(c.column).is_some_and(|d| d.not_null);
-                order.push(Ordered {
+                order.push(OrderColumn {
                     column,
                     descending: c.descending,
                     nulls_first: (!not_null).then_some(c.nulls_first),

@@ -63,7 +63,8 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
     }
 }
 
-/// Implements `format_type(oid, typmod)`: a name that parses as the same type. Without quotes, `bit` is `bit(1)`.
+/// Implements `format_type(oid, typmod)`: a name that parses as the same type. So a `bit` without a length is
+/// written `"bit"`, because unquoted `bit` parses as `bit(1)`.
 pub(crate) fn exact(ty: PgType, types: &dyn UserTypes) -> String {
     let name = format_type(ty, types);
     match ty.oid {

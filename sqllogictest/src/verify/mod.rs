@@ -9,6 +9,7 @@
 //! from Experimental Observations", VLDB 2020). The others look for particular anomalies in the form in
 //! which applications meet them.
 //!
+//! * `lists`: transactions append to lists and read them, which reveals their dependencies.
 //! * `accounts`: transfers keep the total balance.
 //! * `bags`: a set contains every acknowledged insert and no failed one.
 //! * `chains`: a reader that sees a client's write sees its earlier ones.

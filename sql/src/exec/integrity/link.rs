@@ -10,7 +10,7 @@ use pontoon_kv::{ForeignKeyMarkerPrefixes, Key, ScanOptions, Span};
 use crate::bind::Binder;
 use crate::bind::tree::Expr;
 use crate::catalog::desc::{IndexDesc, TableDesc};
-use crate::catalog::foreign_key::{ForeignKeyDesc, INTEGERS, indexed_as, is_implicit};
+use crate::catalog::foreign_key::{ForeignKeyDesc, INTEGERS, casts_implicitly, indexed_as};
 use crate::error::{SqlError, SqlState};
 use crate::eval::{NoRow, eval};
 use crate::exec::context::ExecContext;
@@ -57,7 +57,7 @@ impl Casts {
         let (Some(narrow), Some(back), false) = (
             &converted,
             &self.to_child,
-            is_implicit(self.child, self.parent),
+            casts_implicitly(self.child, self.parent),
         ) else {
             return Ok(converted);
         };

@@ -129,9 +129,9 @@ async fn measure(
     let rows = (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS);
     // A nested loop join pairs a row with a whole streamed batch, whatever its own batch size, so a join's
     // streamed batches are sliced. A sort, which has no other input, needs no slicing.
-    let slices_rows = if inputs.is_empty() { usize::MAX } else { rows };
+    let rows_per_slice = if inputs.is_empty() { usize::MAX } else { rows };
     let batches = stream::iter(first).map(Ok).chain(streamed);
-    let batches = batches.map_ok(move |batch| stream::iter(slices(batch, slices_rows)));
+    let batches = batches.map_ok(move |batch| stream::iter(slices(batch, rows_per_slice)));
     inputs.push(replay(schema, batches.try_flatten()));
     Ok((inputs, rows))
 }

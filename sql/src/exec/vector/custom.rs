@@ -24,7 +24,7 @@ pub type StreamFactory =
 pub struct CustomExec {
     name: &'static str,
     inputs: Vec<Arc<dyn ExecutionPlan>>,
-    start: StreamFactory,
+    make_stream: StreamFactory,
     properties: Arc<PlanProperties>,
 }
 
@@ -43,7 +43,7 @@ impl CustomExec {
         name: &'static str,
         schema: SchemaRef,
         inputs: Vec<Arc<dyn ExecutionPlan>>,
-        start: StreamFactory,
+        make_stream: StreamFactory,
     ) -> Arc<dyn ExecutionPlan> {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
@@ -54,7 +54,7 @@ impl CustomExec {
         Arc::new(Self {
             name,
             inputs,
-            start,
+            make_stream,
             properties: Arc::new(properties),
         })
     }
@@ -99,7 +99,7 @@ impl ExecutionPlan for CustomExec {
         Ok(Arc::new(Self {
             name: self.name,
             inputs,
-            start: Arc::clone(&self.start),
+            make_stream: Arc::clone(&self.make_stream),
             properties: Arc::clone(&self.properties),
         }))
     }
@@ -119,6 +119,6 @@ impl ExecutionPlan for CustomExec {
             .iter()
             .map(|i| i.execute(0, Arc::clone(&context)))
             .collect::<Result<Vec<_>>>()?;
-        (self.start)(inputs)
+        (self.make_stream)(inputs)
     }
 }

@@ -25,19 +25,19 @@ const TOP_N_ROWS_MAX: usize = 100_000;
 /// Lowers a sort whose consumer needs only the first `fetch` rows; it may return more.
 pub(super) async fn sort(
     executor: &Arc<Executor>,
-    plan: &Plan,
+    sort_node: &Plan,
     input: &Plan,
     keys: &[SortKey],
     fetch: Option<u64>,
 ) -> Result<Lowered, SqlError> {
     let below = lower(executor, input).await?;
-    sort_lowered(executor, plan, below, keys, fetch).await
+    sort_lowered(executor, sort_node, below, keys, fetch).await
 }
 
-/// Sorts rows of a lowered plan.
+/// Sorts the rows of `below`. The row engine runs `sort_node` if the keys cannot be computed on columns.
 pub(super) async fn sort_lowered(
     executor: &Arc<Executor>,
-    plan: &Plan,
+    sort_node: &Plan,
     below: Lowered,
     keys: &[SortKey],
     fetch: Option<u64>,
@@ -49,7 +49,7 @@ pub(super) async fn sort_lowered(
     )
     .await?
     else {
-        return bridge_unary(executor, plan, below, false);
+        return bridge_unary(executor, sort_node, below, false);
     };
     let ordering = LexOrdering::new(exprs.into_iter().zip(keys).map(|(expr, key)| {
         let expr = if compares_natively(expr.ty().oid) {

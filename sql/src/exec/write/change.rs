@@ -36,7 +36,8 @@ pub fn rows_per_batch(table: &TableDesc) -> usize {
     BATCH_KEYS.div_ceil(1 + table.indexes.iter().map(entries).sum::<usize>())
 }
 
-/// A row before and after a write, by descriptor position. With neither set it is a no-op.
+/// A row before and after a write. Each has a value for every entry of [`TableDesc::columns`], dropped and
+/// hidden columns included. With neither set it is a no-op.
 #[derive(Debug, Default)]
 pub struct RowChange {
     /// The old row; `None` for an insert.
@@ -48,7 +49,7 @@ pub struct RowChange {
 impl RowChange {
     /// Whether the row's entries in a secondary index have to be computed. Those of an inverted index are
     /// costly enough to compare the values first.
-    fn may_affect(&self, table: &TableDesc, index: &IndexDesc) -> bool {
+    fn needs_entries_computed(&self, table: &TableDesc, index: &IndexDesc) -> bool {
         !key::is_primary(index) && (!index.is_inverted() || self.affects(table, index))
     }
 
@@ -97,7 +98,7 @@ pub fn lock_wait(eval: &dyn EvalContext) -> LockWait {
 struct Added<'a> {
     key: Key,
     value: Value,
-    /// The unique index that this key enforces, and its row.
+    /// If the key must be unique: its index and the new row, for the error.
     unique: Option<(&'a IndexDesc, &'a [Datum])>,
 }
 
@@ -106,12 +107,13 @@ struct KeyChanges<'a> {
     /// The keys of the old rows.
     rows: Vec<Key>,
     /// Keys to delete unless `added` has them too. An old index entry maps to its value, so that an unchanged
-    /// one is not rewritten; an old row and an entry of an exclusion constraint map to `None`.
+    /// one is not rewritten; `None` forces a write. That is for a row, and for an entry of an exclusion
+    /// constraint: it may stay the same while its row changes, and concurrent checks must see a write.
     removed: HashMap<Key, Option<Value>>,
     added: Vec<Added<'a>>,
     /// A row is deleted, or a key changes that a foreign key could reference. The locks are then FOR UPDATE
     /// instead of FOR NO KEY UPDATE.
-    removes_keys: bool,
+    removes_referenceable_key: bool,
 }
 
 impl<'a> KeyChanges<'a> {
@@ -128,7 +130,7 @@ impl<'a> KeyChanges<'a> {
             rows: Vec::with_capacity(changes.len()),
             removed: HashMap::with_capacity(changes.len()),
             added: Vec::with_capacity(added_max),
-            removes_keys: false,
+            removes_referenceable_key: false,
         };
         let mut steps = InterruptCounter::default();
         for change in changes {
@@ -165,7 +167,7 @@ impl<'a> KeyChanges<'a> {
         for index in table
             .indexes
             .iter()
-            .filter(|index| change.may_affect(table, index))
+            .filter(|index| change.needs_entries_computed(table, index))
         {
             let Some(indexed) = indexed_row(table, index, row, cx)? else {
                 continue;
@@ -193,17 +195,17 @@ impl<'a> KeyChanges<'a> {
         let successors = self.added.get(first_added..).unwrap_or_default();
         let is_kept = |key: &Key| successors.iter().any(|added| added.key == *key);
         let row_key = key::row_key(table, row)?;
-        self.removes_keys |= !is_kept(&row_key);
+        self.removes_referenceable_key |= !is_kept(&row_key);
         for index in table
             .indexes
             .iter()
-            .filter(|index| change.may_affect(table, index))
+            .filter(|index| change.needs_entries_computed(table, index))
         {
             let Some(indexed) = indexed_row(table, index, row, cx)? else {
                 continue;
             };
             indexed.for_each_entry(table, &row_key, |entry, value| {
-                self.removes_keys |= index.is_unique_not_deferrable()
+                self.removes_referenceable_key |= index.is_unique_not_deferrable()
                     && !index.is_partial_or_has_expressions()
                     && !is_kept(&entry);
                 self.removed
@@ -228,7 +230,7 @@ pub async fn apply(
         rows: mut locks,
         mut removed,
         added,
-        removes_keys,
+        removes_referenceable_key,
     } = KeyChanges::of(table, changes, cx)?;
     let new_unique_keys: Vec<Key> = added
         .iter()
@@ -236,7 +238,7 @@ pub async fn apply(
         .map(|a| a.key.clone())
         .collect();
     locks.extend(new_unique_keys.iter().cloned());
-    let strength = match removes_keys {
+    let strength = match removes_referenceable_key {
         true => LockStrength::Update,
         false => LockStrength::NoKeyUpdate,
     };
@@ -307,7 +309,7 @@ pub(crate) fn values_text(
     key_text(columns, values, eval)
 }
 
-/// Formats the values of an index's keys for an error detail.
+/// Formats the values of an index's key columns for an error detail.
 pub(crate) fn index_values_text(
     table: &TableDesc,
     index: &IndexDesc,
@@ -328,7 +330,7 @@ fn key_text(
     format!("Key ({names})=({shown})")
 }
 
-/// The names of keys and their values, each as a list for an error detail.
+/// The names of key columns and their values, each as a list for an error detail.
 pub(super) fn listed_values(
     keys: impl Iterator<Item = (String, PgType)>,
     values: &[Datum],

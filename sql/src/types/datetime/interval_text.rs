@@ -130,7 +130,7 @@ fn interval_overflow(text: &str) -> SqlError {
 }
 
 /// Parses "hh:mm[:ss[.f]]" or "mm:ss.f" to microseconds. With `lacks_hours`, two fields are "mm:ss".
-fn clock(text: &str, lacks_hours: bool) -> Option<i128> {
+fn parse_time_field(text: &str, lacks_hours: bool) -> Option<i128> {
     let (negative, body) = match text.split_at_checked(1) {
         Some(("-", rest)) => (true, rest),
         Some(("+", rest)) => (false, rest),
@@ -165,7 +165,7 @@ fn clock(text: &str, lacks_hours: bool) -> Option<i128> {
 }
 
 /// Input of `interval`. `range` is the first and the last field of the type's modifier; the last is the
-/// unit of a number without one.
+/// unit of a trailing number that has no unit.
 pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interval, SqlError> {
     let lacks_hours = range == Some((Unit::Minute, Unit::Second));
     let bad = || invalid_datetime("interval", text);
@@ -192,7 +192,8 @@ pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interva
                 }
             },
             Shape::Time => {
-                sum.micros += clock(field, lacks_hours).ok_or_else(|| interval_overflow(text))?;
+                sum.micros +=
+                    parse_time_field(field, lacks_hours).ok_or_else(|| interval_overflow(text))?;
                 seen_time = true;
                 pending = if pending.is_some() {
                     return Err(bad());
@@ -201,7 +202,8 @@ pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interva
                 };
             }
             Shape::Signed if field.contains(':') => {
-                sum.micros += clock(field, lacks_hours).ok_or_else(|| interval_overflow(text))?;
+                sum.micros +=
+                    parse_time_field(field, lacks_hours).ok_or_else(|| interval_overflow(text))?;
                 seen_time = true;
             }
             Shape::Number | Shape::Signed

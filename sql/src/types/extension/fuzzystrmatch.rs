@@ -15,17 +15,19 @@ fn edit_distance(a: &[Datum]) -> Result<i64, SqlError> {
         5.. => [a.int(2)?, a.int(3)?, a.int(4)?],
         _ => [1; 3],
     };
-    let [deleted, inserted] = [source, target].map(|text| text.chars().count());
-    if deleted == 0 || inserted == 0 {
-        return Ok(deleted as i64 * delete + inserted as i64 * insert);
+    let [source_chars, target_chars] = [source, target].map(|text| text.chars().count());
+    if source_chars == 0 || target_chars == 0 {
+        return Ok(source_chars as i64 * delete + target_chars as i64 * insert);
     }
-    if deleted.max(inserted) > LEVENSHTEIN_CHARS_MAX {
+    if source_chars.max(target_chars) > LEVENSHTEIN_CHARS_MAX {
         return Err(invalid_parameter(format!(
             "levenshtein argument exceeds maximum length of {LEVENSHTEIN_CHARS_MAX} characters"
         )));
     }
     // The distances from each nonempty prefix of the source to the prefix of the target so far.
-    let mut row: Vec<i64> = (1..=deleted as i64).map(|count| count * delete).collect();
+    let mut row: Vec<i64> = (1..=source_chars as i64)
+        .map(|count| count * delete)
+        .collect();
     for (count, wanted) in (0..).zip(target.chars()) {
         let (mut diagonal, mut left) = (count * insert, (count + 1) * insert);
         for (above, c) in row.iter_mut().zip(source.chars()) {
@@ -43,7 +45,7 @@ fn integer(distance: i64) -> DatumResult {
         .map_err(|_| out_of_range("integer"))
 }
 
-/// Exact up to the last argument; any greater result is allowed beyond it.
+/// The distance, capped at one more than the last argument, unless that is negative.
 fn levenshtein_less_equal(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (distance, bound) = (edit_distance(a)?, a.int(a.len().saturating_sub(1))?);
     integer(if bound < 0 {

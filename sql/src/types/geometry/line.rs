@@ -179,6 +179,7 @@ impl Segment {
         })
     }
 
+    /// The point of this segment that is nearest to the line, and its distance.
     pub(super) fn closest_to_line(self, line: Line) -> Computed<Closest> {
         if let Some(point) = self.line_crossing(line)? {
             return Ok(Closest::touching(point));
@@ -199,6 +200,7 @@ impl Segment {
         Ok(Closest { point, distance })
     }
 
+    /// The point of this segment that is nearest to `other`, and its distance.
     pub(super) fn closest_to_segment(self, other: Self) -> Computed<Closest> {
         if let Some(point) = self.crossing(other)? {
             return Ok(Closest::touching(point));

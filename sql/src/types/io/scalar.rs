@@ -176,7 +176,7 @@ pub fn write_bytea(value: &[u8], out: &mut String) {
 }
 
 /// The setting `extra_float_digits`. If positive, a float is written with the shortest digits that read back as
-/// the same value. Otherwise it is added to the 15 digits that `float8` guarantees, or the 6 of `float4`.
+/// the same value. A value `n` of 0 or less rounds to 15 + `n` digits, or 6 + `n` for `float4`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExtraDigits(pub i8);
 
@@ -224,7 +224,7 @@ fn write_special_float(v: f64, out: &mut String) -> bool {
     true
 }
 
-/// Rewrites the output of the `ryu` crate as PostgreSQL prints it: without an exponent from 1e-4 to below
+/// Rewrites a decimal number as PostgreSQL prints it: without an exponent from 1e-4 to below
 /// 10^`limit`, otherwise as in `1.5e+20`.
 fn lay_out(text: &str, limit: i32, out: &mut String) {
     let (negative, text) = match text.strip_prefix('-') {

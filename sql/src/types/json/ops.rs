@@ -202,7 +202,7 @@ fn concat(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn scalar_error(what: &str) -> SqlError {
     invalid_parameter(format!("cannot {what} scalar"))
 }
-fn delete_key(value: Json, keys: &HashSet<&str>) -> Result<Json, SqlError> {
+fn without_keys(value: Json, keys: &HashSet<&str>) -> Result<Json, SqlError> {
     match value {
         Json::Object(pairs) => Ok(Json::Object(
             pairs
@@ -220,17 +220,17 @@ fn delete_key(value: Json, keys: &HashSet<&str>) -> Result<Json, SqlError> {
     }
 }
 fn delete(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(jsonb(delete_key(
+    Ok(jsonb(without_keys(
         jsonb_arg(a, 0)?,
         &HashSet::from([a.text(1)?]),
     )?))
 }
-fn delete_array(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+fn delete_listed_keys(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let keys: HashSet<&str> = match a.datum(1) {
         Datum::Array(array) => array.items.iter().filter_map(Datum::as_str).collect(),
         _ => a.iter().skip(1).filter_map(Datum::as_str).collect(),
     };
-    Ok(jsonb(delete_key(jsonb_arg(a, 0)?, &keys)?))
+    Ok(jsonb(without_keys(jsonb_arg(a, 0)?, &keys)?))
 }
 fn delete_index(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match jsonb_arg(a, 0)? {
@@ -406,7 +406,7 @@ fn set(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         },
     )
 }
-fn unknown_treatment() -> SqlError {
+fn invalid_null_value_treatment() -> SqlError {
     invalid_parameter(
         "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", \
              or \"raise_exception\"",
@@ -417,7 +417,7 @@ fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         return Ok(Datum::Null);
     }
     if a.len() > 4 && a.datum(4).is_null() {
-        return Err(unknown_treatment());
+        return Err(invalid_null_value_treatment());
     }
     if !a.datum(2).is_null() {
         return set(cx, a.get(..4.min(a.len())).unwrap_or(a));
@@ -443,7 +443,7 @@ fn set_lax(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         ),
         "delete_key" => change_at(a, "delete path in", &Change::Delete),
         "return_target" => Ok(a.datum(0).clone()),
-        _ => Err(unknown_treatment()),
+        _ => Err(invalid_null_value_treatment()),
     }
 }
 fn insert(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -609,7 +609,7 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("jsonb_exists_all", exists_all),
     ("jsonb_concat", concat),
     ("jsonb_delete", delete),
-    ("jsonb_delete_array", delete_array),
+    ("jsonb_delete_array", delete_listed_keys),
     ("jsonb_delete_idx", delete_index),
     ("jsonb_delete_path", delete_path),
     ("jsonb_set", set),

@@ -52,7 +52,7 @@ enum Form {
     Function,
     /// A function whose name ends in `_tz`.
     WithZone,
-    /// It is silent and has no variables: each is null.
+    /// An operator is always silent, and each `$name` in its path is null.
     Operator,
 }
 
@@ -65,7 +65,7 @@ impl<'a> PathCall<'a> {
         self.form == Form::Operator || self.args.datum(3).as_bool() == Some(true)
     }
 
-    /// `None` if the document does not fit the path and the call is silent.
+    /// `None` after an error that a silent call suppresses, such as a missing key in strict mode.
     fn run<T>(
         self,
         body: impl FnOnce(&mut PathEvaluator<'_>, &PathExpr, PathScope<'_>) -> Evaluated<T>,

@@ -11,7 +11,7 @@ use crate::types::json::Json;
 use crate::types::numeric::Numeric;
 use crate::{interrupt, memory_limit};
 
-fn only_for(method: &str, kind: &str) -> String {
+fn wrong_type_message(method: &str, kind: &str) -> String {
     format!("jsonpath item method .{method}() can only be applied to {kind}")
 }
 
@@ -32,7 +32,7 @@ fn double(item: &Item) -> Evaluated<Item> {
             "string argument of jsonpath item method .double() is not a valid representation of a double \
              precision number"
         }
-        _ => &only_for("double", "a string or numeric value"),
+        _ => &wrong_type_message("double", "a string or numeric value"),
     };
     mismatch(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message)
 }
@@ -40,7 +40,7 @@ fn double(item: &Item) -> Evaluated<Item> {
 pub(super) fn datetime(item: &Item, template: Option<&str>) -> Evaluated<Item> {
     const STATE: SqlState = SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
     let Item::String(text) = item else {
-        return mismatch(STATE, only_for("datetime", "a string"));
+        return mismatch(STATE, wrong_type_message("datetime", "a string"));
     };
     interrupt::check()?;
     let moment = match template {
@@ -66,14 +66,17 @@ impl PathEvaluator<'_> {
         scope: PathScope<'_>,
         sink: &mut Sink<'_>,
     ) -> Evaluated {
-        let only_for = |kind| only_for(method.name(), kind);
+        let wrong_type_message = |kind| wrong_type_message(method.name(), kind);
         let result = match (method, item) {
             (Method::Type, _) => Item::String(item.type_name().into()),
             (Method::Size, _) if self.is_lax || item.is_array() => {
                 Item::Number(Numeric::from_i64(item.elements().len() as i64))
             }
             (Method::Size, _) => {
-                return scope.misfit(SqlState::SQL_JSON_ARRAY_NOT_FOUND, only_for("an array"));
+                return scope.misfit(
+                    SqlState::SQL_JSON_ARRAY_NOT_FOUND,
+                    wrong_type_message("an array"),
+                );
             }
             (Method::Double, _) => double(item)?,
             (Method::Abs, Item::Number(number)) => Item::Number(number.abs()),
@@ -82,7 +85,7 @@ impl PathEvaluator<'_> {
             (Method::Abs | Method::Ceiling | Method::Floor, _) => {
                 return mismatch(
                     SqlState::NON_NUMERIC_SQL_JSON_ITEM,
-                    only_for("a numeric value"),
+                    wrong_type_message("a numeric value"),
                 );
             }
             (Method::KeyValue, Item::Object(pairs, id)) => {
@@ -92,7 +95,10 @@ impl PathEvaluator<'_> {
                 });
             }
             (Method::KeyValue, _) => {
-                return mismatch(SqlState::SQL_JSON_OBJECT_NOT_FOUND, only_for("an object"));
+                return mismatch(
+                    SqlState::SQL_JSON_OBJECT_NOT_FOUND,
+                    wrong_type_message("an object"),
+                );
             }
         };
         self.follow(&result, rest, scope, sink)

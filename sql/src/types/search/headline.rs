@@ -62,7 +62,7 @@ pub(super) fn headline(
         };
         for term in terms
             .iter()
-            .filter(|term| lexeme.as_ref().is_some_and(|l| term.names(l)))
+            .filter(|term| lexeme.as_ref().is_some_and(|l| term.matches_lexeme(l)))
         {
             (token.is_copy, token.is_named) = (token.is_named, true);
             hits.entry(*term)

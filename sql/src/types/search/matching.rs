@@ -17,7 +17,7 @@ impl Term {
         self.weights == 0 || self.weights >> weight & 1 == 1
     }
 
-    pub(super) fn names(&self, lexeme: &str) -> bool {
+    pub(super) fn matches_lexeme(&self, lexeme: &str) -> bool {
         lexeme == self.lexeme || (self.is_prefix && lexeme.starts_with(&self.lexeme))
     }
 }
@@ -154,24 +154,24 @@ impl QueryTree {
 
 impl Vector {
     /// Each lexeme that a term names, with its positions and weights.
-    pub(super) fn named_by<'a>(
+    pub(super) fn lexemes_matching<'a>(
         &'a self,
         term: &'a Term,
     ) -> impl Iterator<Item = (&'a String, &'a BTreeMap<u16, u8>)> {
         let from = self.lexemes.range::<String, _>(&term.lexeme..);
-        from.take_while(|(lexeme, _)| term.names(lexeme))
+        from.take_while(|(lexeme, _)| term.matches_lexeme(lexeme))
     }
 }
 
 impl Document for Vector {
     fn has(&self, term: &Term) -> bool {
-        self.named_by(term).any(|(_, positions)| {
+        self.lexemes_matching(term).any(|(_, positions)| {
             positions.is_empty() || positions.values().any(|weight| term.accepts(*weight))
         })
     }
 
     fn positions(&self, term: &Term) -> Option<BTreeSet<usize>> {
-        let lists = || self.named_by(term).map(|(_, positions)| positions);
+        let lists = || self.lexemes_matching(term).map(|(_, positions)| positions);
         let accepted = lists()
             .flatten()
             .filter(|(_, weight)| term.accepts(**weight));
@@ -180,11 +180,12 @@ impl Document for Vector {
     }
 }
 
-/// For each term, the index and the position of each item of a list that it matches, in order. A term is
+/// For each term, its matches in the sequence of words that a ranking or a headline scans, in order: the index
+/// in that sequence, and the position in the document. A term is
 /// identified by its address, so that a query can have equal ones.
 pub(super) type TermHits = HashMap<*const Term, Vec<(usize, usize)>>;
 
-/// A range of the items of such a list.
+/// A range of that sequence of words, by index.
 pub(super) struct Excerpt<'a> {
     pub(super) hits: &'a TermHits,
     pub(super) items: RangeInclusive<usize>,
@@ -213,7 +214,7 @@ impl Document for Excerpt<'_> {
     }
 }
 
-/// The search of an inverted index for the documents that may satisfy a `tsquery`.
+/// The condition on lexemes by which an inverted index finds the documents that may satisfy a `tsquery`.
 pub(in crate::types) fn term_query(text: &str) -> Result<TermQuery, SqlError> {
     let tree = TextQuery::parse(text, None)?.tree;
     Ok(TermQuery::any(tree.map(|tree| tree.required_lexemes())))

@@ -107,7 +107,7 @@ impl RankCall {
     /// The lexemes that a term names, whatever their weights.
     fn occurrences<'a>(&'a self, term: &'a Term) -> impl Iterator<Item = Occurrences> {
         self.vector
-            .named_by(term)
+            .lexemes_matching(term)
             .map(|(_, positions)| match positions.is_empty() {
                 true => vec![(None, self.weights.of(0))],
                 false => positions
@@ -224,7 +224,7 @@ impl RankCall {
     /// The position and weight of each word that a term accepts, in order, and the hits among them.
     fn words(&self) -> Result<(Vec<(u16, u8)>, TermHits), SqlError> {
         let accepted = |term| {
-            let lexemes = self.vector.named_by(term);
+            let lexemes = self.vector.lexemes_matching(term);
             let words =
                 lexemes.flat_map(|(lexeme, all)| all.iter().map(move |(at, w)| (*at, *w, lexeme)));
             words.filter(move |(_, weight, _)| Term::accepts(term, *weight))

@@ -5,8 +5,8 @@ use crate::error::{SqlError, SqlState};
 /// An error in the text of a regular expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PatternError {
-    /// The pattern begins with `***?`.
-    Director,
+    /// The pattern begins with `***?`, which asks for the library's version. PostgreSQL answers with an error.
+    VersionQuery,
     /// `[.x.]` or `[=x=]` names no character.
     CollatingElement,
     /// `[:x:]` names no class.
@@ -39,7 +39,7 @@ impl PatternError {
     /// PostgreSQL's description.
     fn reason(self) -> &'static str {
         match self {
-            Self::Director => "invalid regexp (reg version 0.8)",
+            Self::VersionQuery => "invalid regexp (reg version 0.8)",
             Self::CollatingElement => "invalid collating element",
             Self::Class => "invalid character class",
             Self::Escape => "invalid escape \\ sequence",

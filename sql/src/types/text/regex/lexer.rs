@@ -143,7 +143,7 @@ impl<'a> Lexer<'a> {
                     self.options.syntax = Syntax::Advanced;
                     self.at += 4;
                 }
-                Some('?') => return Err(PatternError::Director),
+                Some('?') => return Err(PatternError::VersionQuery),
                 _ => return Err(PatternError::Quantifier),
             }
         }
