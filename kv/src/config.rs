@@ -27,7 +27,8 @@ pub struct DbConfig {
     pub persist_interval_ms: u64,
     /// How long an operation waits for a leader.
     pub request_timeout_ms: u64,
-    /// Bytes of the newest entries that each Raft log keeps although they are applied.
+    /// Bytes of the newest entries that each Raft log keeps although they are applied, so that a lagging
+    /// follower needs no snapshot.
     pub log_bytes_kept: u64,
     /// Size of a Raft log segment file.
     pub log_segment_bytes: u64,
@@ -48,7 +49,7 @@ pub struct DbConfig {
 }
 
 impl DbConfig {
-    /// The ranges created at cluster bootstrap: the system range, then the user ranges.
+    /// The ranges created at cluster bootstrap: the system range (cluster metadata), then the user ranges.
     pub(crate) fn initial_ranges(&self) -> Vec<Descriptor> {
         let user = keys::user_span();
         let splits = self.initial_splits.iter();

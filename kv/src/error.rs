@@ -54,14 +54,15 @@ pub enum Error {
         /// Oldest timestamp that can still be read.
         safe_point: Timestamp,
     },
-    /// The commit would use the disk reserve. Nothing was proposed; reads still work (SQLSTATE 53100).
+    /// The commit would use the disk reserve, the space that commits leave free. Nothing was proposed; reads
+    /// still work (SQLSTATE 53100).
     #[error("could not extend the data directory: no space left on device")]
     LowDiskSpace {
         /// Estimated disk space that the commit needs.
         needed_bytes: u64,
         /// Bytes that are free.
         free_bytes: u64,
-        /// Bytes that are kept free.
+        /// Bytes that commits must leave free.
         floor_bytes: u64,
     },
     /// The disk is full; nothing was written (53100).

@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 pub(crate) enum Fault {
     /// A multi-range transaction commits before all its intents are written.
     DecidesEarly = 1,
-    /// A push rolls a transaction back without writing a record.
+    /// A push (a blocked request's check of the blocking transaction) rolls that transaction back without
+    /// writing a record.
     ForgetsRollbacks,
     /// A push reports an expired transaction as rolled back without replicating the rollback.
     UnreplicatedRollback,
@@ -24,7 +25,7 @@ pub(crate) enum Fault {
     UnvalidatedRefresh,
     /// Garbage collection removes versions that are still readable.
     CollectsEarly,
-    /// The locks of an unresponsive node are taken over immediately.
+    /// The session locks (advisory locks) of an unresponsive node are taken over before its lease expires.
     EarlyLockTakeover,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
@@ -80,7 +81,8 @@ pub(crate) struct Planted {
     /// The discriminant of the [`Fault`]; 0 for none.
     #[cfg(test)]
     fault: AtomicU8,
-    /// Not a bug: a delay between taking the commit timestamp and writing the record, as on a busy node.
+    /// Not a bug: a delay between taking the commit timestamp and writing the transaction record, as on a busy
+    /// node.
     #[cfg(test)]
     pub(crate) decides_late_ms: AtomicU64,
     /// Not a bug: a delay before the replica of a merged range is shut down.

@@ -7,11 +7,13 @@
 //! * `store`: a node's replicas. `storage`: the storage engine below them.
 //! * `cluster`: the types of the cluster metadata. `metadata`: delivers its changes to the nodes.
 //! * `coordinator`: tracks node liveness and moves replicas.
+//! * `placement`: plans those moves. `requests`: the requests to a range. `routing`: sends them to its leader.
 //! * `shell`: the interface to the operating system and the async runtime.
 //! * `fault`: injected bugs that the simulator (`sim`) must detect.
 //! * `Watch`: records the keys written in a span, for cache invalidation.
 //! * `LeaderSpan`: the part of a span that lies in one range.
-//! * `PrivateRows`: the rows of temporary tables. `AllocatedRowIds`: row ids for tables without a primary key.
+//! * `PrivateRows`: the rows of temporary tables, whose ids start at `FIRST_PRIVATE_TABLE_ID`.
+//! * `AllocatedRowIds`: row ids for tables without a primary key.
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
 //! * `SpanGuard`: spans that a constraint check reads; they are validated at commit, not locked.
 //! * `SessionLock`: an advisory lock. `LongWait`: a long lock wait, reported to a `WaitObserver`.

@@ -70,6 +70,7 @@ impl StateMachine for NoopMachine {
     }
 }
 
+/// Prints fatal errors, and ignores all other events of the host.
 struct Silent;
 impl HostEvents for Silent {
     fn fatal(&self, error: StorageError) {

@@ -86,7 +86,7 @@ impl MemoryNetwork {
         })
     }
 
-    /// Connects a host, replacing the node's previous one.
+    /// Connects `host`, which runs the replicas of `node`, replacing the node's previous host.
     pub fn connect(&self, node: NodeId, host: Host) {
         self.state.lock().hosts.insert(node, host);
     }

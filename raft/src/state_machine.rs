@@ -65,7 +65,7 @@ pub fn takes_long(entries: usize, bytes: usize) -> bool {
 /// The group makes one call at a time, from varying threads. [`Self::apply`] runs on a runtime worker unless
 /// [`Self::apply_may_block`] returns true.
 pub trait StateMachine: Send + 'static {
-    /// The applied state, at or after the last durable position.
+    /// The applied position and membership. The position is at or after that of `durable_applied`.
     fn applied(&self) -> Result<AppliedState, StorageError>;
 
     /// Applies committed entries in log order and returns one reply for each, in order (replies

@@ -188,6 +188,7 @@ impl Diagnosis {
             .collect()
     }
 
+    /// The nodes whose disks are full, listed in words.
     fn full_nodes(&self) -> String {
         listed(self.full.iter().map(NodeId::to_string).collect())
     }

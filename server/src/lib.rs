@@ -2,7 +2,8 @@
 //!
 //! [`cli`] runs the commands and builds the node's configuration, [`node`] opens and shuts down the data
 //! directory and the listeners, [`pgwire`] serves SQL clients, [`admin`] serves operators, [`rpc`] connects
-//! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster.
+//! nodes, [`certs`] holds their certificates, and [`health`] diagnoses the cluster. `diagnosis` holds
+//! the findings of `health` and words them for operators.
 
 // Nested async state machines exceed the default recursion limit.
 #![recursion_limit = "256"]

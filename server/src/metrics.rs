@@ -31,7 +31,7 @@ pub(crate) fn histogram(durations: &Histogram, name: &str, help: &str, to: &mut 
 pub(crate) struct Gauges {
     /// Disk space.
     pub(crate) disk_space: DiskStats,
-    /// The size of the column cache.
+    /// The size of the column cache, which holds scanned table rows in columnar form.
     pub(crate) column_cache_bytes: u64,
 }
 

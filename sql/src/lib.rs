@@ -7,6 +7,8 @@
 //! transactions, prepared statements and portals, and is the server's entry point.
 //!
 //! * `engine`: the state that a node's sessions share. `table`: encodes rows as keys and values.
+//! * `eval`: evaluates an expression on one row. `result`: the types that the server and a session exchange.
+//! * `copy`: the data formats of COPY. `ddl`: runs schema changes.
 //! * `threads`: the thread pool for long statements. `scheduling`: moves sessions to and from it.
 
 // Nested async state machines exceed the default recursion limit.

@@ -88,7 +88,7 @@ const POLLED: u8 = 1;
 const WOKEN: u8 = 2;
 
 struct Task {
-    /// `None` while it is polled, and when it has ended.
+    /// `None` while a thread polls the future, and after the future has completed.
     future: Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>,
     /// [`IDLE`], [`POLLED`] or [`WOKEN`]. Invariant: of all wakers only the one that finds [`IDLE`] starts a
     /// thread.

@@ -130,6 +130,7 @@ impl Target {
             .unwrap_or_default()
     }
 
+    /// Replaces the server by a new, empty one; fails for a server that this runner did not start.
     fn replace(&mut self) -> Result<(), TargetFailure> {
         if self.server.is_none() {
             return Err(TargetFailure::Dirty(

@@ -46,7 +46,7 @@ pub enum Call {
         range: u64,
         /// The replica.
         replica: ReplicaId,
-        /// The log position of a membership entry that excludes it.
+        /// The log position of a membership entry that excludes the replica.
         membership: Option<LogPosition>,
     },
     /// Changes the membership, leader or bounds of a range that the node leads.
@@ -64,7 +64,7 @@ pub enum Call {
     Drain,
     /// A forwarded [`Self::Heartbeat`], which is not forwarded again.
     RelayedHeartbeat(Report),
-    /// Waits until the node's replica of a range is durably frozen for a merge.
+    /// Waits until the node's replica of a range is durably frozen: it serves no requests, and awaits a merge.
     AwaitFrozen(FrozenRange),
     /// Asks whether the node knows that a range was merged into another.
     IsMerged {
@@ -96,7 +96,7 @@ pub enum Call {
     /// Like [`Self::Now`], for one commit timestamp that the oracle then announces with every later
     /// timestamp, so that all nodes notice a catalog change.
     CatalogTimestamp,
-    /// Asks which of these transactions are open on the node.
+    /// Asks which of these transactions, identified by their start timestamps, are open on the node.
     OpenTxns(Vec<Timestamp>),
     /// Requests the transactions that block the session of this transaction, which runs on the node.
     BlockersOf(Owner),
@@ -216,7 +216,7 @@ pub struct RunningChange {
 /// A node that requests to join.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// Its node row; the cluster assigns the node id.
+    /// Its entry for the cluster's node list (addresses, locality, roles); the cluster assigns the node id.
     pub row: NodeRow,
 }
 
@@ -367,7 +367,7 @@ pub enum CallAnswer {
     OldestRead(Option<Timestamp>),
     /// To [`Call::IntentFreeSpans`]: the spans of those ranges.
     Spans(Vec<Span>),
-    /// To [`Call::Discard`]: whether it is done on the node.
+    /// To [`Call::Discard`]: whether the node has finished erasing the span.
     DiscardComplete(bool),
 }
 

@@ -4,7 +4,7 @@
 //! new node --Join--> any node             a row in the system range, and a node id
 //! node --Heartbeat(Report)--> coordinator (leader of range 1)      tracks liveness, plans replica moves
 //!      <------View-----------             node addresses, liveness, members of range 1
-//! coordinator --Open, Change, Close--> nodes                       moves replicas
+//! coordinator --Open, ChangeRange, Close--> nodes                  moves replicas
 //! ```
 //!
 //! The durable state is the rows of the system range (range 1). Each node persists its last [`View`], held in
@@ -16,6 +16,7 @@
 //! * `Denial`: the cluster's reason to reject a join permanently. `NotJoined`: any failed attempt, classified
 //!   by whether to retry. `Secret`: the secret of a join token.
 //! * `Overview`: the `View` plus the ranges and their changes in progress (`RunningChange`s).
+//! * `row`, `NodeRow`: the rows of the system range; a node's row holds its addresses, locality and roles.
 //! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
 //! * `Usage`: a node's disk capacity and usage.
 //! * `Address`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.

@@ -18,10 +18,10 @@ pub enum PeerError {
         /// The transport's error message.
         reason: String,
     },
-    /// It may have arrived, and may yet be carried out.
+    /// No response came. The request may have arrived, and may still be executed.
     #[error("no answer")]
     Lost,
-    /// The other node has refused it.
+    /// The other node has refused the request.
     #[error("{}", into_error(.0.clone()))]
     Refused(Refusal),
 }

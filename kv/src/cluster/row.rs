@@ -88,6 +88,7 @@ impl NodeRow {
     }
 }
 
+/// The format version: the first byte of every encoded row.
 const FORMAT: u8 = 1;
 
 /// Encodes a row of the system range, or the cached cluster view: a format byte, then the value.
@@ -129,9 +130,9 @@ pub struct Report {
     pub usage: Usage,
     /// Its replicas: range, replica id, and whether the replica is initialized with data.
     pub replicas: Vec<(u64, ReplicaId, bool)>,
-    /// The ranges that it leads.
+    /// The ranges that the node leads.
     pub leads: Vec<RangeReport>,
-    /// It is draining and must not be given leaderships.
+    /// The node is transferring its leaderships away before a shutdown, and must not be given new ones.
     pub stopping: bool,
 }
 

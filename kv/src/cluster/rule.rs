@@ -17,7 +17,7 @@ use crate::cluster::{NodeRow, NodeState, NodeStatus, encode_row};
 use crate::error::Error;
 use crate::keys::{self, Malformed, Span};
 
-/// Locality tiers, all of which a node must match.
+/// Locality tiers (`key=value` pairs, such as `region=eu`), all of which a node must match.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Constraint(Vec<(String, String)>);
 
@@ -78,7 +78,7 @@ pub struct Rule {
     pub replicas: Option<u8>,
     /// Restricts the nodes that may hold a replica.
     pub constraint: Option<Constraint>,
-    /// The leader preference among those nodes.
+    /// Among the nodes that may hold a replica, those that match this are preferred as leaders.
     pub leaders: Option<Constraint>,
     /// How long replaced versions are kept; `None` for the cluster default. [`Self::encode`] appends it to
     /// the serialized fields.

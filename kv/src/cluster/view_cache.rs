@@ -16,7 +16,7 @@ use crate::error::Error;
 pub struct ViewCache {
     view: RwLock<View>,
     addresses: RwLock<BTreeMap<NodeId, String>>,
-    /// Seed addresses, whose node ids are unknown.
+    /// The addresses through which the node is configured to join the cluster; their node ids are unknown.
     seeds: RwLock<Vec<String>>,
 }
 

@@ -28,7 +28,7 @@ pub enum Topic {
     Ranges,
     /// Cluster settings.
     Settings,
-    /// Explicitly requested split keys.
+    /// Keys at which a range split was explicitly requested; ranges are not merged across them.
     Splits,
     /// Placement rules of tables.
     Rules,

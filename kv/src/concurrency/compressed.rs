@@ -45,7 +45,7 @@ impl LockRun {
 struct OwnerRuns {
     owner: Owner,
     key_runs: Vec<LockRun>,
-    /// Rows that have been converted to regular locks.
+    /// Rows whose locks have been converted to regular ones. Their hashes stay in the runs.
     decompressed: Vec<Bytes>,
 }
 

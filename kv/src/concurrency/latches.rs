@@ -1,4 +1,5 @@
-//! Latches: a request acquires all of its spans at once, in order of arrival.
+//! Latches: short in-memory locks that order conflicting requests on the leader of a range. A request acquires
+//! all of its spans at once, in order of arrival.
 //!
 //! A request waits for every conflicting earlier request, whether that holds its latches or is waiting. So
 //! there is no deadlock, and conflicting requests never overtake each other.
@@ -83,6 +84,7 @@ impl ReadSpan {
 /// Requests that write more keys go into a separate list instead of the per-key index.
 const INDEXED_KEYS_MAX: usize = 64;
 
+/// The id of a request; ids increase in order of arrival.
 type Id = u64;
 type Ids = SmallVec<[Id; 2]>;
 
@@ -106,6 +108,7 @@ struct Request {
     readers: Vec<oneshot::Sender<()>>,
     /// Signalled when `blockers` reaches zero.
     wake: Option<oneshot::Sender<()>>,
+    /// The commit timestamp, once the request has taken it.
     commit: Option<Timestamp>,
     /// The term in which it was proposed.
     term: Option<u64>,
@@ -113,6 +116,7 @@ struct Request {
     acknowledged: bool,
 }
 
+/// All waiting and holding requests, with indexes from the keys that they write or read to their ids.
 #[derive(Default)]
 struct Table {
     last_id: Id,

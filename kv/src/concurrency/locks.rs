@@ -38,7 +38,7 @@ type TxnId = Timestamp;
 pub struct Owner {
     /// The transaction, by its start timestamp.
     pub txn: Timestamp,
-    /// The transaction's gateway node.
+    /// The node that runs the transaction.
     pub node: NodeId,
     /// The id of its SQL session; 0 for none.
     pub session: i32,
@@ -441,7 +441,7 @@ impl LockTable {
         }
     }
 
-    /// All locks, for another leader.
+    /// A copy of all locks and queue positions, for the next leader of the range.
     pub fn all(&self) -> MovedLocks {
         self.export_from(&[], false)
     }
@@ -452,6 +452,7 @@ impl LockTable {
         self.export_from(key, true)
     }
 
+    /// Copies the locks on rows from `from` on; `removes` also drops the uncompressed ones from this table.
     fn export_from(&self, from: &[u8], removes: bool) -> MovedLocks {
         let mut rows = self.rows.lock();
         let mut moved = MovedLocks {

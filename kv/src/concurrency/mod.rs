@@ -12,7 +12,8 @@
 //! * `compressed`: compact storage for the locks of requests of at least `RUN_MIN` rows.
 //! * `LockWait`: the policy on a lock conflict. `LockTicket`: a position in a row's wait queue.
 //! * `MovedLocks`: locks in transfer to a new leader, or to the new range of a split.
-//! * `Owner`: the owner of a row lock. `WaitsFor`: the target of a wait, which a `WaitGuard` keeps registered.
+//! * `Owner`: the owner of a row lock. `WaitsFor`: the row or the lock holders for which a session waits.
+//! * `WaitGuard`: keeps a wait registered in `Waits` until it is dropped.
 
 mod compressed;
 mod latches;

@@ -20,7 +20,8 @@ fn waiter(owner: &Owner) -> WaiterId {
 }
 
 impl Owner {
-    /// Whether both belong to one session, so that neither proceeds while the other waits.
+    /// Whether both owners are the same session or, without a session, the same transaction. Neither then
+    /// proceeds while the other waits.
     pub fn is_same_waiter(&self, other: &Self) -> bool {
         self.node == other.node && waiter(self) == waiter(other)
     }

@@ -118,7 +118,7 @@ impl Coordinator {
     }
 
     /// Sends a heartbeat to the coordinator, which may be this node. The response updates the cluster view
-    /// and renews the node's liveness lease.
+    /// and renews the node's lease, which keeps its session locks (advisory locks) valid.
     async fn send_heartbeat(&self, report: Report) {
         let sent_at = self.runtime.monotonic();
         let led_system_replica = self
@@ -243,7 +243,7 @@ async fn forget_merged(txn: &Txn, survivor: &Address) -> Result<(), Error> {
     let mut stale_keys = Vec::new();
     while let Some(batch) = scan.next_batch().await? {
         for (key, stored) in batch.iter() {
-            // A range that was split off since has the same generation or a later one.
+            // A range that was split off after the merge has the survivor's generation or a later one.
             if decode_row::<Address>(stored)?.descriptor.generation < *generation {
                 stale_keys.push(Bytes::copy_from_slice(key));
             }

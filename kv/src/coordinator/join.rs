@@ -198,6 +198,7 @@ fn find_joined_node(candidate: &JoinRequest, known: &[NodeRow]) -> Result<Option
     }
 }
 
+/// Reads and decodes the node rows in `span`.
 async fn rows(txn: &Txn, span: Span) -> Result<Vec<NodeRow>, Error> {
     let mut scan = txn.scan(span, ScanOptions::default());
     let mut found = Vec::new();

@@ -13,7 +13,8 @@ const MEASURED_AFTER: Duration = Duration::from_secs(5);
 /// A new leader's main request source (the node that sends it the most requests) is trusted after this many
 /// requests.
 const SOURCE_REQUESTS_MIN: u64 = 300;
-/// After leading for this long, its source replaces that of the previous leader even with fewer requests.
+/// After a node has led for this long, its main request source replaces that of the previous leader, even with
+/// fewer than `SOURCE_REQUESTS_MIN` requests.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// The last complete measurement of each range's request rate and main request source. Without it,

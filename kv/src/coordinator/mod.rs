@@ -5,6 +5,7 @@
 //! * `rounds`, `coordinate`: the periodic planning loop.
 //! * `reports`, `TermState`: the in-memory state for one Raft term of range 1: the nodes' last heartbeats and
 //!   the range changes in progress.
+//! * `operator`: handles an administrator's requests to move a replica, transfer leadership or merge ranges.
 //! * `load_history`: keeps a range's load statistics across leader changes.
 //! * `token`: stores join tokens and the certificate authority.
 

@@ -45,7 +45,7 @@ struct ReportState {
     since: Duration,
     /// Counts heartbeats and loads of `rows`; part of the view's revision.
     changes: u64,
-    /// Counts the updates that affect planning.
+    /// Counts the updates that affect planning: changed reports, range changes and lost members.
     report_changes: u64,
     /// The nodes as stored in the system range.
     rows: BTreeMap<NodeId, NodeRow>,
@@ -118,7 +118,8 @@ impl TermState {
         self.inner.lock().report_changes
     }
 
-    /// Installs the node rows of the system range. Returns updated rows where heartbeats differ.
+    /// Installs the node rows of the system range. Returns the rows that need rewriting, because their
+    /// nodes' last heartbeats report other values, with those values.
     pub(super) fn install_rows(&self, rows: Vec<NodeRow>) -> Vec<NodeRow> {
         let mut inner = self.inner.lock();
         inner.rows = rows
@@ -392,7 +393,7 @@ const EMPTY_ORPHAN_GRACE: Duration = Duration::from_secs(70);
 const MISSING_GRACE: Duration = Duration::from_secs(3);
 
 impl ReportState {
-    /// Drops the transfers that are over, and returns the targets of the others.
+    /// Drops the leadership transfers that are confirmed or timed out, and returns the targets of the others.
     fn next_leaders(
         &mut self,
         ranges: &BTreeMap<u64, RangeReport>,

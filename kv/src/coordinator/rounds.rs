@@ -60,7 +60,7 @@ pub(crate) async fn coordinate(coordinator: Weak<Coordinator>) {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct PlanVersion {
     term: u64,
-    /// The count of metadata writes.
+    /// The count of writes to the cluster metadata in the system range.
     metadata_writes: u64,
     /// The count of changes to node reports and to the range changes in progress.
     report_changes: u64,
@@ -284,7 +284,7 @@ impl Coordinator {
     }
 
     /// Asks a node, in the background, to create a missing member. If the node has removed that
-    /// replica permanently, marks it as lost.
+    /// replica permanently, marks the member as lost, so that the planner replaces it.
     fn spawn_open(&self, node: NodeId, opening: OpenReplica) {
         let Some(strong) = self.weak_self.upgrade() else {
             return;

@@ -5,7 +5,8 @@
 //! 1. It waits until no range has an intent of a transaction that began before the discard timestamp:
 //!    resolving such an intent could need the discarded versions and transaction records.
 //! 2. The span is split into its own ranges, which are not merged with their neighbours.
-//! 3. The safe point of those ranges advances, so that older reads fail with [`Error::HistoryGone`].
+//! 3. The safe point (GC threshold) of those ranges advances, so that older reads fail with
+//!    [`Error::HistoryGone`].
 //! 4. Each replica that has applied the safe point removes its versions (`store::reclaim`).
 //!
 //! Each step is idempotent, and any node may run it.

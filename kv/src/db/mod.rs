@@ -8,11 +8,12 @@
 //!             \-> Router          requests to range leaders and to other nodes
 //! ```
 //!
-//! A cluster starts with range 1 (its metadata) and range 2 (all user keys), or several user ranges
+//! A cluster starts with range 1 (the cluster metadata) and range 2 (all user keys), or several user ranges
 //! ([`DbConfig::initial_splits`]). A range is found by its bounds ([`crate::range::LocalReplicas`]).
 //! Reads, read validation and commits may span any number of ranges.
 //!
-//! * `NodeParts`: a node's dependencies. `Bootstrap`: its role in creating the initial ranges.
+//! * `NodeParts`: a node's dependencies. `Bootstrap`: whether the node creates the initial ranges, waits
+//!   to be one of their replicas, or joins later.
 //! * `discard`: erases all versions of a span at once, to free disk space.
 //! * `ranges`: explicit splits and merges.
 //! * `watch`: the client that follows changes of the cluster metadata.

@@ -339,7 +339,8 @@ async fn join(
     }
 }
 
-/// Compares the node's row with that of its last start, and stores it for the next.
+/// Compares this node's configured row (addresses, locality, roles) with the row of its last start, and stores
+/// the result for the next start.
 fn renew_own_row(
     engine: &dyn Engine,
     options: &mut ClusterOptions,

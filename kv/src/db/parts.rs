@@ -26,7 +26,7 @@ use crate::txn::TxnContext;
 /// A node's role in bootstrapping the cluster's initial ranges.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
-    /// It initializes them with these members. One node of a new cluster does this.
+    /// The node initializes the ranges with these members. One node of a new cluster does this.
     NewCluster(Vec<Peer>),
     /// It is one of the members, and waits for the leader to contact it.
     Member,
@@ -50,7 +50,7 @@ pub struct NodeParts {
     pub clock: Arc<dyn Clock>,
     /// Receives fatal storage errors.
     pub events: Arc<dyn HostEvents>,
-    /// All randomness of the node comes from it.
+    /// The seed from which all randomness of the node derives.
     pub seed: u64,
     /// This node's replica identity in the initial ranges.
     pub me: Peer,

@@ -1,4 +1,5 @@
-//! The client side of a metadata watch, which survives a failover of the coordinator that serves it.
+//! The client side of a metadata watch: a long poll for changes of the cluster metadata. A watch survives a
+//! failover of the coordinator (the leader of range 1), which serves it.
 
 use std::time::Duration;
 

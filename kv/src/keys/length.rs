@@ -1,8 +1,9 @@
 //! Key length limits.
 //!
 //! The engine accepts keys of up to [`ENGINE_KEY_BYTES_MAX`] bytes. The store derives longer keys from a user
-//! key: for its versions in `history`, an intent, a transaction record, and the routing entry of a range
-//! that starts there. Most of these escape zeros ([`super::encode_bytes`]), at one extra byte per zero.
+//! key: for its replaced versions (the keyspace `history`), an intent, a transaction record, and the routing
+//! entry of a range that starts there. Most of these escape zeros ([`super::encode_bytes`]), at one extra byte
+//! per zero.
 //!
 //! Invariant: every written key satisfies [`is_within_limit`]. Stores written by older releases may contain longer
 //! keys: these have no versions in `history` and can only be deleted.

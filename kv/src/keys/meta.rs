@@ -8,12 +8,12 @@
 //!                       generation, was merged into the range that starts at the key
 //! s                     identity of the store
 //! n                     cached cluster view: the nodes, and the members of the system range (range 1)
-//! o                     the node's own row (addresses, locality, roles) at its last start
+//! o                     the node's entry in the node list (addresses, locality, roles) at its last start
 //! x                     never has a value
 //! r ‖ range id (8) ‖ a  applied position and membership of the replica
 //! r ‖ range id (8) ‖ d  descriptor of the range as applied
 //! r ‖ range id (8) ‖ f  initial members of the range, if it was split off here
-//! r ‖ range id (8) ‖ i  id and expected bounds of a replica added to an existing range
+//! r ‖ range id (8) ‖ i  id of a replica added to an existing range, and the range's span at that time
 //! r ‖ range id (8) ‖ p  snapshot being installed
 //! r ‖ range id (8) ‖ z  highest replica id permanently removed from this store
 //! r ‖ range id (8) ‖ g  safe point of garbage collection
@@ -30,7 +30,7 @@ const INTENT: u8 = b'i';
 const RECORD: u8 = b't';
 const MERGE_OUTCOME: u8 = b'm';
 
-/// A key that never has a value, so removing it is a no-op write.
+/// A key that never has a value. The engine removes it where it needs a write that changes no data.
 pub const UNUSED: &[u8] = b"x";
 
 /// Length of the prefix that [`intent`] adds.
@@ -107,10 +107,10 @@ pub const STORE: &[u8] = b"s";
 /// The node's cached cluster view: the nodes, and the members of the system range.
 pub const VIEW_CACHE: &[u8] = b"n";
 
-/// The node's own row at its last start. Directories of format 1 may lack it.
+/// A copy of this node's row in the cluster's node list, from its last start. Directories of format 1 may lack it.
 pub const OWN_ROW: &[u8] = b"o";
 
-/// Kind of the key of an applied position.
+/// The *kind*, or last byte, of the per-range key that holds the applied position.
 pub const APPLIED: u8 = b'a';
 /// Kind of the key of a descriptor.
 pub const DESCRIPTOR: u8 = b'd';
@@ -137,12 +137,13 @@ pub fn descriptor(range_id: u64) -> Vec<u8> {
     range(range_id, b'd')
 }
 
-/// Initial members of a range.
+/// The members with which a split creates a range: those of its parent at the split.
 pub fn initial_members(range_id: u64) -> Vec<u8> {
     range(range_id, b'f')
 }
 
-/// Id and expected bounds of a replica added to an existing range.
+/// The id of a replica added to an existing range, and the range's descriptor at that time. The replica is
+/// identified by this id and descriptor until its first snapshot arrives.
 pub fn joined(range_id: u64) -> Vec<u8> {
     range(range_id, b'i')
 }

@@ -24,11 +24,11 @@ pub const PINNED_SPLIT: u8 = 0x0a;
 pub const PLACEMENT_RULE: u8 = 0x0b;
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
-/// Jobs.
+/// The SQL layer's pending background work: markers of dropped tables and indexes that still have old versions.
 pub const JOBS: u8 = 0x11;
 /// Other state of the SQL layer (roles, comments, statistics).
 pub const SQL_STATE: u8 = 0x12;
-/// Holders of session locks, which outlive transactions.
+/// Holders of session locks (advisory locks), which outlive transactions.
 pub const SESSION_LOCK: u8 = 0x13;
 /// Rows and index entries.
 pub const TABLE: u8 = 0x20;
@@ -242,7 +242,7 @@ pub fn index_span(table: u32, index: u32) -> Span {
     Span::prefix(&table_prefix(table, index))
 }
 
-/// The span of the system range in a new cluster.
+/// The span of the system range, which holds the cluster metadata.
 pub fn system_span() -> Span {
     Span {
         start: SYSTEM_MIN.into(),

@@ -34,9 +34,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// A node's copy of the cluster metadata.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataCache {
-    /// The copy includes all commits up to this revision.
+    /// The copy includes all commits up to this timestamp, its *revision*.
     revision: Timestamp,
-    /// The term and the metadata write count at which this node, as the coordinator, read the copy.
+    /// The term and the metadata write count of range 1 at which this node, as the coordinator, read the copy.
+    /// The copy is current while both are unchanged. `None` if it is incomplete or comes from another node.
     metadata_writes: Option<(u64, u64)>,
     nodes: BTreeMap<Bytes, NodeRow>,
     /// The requested split keys.

@@ -1,6 +1,8 @@
 //! Watches of the cluster metadata, served by the coordinator (`docs/internals/watches.md`).
 //!
-//! The coordinator keeps no state per watcher: a request carries the last seen revision, and
+//! A *watch* is a long poll for changes, and a *revision* the timestamp up to which they are delivered.
+//!
+//! The coordinator, the leader of range 1, keeps no state per watcher: a request carries its last revision, and
 //! changes are read from MVCC history. So a slow watcher blocks nothing, a watch survives
 //! coordinator failover, and requests are idempotent.
 //!

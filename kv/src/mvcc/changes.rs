@@ -36,6 +36,7 @@ pub struct Changes {
     found: BTreeMap<(Timestamp, Bytes), KeyChange>,
     since: Timestamp,
     at: Timestamp,
+    /// Starts at `at`, and drops whenever the latest commit is discarded to stay within `limit` changes.
     upto: Timestamp,
     limit: usize,
 }

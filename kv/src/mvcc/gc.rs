@@ -1,5 +1,7 @@
 //! Garbage collection: removes versions that are no longer readable.
 //!
+//! The *safe point* is the oldest timestamp that may still be read.
+//!
 //! A version is garbage when a newer one of its key is at or below the safe point, or when it is the newest
 //! version and a tombstone at or below the safe point. A scan of `history`, the keyspace of replaced
 //! versions, finds both: a newest version that is a tombstone has a mark there. Replicas collect

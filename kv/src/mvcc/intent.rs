@@ -54,9 +54,9 @@ pub enum CommitProtocolMark {
     /// A large transaction is still writing intents. It takes its commit timestamp only after clearing this
     /// mark from its primary intent, so readers need not wait for it.
     Open,
-    /// Async commit: committed once all intents are written, at the largest of their timestamps.
+    /// Async commit: committed once all intents are written, at the largest of their `from` timestamps.
     Async {
-        /// This intent's timestamp, above all earlier reads of its key.
+        /// The minimum commit timestamp that this intent allows: above all earlier reads of its key.
         from: Timestamp,
         /// At the primary key: all other keys that the transaction writes. Empty elsewhere.
         others: Arc<[Bytes]>,

@@ -63,12 +63,12 @@ pub fn newest(engine: &dyn Engine, key: &[u8]) -> Result<Option<Header>, Error> 
     newest_of(&mut Lookup::single(engine, Space::Newest), key)
 }
 
-/// The same for one of many keys; `versions` looks them up in [`Space::Newest`].
+/// Like `newest`, for one of many keys; `versions` looks them up in [`Space::Newest`].
 pub fn newest_of(versions: &mut Lookup<'_>, key: &[u8]) -> Result<Option<Header>, Error> {
     Ok(newest_stored(versions, key)?.map(|(header, _)| header))
 }
 
-/// The same, with the version as it is stored.
+/// Like `newest_of`, and also returns the stored bytes of the version: header and value.
 pub fn newest_stored(
     versions: &mut Lookup<'_>,
     key: &[u8],

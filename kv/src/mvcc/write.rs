@@ -11,7 +11,8 @@ use crate::error::Error;
 use crate::mvcc::version::{Header, has_history, history_key};
 use crate::storage::{Lookup, Space, WriteBatch};
 
-/// Shorter versions are copied out of the engine's block; a longer one fills most of it anyway.
+/// A replaced version below this size is copied, because a slice would keep the engine's whole block in memory.
+/// A longer version fills most of its block anyway.
 const COPIED_BYTES_MAX: usize = 8 << 10;
 
 /// A new version of a key.

@@ -12,7 +12,7 @@ use super::OracleReading;
 use crate::fault::{Fault, Planted};
 use crate::timestamp::Timestamp;
 
-/// How far ahead of the wall clock a window reaches.
+/// How far ahead of the wall clock a window reaches. A *refill* extends the window by replicating a new bound.
 pub const WINDOW_MS: u64 = 3_000;
 
 /// The timestamp window of the current term. All methods may be called concurrently.

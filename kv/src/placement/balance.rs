@@ -1,7 +1,7 @@
 //! Count-based rebalancing: equalizes the numbers of replicas and leaders per node.
 //!
-//! Load-based rebalancing ([`super::load`]) keeps these counts nearly equal, so that neither undoes
-//! the other.
+//! Load-based rebalancing ([`super::load`]) keeps these counts nearly equal, so that the two kinds of
+//! rebalancing do not undo each other.
 
 use crate::cluster::{ChangeKind, NodeStatus, RangeReport};
 use crate::placement::plan::{Planned, PlanningState, common_tiers};
@@ -34,7 +34,7 @@ impl PlanningState<'_> {
     }
 
     /// A step that evens out the replica or leader counts, and its reason. A replica move only adds the new
-    /// replica here; repair removes the surplus one in a later round.
+    /// replica here; the planner removes the surplus voter in a later round.
     pub(super) fn even_out_counts(
         &self,
         range: &RangeReport,

@@ -1,4 +1,5 @@
-//! Colocates small neighbouring ranges so that they can be merged ([`super::merge`]).
+//! Moves the replicas of small neighbouring ranges onto the same nodes, so that the ranges can be merged
+//! ([`super::merge`]).
 //!
 //! One replica moves at a time, by the same steps as an operator's move, and only when there is no
 //! other work. The pass is stateless: each round picks the pair that differs in the fewest nodes,
@@ -153,7 +154,8 @@ fn direction<'r>(plan: &PlanningState<'_>, (left, right): Pair<'r>) -> Option<Pa
     }
 }
 
-/// The shared locality tiers, summed over all pairs of voters.
+/// The number of leading locality tiers (such as region and zone) that two voters share, summed over all pairs
+/// of voters. A higher sum means less diversity.
 fn shared_tiers(plan: &PlanningState<'_>, range: &RangeReport) -> usize {
     let voters: Vec<ReplicaId> = range.membership.voters().into_iter().collect();
     let node_states: Vec<_> = voters

@@ -34,7 +34,7 @@ pub(super) fn without(range: &RangeReport, replica: Option<ReplicaId>) -> RangeR
     range
 }
 
-/// A copy of the range with a new voter on `node`, which holds no replica, and that voter's id.
+/// Returns a copy of the range with a new voter on `node`, and that voter's id. `node` must hold no replica.
 pub(super) fn with_voter(range: &RangeReport, node: NodeId) -> (RangeReport, ReplicaId) {
     let mut range = range.clone();
     range.membership.members.insert(NEW, node_store(node));

@@ -10,8 +10,8 @@
 //! only lowers a node's replica count, changes no load; it starts only when nothing else is moving, so the
 //! room that it makes goes to a move that does.
 //!
-//! `stable` names the ranges that may be moved: they need no repair, have no change in progress, and were not
-//! placed by a recent manual request.
+//! The parameter `stable` lists the ranges that may be moved: they need no repair, have no change in progress,
+//! and were not placed by a recent manual request.
 //!
 //! Measurements are noisy, so only large differences count, and copying a replica has a higher
 //! threshold than transferring leadership.
@@ -59,7 +59,8 @@ impl NodeLoad {
     }
 
     /// Half the average load of the ranges that the node leads. A move is worthwhile if it shifts more load
-    /// than this, or a fixed share of the imbalance. With many small ranges, no move would reach that share.
+    /// than the smaller of this and a fixed share of the imbalance: with many small ranges, no move would reach
+    /// that share.
     fn small_move_threshold(self) -> u64 {
         self.requests / (self.ranges.max(1) as u64) / 2
     }

@@ -24,6 +24,8 @@
 //! By design, a range never reduces its voter count because nodes have died; it waits for
 //! replacements. Only range 1 shrinks from five voters to three.
 //!
+//! * *Repairs* are the changes that a range needs regardless of balance, such as replacing a lost replica.
+//! * `rules`: applies placement rules in the planner. `voters`: promotes learners and removes surplus voters.
 //! * `hypothetical`: simulated range states, to check that the planner would not undo a move.
 //! * `objection`: the reason to reject an operator's request.
 //! * `stuck`: explains an under-replicated range for which no node can take a replica.

@@ -46,7 +46,7 @@ pub(super) fn next(
     next_step(plan, range, replica_move).map(|what| (what, REASON))
 }
 
-/// Like [`next`], for any move and without the reason.
+/// Like [`next`], without the reason; also used for moves that no operator requested.
 pub(super) fn next_step(
     plan: &PlanningState<'_>,
     range: &RangeReport,
@@ -167,7 +167,8 @@ fn merge_objection(
     })
 }
 
-/// The objection if the planner would repair the range before or after the change.
+/// The objection if the planner would itself change the range's members or leader, before or after the
+/// requested change.
 fn repair_objection(
     plan: &PlanningState<'_>,
     before: &RangeReport,

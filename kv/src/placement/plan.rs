@@ -1,5 +1,5 @@
 //! The placement planner: its input and settings, the order of its passes, and the repair of single
-//! ranges.
+//! ranges. A *repair* is a change that a range needs regardless of balance, such as replacing a lost replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -124,13 +124,15 @@ pub(super) struct PlannedNode<'a> {
     pub(super) may_lead: bool,
     /// Its last heartbeat is recent enough for it to become a leader.
     is_responsive: bool,
+    /// The number of its replicas, including planned steps. Range 1 is not counted.
     pub(super) replicas: usize,
+    /// The number of ranges that it leads, including planned and pending transfers. Range 1 is not counted.
     pub(super) leaders: usize,
     /// Requests a second to the ranges that it leads.
     pub(super) requests: u64,
 }
 
-/// The state of planning.
+/// The working state of one planner run. Each planned step updates the counts in `node_states`.
 pub(super) struct PlanningState<'a> {
     pub(super) placement_config: &'a PlacementConfig,
     pub(super) rules: &'a Rules,
@@ -181,7 +183,7 @@ fn unfinished_change(range: &RangeReport) -> Option<Step> {
     Some(step(range, what, "a membership change is incomplete"))
 }
 
-/// Explains why a range lacks replicas that no node can take; `None` if it does not.
+/// A message if a range lacks replicas and no node can take one; `None` otherwise.
 pub fn stuck(
     planner_input: &PlannerInput,
     placement_config: &PlacementConfig,

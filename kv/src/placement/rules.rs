@@ -39,7 +39,7 @@ impl<'a> PlanningState<'a> {
         own.map_or(self.placement_config.replicas, usize::from)
     }
 
-    /// Whether a node may hold a replica of a range.
+    /// Whether the range's rule, if any, allows a replica on the node.
     pub(super) fn admits(&self, range: &RangeReport, node: &NodeStatus) -> bool {
         self.rule(range).is_none_or(|rule| rule.admits(&node.row))
     }

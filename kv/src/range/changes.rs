@@ -19,8 +19,8 @@ pub(crate) enum ChangePage {
 
 impl Replica {
     /// The writes to `spans` after `since` and at or below `at`: about `limit` changes, but at least one
-    /// whole commit. Returns the rows as of `at` instead if `since` is zero, below the safe point or above
-    /// `at`.
+    /// whole commit. Returns the rows as of `at` instead if `since` is zero, below the safe point (the GC
+    /// threshold) or above `at`.
     ///
     /// Invariant: every commit up to the returned timestamp is applied and reported in full. Like a read,
     /// this waits for commits in flight; later ones commit above `at`.

@@ -24,7 +24,7 @@ use crate::timestamp::Timestamp;
 
 /// Polling interval while waiting for an entry to be applied.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Timeout of that wait.
+/// Timeout of a follower's wait to apply the entry that closes a timestamp.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Replica {

@@ -81,7 +81,7 @@ pub struct Command {
 pub enum Body {
     /// Writes new versions.
     Commit(Vec<Write>),
-    /// Raises the upper bound of the oracle's timestamp window.
+    /// Raises the bound below which the timestamp oracle may issue timestamps.
     Window(u64),
     /// Raises the timestamp of the last catalog change announced by the oracle.
     CatalogChange(Timestamp),
@@ -111,7 +111,7 @@ pub enum Body {
 pub struct Merge {
     /// The frozen right range.
     pub right: Descriptor,
-    /// Its safe point.
+    /// The right range's safe point, below which its history may be gone.
     pub safe_point: Timestamp,
     /// Bytes of its rows, roughly.
     pub bytes: u64,

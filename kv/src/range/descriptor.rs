@@ -25,9 +25,9 @@ pub struct Descriptor {
 /// The pending merge of a frozen range.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Frozen {
-    /// The left neighbour that it merges into.
+    /// The id of the left neighbour into which the range merges.
     pub into: u64,
-    /// Start key of that range, where the outcome of the merge is recorded.
+    /// The start key of the left neighbour, where the outcome of the merge is recorded.
     pub start: Bytes,
 }
 
@@ -37,7 +37,7 @@ const FORMAT: u8 = 1;
 const FROZEN: u8 = 2;
 
 impl Descriptor {
-    /// The descriptor of an uninitialized replica.
+    /// The descriptor of a replica that awaits its first snapshot: generation 0 and an empty span.
     pub fn uninitialized(range: u64) -> Self {
         Self {
             range,

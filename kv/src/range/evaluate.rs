@@ -52,8 +52,8 @@ pub struct CommitRequest {
     pub writes: Arc<Writes>,
     /// The read set to validate.
     pub reads: Vec<ReadEntry>,
-    /// Timestamp of the catalog that it depends on. If the oracle reports a possible change since, the commit
-    /// fails with [`super::Refusal::CatalogChange`].
+    /// The timestamp at which the transaction read the SQL catalog. If the oracle reports a possible later
+    /// change, the commit fails with [`super::Refusal::CatalogChange`].
     pub catalog_at: Option<Timestamp>,
 }
 

@@ -34,7 +34,7 @@ use crate::storage::{Engine, EngineSnapshot, Space, WriteBatch};
 const REMOVAL_BATCH_KEYS: usize = 4_096;
 
 /// A store records the highest replica id that it has removed of each range, and opens no replica up to that
-/// id. A range that was merged into another gets this value.
+/// id. For a range that was merged into another, the store records this value.
 pub(crate) const ALL_REPLICAS_REMOVED: u64 = u64::MAX;
 
 /// Stages the removal of a merged range's metadata and records the removal. Its rows stay, as part of the
@@ -196,7 +196,9 @@ struct SnapshotHeader {
     descriptor: Descriptor,
     /// The upper bound of the oracle's timestamp window (range 1 only).
     window: u64,
+    /// The timestamp of the last change of the SQL catalog (range 1 only).
     catalog_changed_at: u64,
+    /// The timestamp below which history may be gone.
     safe_point: u64,
 }
 

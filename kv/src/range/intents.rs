@@ -36,6 +36,7 @@ const RUN_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
 /// Maximum number of transactions with a cached lower bound on their commit timestamp.
 const MIN_COMMITS_MAX: usize = 1_024;
 
+/// The transaction of an individually indexed intent.
 #[derive(Clone, Debug)]
 struct IntentHeader {
     start: Timestamp,

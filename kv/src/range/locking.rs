@@ -76,9 +76,10 @@ impl PrefetchRow {
 pub enum PrefetchLock {
     /// It is only read.
     None,
-    /// For any change.
+    /// `FOR UPDATE`: locked for any change.
     Update,
-    /// For a change that keeps its keys: other transactions can still insert rows that reference it.
+    /// `FOR NO KEY UPDATE`: locked for a change that keeps the row's keys. Other transactions can still insert
+    /// rows that reference the row.
     NoKeyUpdate,
 }
 
@@ -134,7 +135,7 @@ impl Replica {
         Some(self.state().locks_in(term))
     }
 
-    /// The same, if the range holds the key.
+    /// Like `row_locks`, if the range also serves `key`.
     fn lock_table_for(&self, key: &Bytes) -> Option<&Arc<LockTable>> {
         self.row_locks().filter(|_| self.state().contains(key))
     }

@@ -27,7 +27,8 @@ use crate::range::{install, snapshot};
 use crate::storage::{Lookup, Space, WriteBatch};
 use crate::timestamp::Timestamp;
 
-/// The two values stored under [`meta::merge_outcome`]. The letters are part of the disk format.
+/// `MERGED` and `MERGE_ABORTED` are the values of [`meta::merge_outcome`]. Their letters are part of the disk
+/// format.
 pub(super) const MERGED: Bytes = Bytes::from_static(b"a");
 const MERGE_ABORTED: Bytes = Bytes::from_static(b"r");
 
@@ -45,7 +46,9 @@ struct Effects {
     /// The bound below which the timestamp oracle may issue timestamps. Only in range 1, whose leader runs
     /// the oracle.
     window: u64,
+    /// The timestamp of the last change of the SQL catalog. Only in range 1.
     catalog_changed_at: u64,
+    /// The timestamp below which garbage collection may remove history.
     safe_point: u64,
     /// Commands that update in-memory per-key state, in order, each with the commit timestamp of the versions
     /// it writes, if any.

@@ -37,13 +37,13 @@ pub enum Status {
     AsyncUndecided {
         /// The minimum commit timestamp stored in its primary intent.
         from: Timestamp,
-        /// The other keys.
+        /// The keys that the transaction writes besides its primary key.
         others: Arc<[Bytes]>,
     },
     /// Committed or rolled back.
     Ended(Outcome),
-    /// Unknown, and started before the safe point: it was rolled back, or its versions have been replaced and
-    /// garbage collected.
+    /// No trace is left, and the transaction started before the safe point (the GC threshold): it was rolled
+    /// back, or its versions have been replaced and garbage collected.
     Forgotten,
 }
 

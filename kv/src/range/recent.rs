@@ -6,8 +6,8 @@
 //! Most transactions are short, so a scan of the last few writes answers. Each write adds to a budget for
 //! such scans. Once that is spent, the writes are sorted into a map.
 //!
-//! It also records the newest small commit, from which a large transaction learns that its own commit would
-//! delay other clients.
+//! The cache also records the newest small commit. A small commit after its own start tells a large transaction
+//! that other clients are writing, and that committing in one step would delay them.
 
 use std::collections::{BTreeMap, VecDeque};
 

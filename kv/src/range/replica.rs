@@ -76,7 +76,8 @@ pub(super) enum ProposalOutcome {
 pub enum Refusal {
     /// An intent of another transaction blocks the request.
     Intent(ForeignIntent),
-    /// The range does not hold the keys, is frozen, or has no replica on this node. Nothing happened.
+    /// The range does not hold the keys, is frozen for a merge, or has no replica on this node. Nothing
+    /// happened.
     NotServed,
     /// Any other failure. After [`Error::Ambiguous`] the request may have been applied.
     Error(Error),
@@ -196,7 +197,7 @@ impl Replica {
         }
     }
 
-    /// Rejects a read below the safe point.
+    /// Rejects a read below the safe point, under which garbage collection may have removed versions.
     pub(super) fn check_history(&self, at: Timestamp) -> Result<(), Error> {
         let safe_point = self.state.safe_point();
         if at < safe_point {
@@ -672,7 +673,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether the transaction has committed here, and when.
+    /// The commit timestamp, if an earlier attempt of this request has committed in this range.
     fn committed(&self, request: &CommitRequest) -> Result<Option<Timestamp>, Error> {
         if self.state.planted.has(Fault::CommitsAgain) {
             return Ok(None);

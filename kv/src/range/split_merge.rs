@@ -7,9 +7,9 @@
 //! 3. [`Replica::merge_right`]: an entry of the left range takes over the keys. No rows move, since their keys
 //!    contain no range id.
 //!
-//! The first entry that records a [`MergeOutcome`] at the left range's start key decides the merge. If a range stays
-//! frozen for long, recovery queries that record and aborts the merge if there is none. Only then is the
-//! range thawed.
+//! The first entry that records a [`MergeOutcome`] at the left range's start key decides the merge. If a range
+//! stays frozen for long, recovery queries that record and aborts the merge if there is none. A range is
+//! unfrozen only after such an abort.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -54,7 +54,8 @@ pub struct RangeState {
     pub(crate) delayed_proposals: AtomicU64,
     /// Notifies the node, which opens split-off ranges and updates its index of replicas.
     events: UnboundedSender<ReplicaEvent>,
-    /// The bounds that an uninitialized replica expects in its first snapshot.
+    /// For an uninitialized replica: the descriptor with which it was added to its range, or a later one. Its
+    /// first snapshot must lie within these bounds, which no other local replica may overlap.
     awaited: Mutex<Option<Descriptor>>,
     /// Held during a membership change, a freeze or a merge.
     pub(crate) reconfiguration_lock: tokio::sync::Mutex<()>,
@@ -65,6 +66,7 @@ pub struct RangeState {
     /// Timestamp of the last catalog change (range 1); 0 in stores of releases that did not record
     /// it.
     pub(crate) catalog_changed_at: AtomicU64,
+    /// The timestamp below which garbage collection may remove history.
     pub(crate) safe_point: AtomicU64,
     /// Serializes the writes of applies, snapshot installation, erasure and garbage collection.
     pub(crate) write_mutex: Mutex<()>,
@@ -115,7 +117,7 @@ pub enum ReplicaEvent {
 pub enum InitialState {
     /// These bounds, and no rows.
     Empty(Descriptor),
-    /// Uninitialized until a snapshot arrives with these bounds or those of a later generation.
+    /// Uninitialized until a snapshot arrives that lies within these bounds, at this generation or a later one.
     Awaits(Descriptor),
 }
 
@@ -281,12 +283,12 @@ impl RangeState {
         }
     }
 
-    /// Updates the bounds that an uninitialized replica expects.
+    /// Replaces the bounds within which the first snapshot of an uninitialized replica must lie.
     pub(crate) fn set_expected_bounds(&self, descriptor: Descriptor) {
         *self.awaited.lock() = Some(descriptor);
     }
 
-    /// The bounds that an uninitialized replica expects.
+    /// The bounds within which the replica's first snapshot must lie; `None` once the replica is initialized.
     pub(crate) fn expected_bounds(&self) -> Option<Descriptor> {
         self.awaited
             .lock()

@@ -36,7 +36,7 @@ use crate::timestamp::Timestamp;
 
 /// Intents resolved by one entry, at most.
 const RESOLVED_MAX: usize = if cfg!(test) { 2 } else { 4_096 };
-/// Bytes of versions at which such an entry is full.
+/// Bytes of versions at which an entry that resolves intents is full.
 const RESOLVED_BYTES: usize = 1 << 20;
 
 /// The part of a transaction that lies in one range.
@@ -55,7 +55,7 @@ pub struct PrewriteRequest {
 /// The commit point of a multi-range transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum DecidedBy {
-    /// Its record, which may be written at any time.
+    /// The write of its record. The transaction may take its commit timestamp as soon as its intents exist.
     Record,
     /// Its record, for a large transaction. While it writes intents, its primary intent has
     /// [`CommitProtocolMark::Open`]. It takes its commit timestamp only after clearing that mark, so readers
@@ -130,7 +130,7 @@ impl Replica {
         self.under_latches_at(keys, None, |_| evaluate()).await
     }
 
-    /// The same; if `timestamps` is given, `evaluate` receives a timestamp taken under the latches.
+    /// Like `under_latches`; if `timestamps` is given, `evaluate` receives a timestamp taken under the latches.
     async fn under_latches_at<T>(
         &self,
         keys: &Arc<[Bytes]>,

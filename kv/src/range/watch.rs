@@ -195,7 +195,7 @@ impl Watch {
         }
     }
 
-    /// Whether it belongs to these watches.
+    /// Whether this watch was started on the replica that owns `watches`.
     pub(crate) fn is_of(&self, watches: &Arc<Watches>) -> bool {
         Arc::ptr_eq(&self.watches, watches)
     }

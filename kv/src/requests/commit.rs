@@ -1,7 +1,8 @@
 //! Requests that commit a transaction, keep it alive, determine its outcome, and clean up its intents and
 //! record.
 //!
-//! A transaction is identified by its `start` timestamp. The range of its `primary` key holds its record.
+//! A transaction is identified by its `start` timestamp. Its `primary` key is one of the keys that it writes;
+//! the range of that key holds its record. An *async commit* is committed once all its intents are written.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::timestamp::Timestamp;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CommitInRange {
     pub(crate) request: CommitRequest,
-    /// It was sent before, and may have taken effect.
+    /// The request was sent before, and may have taken effect.
     pub(crate) is_retry: bool,
 }
 
@@ -147,7 +148,7 @@ impl Evaluate for RaiseMinCommit {
     }
 }
 
-/// Reports that a transaction's gateway is alive.
+/// Reports that the node that runs a transaction is alive, so that the transaction does not count as abandoned.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeartbeatTxn {
     pub(crate) primary: Bytes,
@@ -168,6 +169,7 @@ impl Evaluate for HeartbeatTxn {
 pub struct ResolveIntents {
     pub(crate) primary: Bytes,
     pub(crate) start: Timestamp,
+    /// Whether the transaction committed, and when, or was rolled back.
     pub(crate) ending: Outcome,
     pub(crate) span: Span,
     /// The maximum number of log entries to propose.

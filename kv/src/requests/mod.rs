@@ -6,7 +6,9 @@
 //! * `Leader`: the replica that evaluates a request, with its source of timestamps.
 //! * `Validate`: checks that a read set is unchanged.
 //! * `Decide`: commits a multi-range transaction by writing its record.
-//! * `ProbeKey`: finds an intent of an async commit, or prevents it from being written.
+//! * `PushTxn`: queries a transaction's status, and may roll the transaction back.
+//! * `ProbeKey`: finds an intent of an async commit (committed once all its intents are written), or prevents
+//!   that intent from being written.
 //! * `RaiseMinCommit`: raises a transaction's minimum commit timestamp, so that reads below skip its intents.
 //! * `Freeze`: stops a range from serving before a merge.
 //! * `DecideMerge`: returns the outcome of a merge, and aborts the merge if it is undecided.

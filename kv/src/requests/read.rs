@@ -129,7 +129,8 @@ impl Evaluate for LastWritten {
     }
 }
 
-/// Closes a timestamp for follower reads; replies with it and the entry that a follower must have applied.
+/// Closes a timestamp for follower reads. Replies with the timestamp and a log position: a follower that has
+/// applied that position has every commit up to the timestamp, as versions or still as intents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CloseTimestamp;
 

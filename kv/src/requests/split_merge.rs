@@ -9,9 +9,9 @@ use crate::requests::{Evaluate, Leader};
 /// Splits off a new range.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SplitRange {
-    /// Its first key.
+    /// The first key of the new range.
     pub(crate) key: Bytes,
-    /// Its id.
+    /// The id of the new range.
     pub(crate) child: u64,
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// An attempt gets at least the timeout divided by this, so that the last one can succeed.
+/// An attempt gets at least the timeout divided by this, so that one started near the deadline can succeed.
 const ATTEMPT_TIMEOUT_DIVISOR: u32 = 10;
 
 /// Bounds the time for which a request finds no leader that answers. It runs from the start of the first failed

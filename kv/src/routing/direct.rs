@@ -24,7 +24,8 @@ const PAGE_BYTES: usize = 1 << 20;
 /// The result of a single-range commit.
 pub(crate) struct Committed {
     pub(crate) timestamp: Timestamp,
-    /// Whether the leader also released the row locks, as it does for a commit sent as a request.
+    /// Whether the leader also released the transaction's row locks. It does so for a commit that is sent as
+    /// `CommitInRange`, but not when the local replica is called directly.
     pub(crate) unlocked: bool,
 }
 

@@ -198,8 +198,8 @@ impl Router {
         }
     }
 
-    /// Whether the keys of a leaderless local replica are now routed to other nodes. False without a check
-    /// before `look_up_at`, which each check advances.
+    /// Whether the keys of a leaderless local replica are now routed to other nodes. Before the time
+    /// `look_up_at` it returns false without checking; each check advances `look_up_at`.
     async fn has_moved_away(&self, route: &Route, look_up_at: &mut Duration) -> bool {
         let Route::Local(replica) = route else {
             return false;

@@ -3,6 +3,8 @@
 //! ranges.
 //!
 //! A transaction is identified by its `start` timestamp; the range of its `primary` key holds its record.
+//! A *push* asks that range for the transaction's status, and may abort it. An *async commit* is committed once
+//! all its intents are written. The *sweep* periodically searches local ranges for abandoned transactions.
 //! [`Status::Open`] means that a large transaction is still writing intents and has no commit timestamp yet.
 
 use std::collections::VecDeque;
@@ -39,8 +41,8 @@ pub(crate) struct PushPolicy {
     /// The request needs all commits up to this timestamp; with [`Timestamp::MAX`], the intent must
     /// be resolved.
     pub(crate) upto: Timestamp,
-    /// Aborts the transaction unless it has committed. With a lower `upto` than the maximum, one that is
-    /// [`Status::Open`] is spared too.
+    /// Aborts the transaction unless it has committed. A request with an `upto` below the maximum does not abort
+    /// one that is [`Status::Open`].
     pub(crate) force: bool,
 }
 
@@ -307,8 +309,8 @@ impl Router {
     }
 
     /// Validates the read set of the transaction that started at `own`, range by range, after waiting for the
-    /// commits up to `upto`: no key that it read may have been written since. With `force`, younger
-    /// transactions that block it are aborted.
+    /// commits up to `upto`: no key may have a commit after its read ([`ReadEntry::at`]) and at or before
+    /// `upto`. With `force`, younger transactions that block it are aborted.
     ///
     /// Invariant: every part of every read is checked in the range that holds it.
     pub(crate) async fn validate(

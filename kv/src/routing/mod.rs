@@ -17,6 +17,7 @@
 //! lock costs at most a conflict. The leader releases a transaction's locks if the node that runs it dies.
 //!
 //! * `direct`: routes reads, validation and single-range commits.
+//! * `rows`: `ScannedRows`, the result of a local or remote scan. `voters`: lists the voters of each range.
 //! * `SweepTimes`: the times of recent sweeps for abandoned intents.
 //! * `unambiguous`: turns an unknown result of resolving another transaction's intents into a definite error.
 //! * `nodes`: requests addressed to nodes instead of ranges; a `CallHandler` serves them.

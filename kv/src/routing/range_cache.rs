@@ -19,6 +19,7 @@ use crate::range::Replica;
 pub(crate) struct RemoteRange {
     address: Address,
     leader: Mutex<Option<NodeId>>,
+    /// The round-robin position among the members, used while no leader is presumed.
     next_member: AtomicUsize,
 }
 

@@ -38,7 +38,7 @@ pub struct OracleService {
     replica: RwLock<Option<Arc<Replica>>>,
     window: Window,
     clock: Arc<dyn Clock>,
-    /// One refill at a time.
+    /// Serializes refills. A refill extends the window by replicating a new upper bound.
     refilling: Mutex<()>,
     /// The background task was asked to refill.
     refill_requested: AtomicBool,

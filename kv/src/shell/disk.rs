@@ -28,6 +28,7 @@ pub(crate) fn open_to_read(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
+/// Whether the error means that the disk is full or a quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -147,6 +148,7 @@ pub(crate) fn restart_journal(directory: &Path) -> io::Result<()> {
 pub(crate) struct JournalSpace {
     directory: PathBuf,
     state: Mutex<Preallocated>,
+    /// The last check or reservation could not preallocate enough; readable without the lock of `state`.
     lacks_space: AtomicBool,
 }
 

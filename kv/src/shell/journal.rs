@@ -149,7 +149,7 @@ impl<R: BufRead> Batches<R> {
         Ok(Some(Batch { seqno, is_intact }))
     }
 
-    /// Adds an item to the checksum; false when there is none.
+    /// Reads an item and adds it to the checksum; false if the next tag byte starts no item.
     fn item(&mut self, sum: &mut Xxh3) -> io::Result<bool> {
         let [kind] = self.take()?;
         sum.update(&[kind]);

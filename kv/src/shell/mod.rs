@@ -66,7 +66,7 @@ impl Runtime {
     }
 
     /// Monotonic time since an arbitrary point before [`Self::current`] was called. It keeps
-    /// advancing while the machine is suspended, which node leases depend on.
+    /// advancing while the machine is suspended, so that a node's lease also expires during a suspension.
     pub fn monotonic(&self) -> Duration {
         if let Some(clock) = &self.clock {
             return Duration::from_nanos(clock.boottime_ns());

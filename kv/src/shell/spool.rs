@@ -47,6 +47,7 @@ enum State {
     Sealed(BufReader<File>),
 }
 
+/// The error for a failed `action` on the snapshot file at `path`.
 fn failed(action: &str, path: &Path, error: &io::Error) -> StorageError {
     // Omit the path: it differs per attempt, and the log suppresses only identical lines.
     if is_full(error) {

@@ -111,6 +111,7 @@ struct Inner {
     shape: Shape,
     bug: Bug,
     seed: u64,
+    /// Carries Raft messages. Other requests go through `SimPeers`, which obeys `partitions` and `loss`.
     network: Arc<MemoryNetwork>,
     slots: Mutex<Vec<Slot>>,
     /// Partitioned pairs of nodes.

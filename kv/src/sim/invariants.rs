@@ -76,6 +76,7 @@ fn check_node(node: &Node) -> Result<(), Violation> {
         .router
         .system_replica()
         .filter(|system| system.is_presumed_leader());
+    // `window` is the replicated bound below which the oracle may issue timestamps.
     let replicated_bound = system.map(|system| system.state().window.load(Ordering::SeqCst));
     node.store.oracle.window().check(replicated_bound)
 }

@@ -188,6 +188,7 @@ impl Allowance {
         self.drawn.fetch_update(order, order, draw).is_ok()
     }
 
+    /// Runs once per sample: sets the limit, and lets the drawn amount decay.
     fn renew(&self, limit: u64) {
         self.limit.store(limit, Ordering::Relaxed);
         let decay = self.drawn.load(Ordering::Relaxed).div_ceil(DECAY_DIVISOR);

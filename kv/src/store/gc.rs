@@ -2,6 +2,9 @@
 //! obsolete versions below the safe point from the local replicas. It skips ranges that are frozen for a
 //! merge, and pauses while disk space is tight.
 //!
+//! A range's *safe point* is the timestamp below which its history may be gone. The task advances it at most
+//! to one *retention period* before the present.
+//!
 //! Versions that an open transaction on any node may read are kept, however old it is: before it advances a
 //! safe point, a pass asks the other nodes for their oldest read timestamp. Unresponsive nodes are ignored;
 //! if one of their transactions needs removed history, its read fails.

@@ -45,8 +45,8 @@ pub(crate) struct ReplicaOpener {
     pub(crate) runtime: Runtime,
     pub(crate) disk_budget: Arc<DiskBudget>,
     pub(crate) replica_events: UnboundedSender<ReplicaEvent>,
-    /// Called before a replica allocates its Raft group.
-    /// The server pauses transparent huge pages in it.
+    /// Called before a replica allocates its Raft group. The server uses the call to pause transparent huge
+    /// pages, which would make the group's large, mostly untouched queues resident.
     pub(crate) before_raft_group_alloc: fn(),
 }
 
@@ -62,7 +62,8 @@ impl ReplicaOpener {
         // Stored descriptors override the initial ranges, and are the only record of split-off ranges.
         let stored = stored(&*self.engine)?;
         let stored = stored.into_iter().map(|stored| match stored {
-            // It keeps its rows: an initial state applies only if no descriptor is stored.
+            // Despite `Empty` the replica keeps its rows: an initial state applies only if no descriptor is
+            // stored.
             StoredReplica::Initialized(descriptor) => InitialState::Empty(descriptor),
             StoredReplica::AwaitsSnapshot(descriptor) => InitialState::Awaits(descriptor),
         });
@@ -369,6 +370,7 @@ impl Store {
     /// Invariant: its *claim*, the span that no other local range may take, never shrinks, since a snapshot
     /// from before a split may be admitted already.
     async fn widen_claim(&self, local: &Replica, descriptor: &Descriptor) -> Result<(), Refusal> {
+        // The current claim: the descriptor that the replica expects in its first snapshot.
         let known = local.state().expected_bounds();
         let Some(known) = known.filter(|known| known.generation < descriptor.generation) else {
             return Ok(());

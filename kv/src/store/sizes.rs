@@ -4,6 +4,8 @@
 //! is scanned once enough has been written since its last measurement, which keeps the bytes read
 //! proportional to the bytes written. After a restart or a move the size is unknown; the leader then scans
 //! only enough to tell whether the range is small, and so a candidate for a merge.
+//!
+//! `split_bytes` is the configured size above which a range is split.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -1,8 +1,8 @@
 //! [`CatalogDependencies`]: the catalog rows that a transaction depends on, with their read timestamps.
 //!
 //! At every isolation level, a writing transaction fails if the definition of a table it uses changes before
-//! it commits. Changes to other tables do not conflict, provided that each statement declares its catalog
-//! rows and they are few.
+//! it commits. Changes to other tables do not conflict, provided that each statement declares the catalog
+//! rows that it uses, and that the transaction uses at most `ROWS_MAX` in total.
 
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -63,7 +63,7 @@ impl State {
     }
 }
 
-/// Counts the time of a commit when it is dropped, whatever the outcome.
+/// A guard that, when dropped, records the duration of a commit, whatever the outcome.
 struct CommitTimer<'a> {
     txn_context: &'a TxnContext,
     began: Duration,

@@ -185,7 +185,7 @@ impl Txn {
         self.refresh_if_newer(read, held).await
     }
 
-    /// Locks keys without a refresh; returns them with the read timestamp.
+    /// Locks keys without a refresh. Returns the transaction's read timestamp and the locked rows.
     pub(super) async fn acquire(
         &self,
         keys: &[Key],
@@ -244,7 +244,7 @@ impl Txn {
         Ok((read, held))
     }
 
-    /// `None` unless the row was locked with at least `strength` when it was prefetched.
+    /// The row's newest version; `None` unless a prefetch has locked the row with at least `strength`.
     fn prefetched_lock(&self, key: &Key, strength: LockStrength) -> Option<NewestVersion> {
         let written = self.inner.state.lock().prefetched.take_lock(key, strength);
         written.map(NewestVersion::found)

@@ -19,7 +19,7 @@ const RESERVED_MAX: u32 = 4_096;
 /// The unused row ids of a transaction.
 #[derive(Debug)]
 pub(super) struct UnusedRowIds {
-    /// Its start timestamp, available during the first statement only.
+    /// The transaction's start timestamp, usable as one row id during the first statement only.
     start: Option<Timestamp>,
     reserved: Range<u64>,
     /// Size of the last reserved block.

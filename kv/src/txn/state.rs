@@ -50,6 +50,7 @@ pub(super) struct State {
     /// compaction backlog whenever this number grows.
     pub(super) checked_size: usize,
     pub(super) savepoints: Vec<SavepointState>,
+    /// The id of the last savepoint created; 0 before the first.
     pub(super) next_savepoint: u64,
     pub(super) reads: ReadSet,
     /// Keys locked at local leaders, in order of acquisition.
@@ -70,8 +71,8 @@ pub(super) struct State {
 /// Maximum number of recently locked keys cached as absent. The cache only saves lookups.
 const ABSENT_KEYS_MAX: usize = 32_768;
 
-/// Keys that had no version when they were locked, which is after the read timestamp. Reads of them find
-/// nothing, and writes replace nothing.
+/// Keys that had no version when they were locked. The locks were taken after the read timestamp, so reads
+/// of these keys find nothing, and writes replace nothing.
 #[derive(Default)]
 pub(super) struct AbsentKeys {
     /// The read timestamp for which `keys` is valid.

@@ -107,6 +107,7 @@ fn raft_membership(membership: &Membership) -> Result<RaftMembership, Malformed>
     RaftMembership::new(configs, nodes).map_err(|_| Malformed)
 }
 
+/// Converts openraft's `StoredMembership`: a membership with the log id of its entry.
 pub(crate) fn stored(membership: &StoredMembership) -> Membership {
     self::membership(
         membership.log_id().as_ref().map(position),
@@ -114,6 +115,7 @@ pub(crate) fn stored(membership: &StoredMembership) -> Membership {
     )
 }
 
+/// Decodes an encoded `Membership` into openraft's `StoredMembership`.
 pub(crate) fn raft_stored(bytes: &Bytes) -> Result<StoredMembership, Malformed> {
     let membership = Membership::decode(bytes)?;
     if membership == Membership::default() {

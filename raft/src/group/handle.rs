@@ -133,6 +133,7 @@ impl HostContext {
 /// How a replica runs: under openraft, or without it as the only member of its group.
 #[derive(Clone)]
 pub(crate) enum Running {
+    /// A *core* is the openraft instance of one replica.
     OpenRaft(Arc<Core>),
     SingleReplica(Arc<SingleReplica>),
 }

@@ -150,8 +150,11 @@ pub(crate) enum TaskHandle<T> {
 /// Why a task of openraft gave no result.
 #[derive(Debug)]
 pub(crate) enum TaskError {
+    /// A separate tokio task has panicked or was cancelled.
     Standalone(JoinError),
+    /// A member has panicked.
     Panicked,
+    /// A member was dropped before it completed.
     Dropped,
 }
 

@@ -57,8 +57,8 @@ pub trait GroupLog: Send + Sync + 'static {
     /// returns; `done` is called when they are durable.
     fn append(&self, entries: Vec<Entry>, done: Done);
 
-    /// Like [`Self::append`], but the entries may stay queued until [`Self::write_inline`], which the caller
-    /// must call next.
+    /// Like [`Self::append`], but need not wake the log thread: the entries may stay queued until
+    /// [`Self::write_inline`], which the caller must call next.
     fn append_without_wake(&self, entries: Vec<Entry>, done: Done) {
         self.append(entries, done);
     }

@@ -6,7 +6,8 @@
 //!         | 0 u32 | body | zeros up to a multiple of the segment's block
 //! ```
 //! A segment is one file of the log. Its head holds its block size; in version 1, which is still readable,
-//! the block size is always 16 bytes.
+//! the block size is always 16 bytes. A frame's body holds `count` *records*. Each is one change of a group's
+//! log, such as an entry, a vote or a truncation; `lsn` is the log sequence number of the first.
 //!
 //! A frame's checksum also covers the store's nonce and the segment's sequence number, so frames left in a
 //! recycled file or embedded in user data never validate.

@@ -108,6 +108,7 @@ impl GroupIndex {
             .get_mut(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
+    /// Verifies the invariants of the index.
     pub(super) fn check(&self) -> Result<(), Violation> {
         let purged = self.meta.purged;
         ensure(

@@ -28,7 +28,7 @@ const CHECKSUMMED_BYTES: usize = 16 + 7 * 8;
 pub(super) struct Manifest {
     /// The id of the store that owns the log.
     pub(super) store: u64,
-    /// Random, drawn when the log is created; seeds the checksums of its frames.
+    /// Random, drawn when the log is created; seeds the checksums of its frames (batches of records).
     pub(super) nonce: u64,
     /// Counts the writes of the manifest.
     pub(super) generation: u64,

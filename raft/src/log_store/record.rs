@@ -56,9 +56,12 @@ pub(super) enum Record {
 /// The metadata of a group's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct GroupMeta {
+    /// The local replica of the group, which owns the log.
     pub(super) replica: ReplicaId,
     pub(super) vote: Option<Vote>,
+    /// The last entry that was purged.
     pub(super) purged: Option<LogPosition>,
+    /// The position of the last `Record::ExpectSnapshot`.
     pub(super) expected_snapshot: Option<LogPosition>,
 }
 

@@ -52,8 +52,8 @@ impl LogOptions {
     }
 }
 
-/// The current values of `LogStats`. `segments` counts the files in use; `bytes_rewritten`, the entry bytes
-/// that compaction has copied.
+/// The current values of `LogStats`. `batches`, `records` and `bytes` count the synced writes and their
+/// contents; `segments`, the files in use; `bytes_rewritten`, the entry bytes that compaction has copied.
 #[derive(Default)]
 pub(super) struct Stats {
     pub(super) batches: AtomicU64,
@@ -106,6 +106,7 @@ pub(super) struct Shared {
     pub(super) inline_writer: OnceLock<InlineWriter>,
     /// Latency of a synced write in nanoseconds: the minimum of the last two, to ignore a single outlier.
     pub(super) write_ns: AtomicU64,
+    /// Latency of the last synced write alone.
     last_write_ns: AtomicU64,
     pub(super) groups: RwLock<BTreeMap<GroupId, Arc<WalGroup>>>,
     /// Segment files by sequence.

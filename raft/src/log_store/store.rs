@@ -29,7 +29,7 @@ const FRAME_BYTES: usize = 4 << 20;
 const SEGMENTS_KEPT: usize = 4;
 /// Unused files kept for reuse.
 const SPARES_MAX: usize = 4;
-/// Spare files that a shrink keeps, so that the log can continue on a full disk.
+/// Spare files that a shrink (a request to free disk space) keeps, so that the log can continue on a full disk.
 const SPARES_MIN: u64 = 2;
 
 /// A queued write.
@@ -124,6 +124,7 @@ enum WriteMode {
     Inline,
 }
 
+/// Returns a function that turns an I/O error into "could not `action`" with the path of the file `name`.
 fn failed(action: &str, disk: &dyn Disk, name: &str) -> impl Fn(io::Error) -> StorageError + use<> {
     let message = format!("could not {action} {}", disk.path(name).display());
     move |error| StorageError::new(format!("{message}: {error}"))
@@ -692,6 +693,7 @@ impl Store {
         Ok(())
     }
 
+    /// Copies the live entries of the segment `sequence` to the end of the log.
     fn rewrite(&mut self, sequence: u64) -> Result<(), StorageError> {
         let groups: Vec<_> = self.shared.groups.read().values().cloned().collect();
         for group in groups {

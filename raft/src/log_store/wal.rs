@@ -152,7 +152,7 @@ impl RaftLog {
         }))
     }
 
-    /// Makes [`GroupLog::write_inline`] write on the caller's thread.
+    /// Makes [`GroupLog::write_inline`] write on the caller's thread, unless `options.inline_us` is 0.
     fn let_callers_write(&self, options: LogOptions) {
         if options.inline_us == 0 {
             return;

@@ -34,6 +34,7 @@ pub(crate) enum Received {
 /// A snapshot that is being installed.
 pub(crate) struct Install {
     from: Peer,
+    /// The id of the transfer that delivered the snapshot.
     transfer: u64,
     done: BoxFuture<'static, Option<Vote>>,
 }

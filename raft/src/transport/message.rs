@@ -53,7 +53,7 @@ pub enum Request {
     },
     /// A chunk of a snapshot.
     Snapshot(SnapshotChunk),
-    /// The leader of an idle group quiesces, or a quiescent follower probes its leader.
+    /// The leader of an idle group quiesces (stops heartbeats), or a quiescent follower probes its leader.
     Quiesce(Quiesce),
     /// A quiescent follower wakes its leader. Leaders also send it to check that a peer is reachable.
     Wake,
@@ -99,7 +99,7 @@ pub struct VoteRequest {
     pub vote: Vote,
     /// The end of the candidate's log.
     pub last: Option<LogPosition>,
-    /// The leader itself asked the candidate to campaign, so its lease does not count.
+    /// The leader itself asked the candidate to campaign, so the leader's lease does not block the vote.
     pub transfer: bool,
 }
 

@@ -41,7 +41,8 @@ pub(crate) fn stuck(reasons: &[(u64, String)]) -> String {
     text
 }
 
-/// The nodes as a table.
+/// The nodes as a table. `replicas` and `leads` count the ranges that a node holds and leads; `data` and
+/// `free` are the size of its data and its free disk space.
 pub(crate) fn nodes(view: &View) -> String {
     let head = [
         "node", "address", "sql", "roles", "state", "replicas", "leads", "data", "free", "locality",
@@ -55,7 +56,7 @@ pub(crate) fn nodes(view: &View) -> String {
     table(&rows)
 }
 
-/// Whether a node has lost the data role and still has replicas to move away.
+/// Whether a node has lost the data role, which lets it hold replicas, and still has replicas to move away.
 fn is_vacating(status: &NodeStatus) -> bool {
     !status.row.roles.data && status.replicas > 0
 }
@@ -71,7 +72,7 @@ pub(crate) fn non_data_nodes_with_replicas(view: &View) -> String {
 }
 
 /// Ranges as a table. `names` has readable bounds in the order of `ranges`; if it is empty, the bounds are in
-/// hexadecimal.
+/// hexadecimal. The column `behind` has the members' replication lags in log entries.
 pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
     let head = [
         "range", "from", "to", "leader", "members", "behind", "bytes",
@@ -109,6 +110,7 @@ pub(crate) fn ranges(ranges: &[RangeReport], names: &[NamedSpan]) -> String {
     table(&rows)
 }
 
+/// A node's row in the table of `nodes`. The coordinator is the node that manages the cluster metadata.
 fn row(status: &NodeStatus, is_coordinator: bool) -> Vec<String> {
     let NodeStatus { row, usage, .. } = status;
     let state = match (row.state, status.alive, status.stopping) {

@@ -1,6 +1,6 @@
 //! The admin HTTP endpoint: health checks, metrics and status pages.
 //!
-//! `StartupPhase` is the node's startup phase.
+//! `http` is the server and `pages` its contents, which depend on the node's `StartupPhase`.
 //! `cluster` and `ranges` render the state of the cluster and its ranges as text, which the CLI prints too.
 
 pub(crate) mod cluster;

@@ -100,7 +100,7 @@ pub(crate) fn status(overview: &Overview, range: &RangeReport, named: &NamedSpan
     table(&rows)
 }
 
-/// The replication progress of a node's replica, as one line.
+/// The replication progress of the replica on node `to`, the target of a move, as one line.
 pub(crate) fn progress(range: &RangeReport, to: NodeId) -> String {
     let mut members = range.membership.members.iter();
     let number = range.descriptor.range;

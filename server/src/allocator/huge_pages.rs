@@ -3,7 +3,7 @@
 //! Memory that mimalloc returns to the system leaves holes in the heap. To form a transparent huge page
 //! around a live block, Linux makes the holes beside it resident again; mimalloc regards them as returned
 //! already, so they stay resident. A process therefore gets huge pages only while it is busy and, once it has
-//! returned much memory, only while it is also small. They also pause while replicas open.
+//! returned much memory, only while it is also small. Huge pages also pause while Raft replicas open.
 //!
 //! The inputs are *samples* of memory use and processor time, taken every 200 ms.
 
@@ -68,6 +68,7 @@ struct Policy {
     used_bytes: usize,
     peak_bytes: usize,
     has_holes: bool,
+    /// The total processor time of the process at the last sample.
     processor_time: Duration,
     /// Recent processor time beyond [`BUSY`].
     work: Duration,

@@ -24,7 +24,7 @@ const AUTHORITY_LIFETIME: Duration = Duration::from_secs(100 * 365 * DAY_SECS);
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(DAY_SECS);
 const DAY_SECS: u64 = 24 * 3_600;
 
-/// The format of the encoding.
+/// The format version, the first byte of a stored CA.
 const FORMAT: u8 = 1;
 
 /// A node's public key: an uncompressed P-256 point.

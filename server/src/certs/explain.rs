@@ -33,6 +33,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
     known.map_or_else(|| error.to_string(), str::to_owned)
 }
 
+/// Describes why the peer's certificate is rejected; `None` if there is no message for that error.
 fn of_certificate(wrong: &CertificateError) -> Option<&'static str> {
     match wrong {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {

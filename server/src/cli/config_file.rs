@@ -63,6 +63,7 @@ impl File {
     }
 }
 
+/// Decodes UTF-8 or, after a byte order mark, UTF-16; `None` if the bytes are neither.
 fn decoded(bytes: &[u8]) -> Option<String> {
     let unit = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
@@ -76,7 +77,7 @@ fn decoded(bytes: &[u8]) -> Option<String> {
     String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok()
 }
 
-/// An array, or one string with commas.
+/// Deserializes a list from an array, or from one string with commas.
 fn list<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     from: D,
 ) -> Result<Option<Vec<T>>, D::Error> {

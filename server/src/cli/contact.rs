@@ -202,7 +202,7 @@ impl Contact {
         answer.unwrap_or_else(|_| Err("it does not answer".to_owned()))
     }
 
-    /// Runs a split or unsplit statement on the node at `--host` and prints its notices.
+    /// Runs `ALTER TABLE | INDEX ... SPLIT AT` or `UNSPLIT` on the node at `--host` and prints its notices.
     pub(super) async fn split_or_unsplit(&self, statement: String) -> Result<(), Failure> {
         let operation = Operation::SplitOrUnsplit(statement);
         match self
@@ -220,7 +220,7 @@ impl Contact {
         }
     }
 
-    /// Fetches the cluster overview.
+    /// Fetches the overview: the coordinator's list of nodes and ranges.
     pub(super) async fn fetch_overview(&self) -> Result<Overview, Failure> {
         match self.ask(Call::Overview).await? {
             CallAnswer::Overview(overview) => Ok(overview),

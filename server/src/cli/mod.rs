@@ -1,7 +1,9 @@
 //! The command line: `pontoon start`, `pontoon demo`, `pontoon node`, `pontoon range`, `pontoon
 //! watch`, `pontoon verify`, `pontoon --version`.
 //!
+//! * `run`: dispatches the command, and runs the nodes of `start` and `demo`.
 //! * `contact`: the RPC client of the operator commands.
+//! * `log`: logging setup. `units`: parses sizes and durations.
 //! * `watch`: streams changes of the cluster metadata. `verify`: checks for isolation anomalies.
 
 mod args;

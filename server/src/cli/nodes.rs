@@ -94,7 +94,7 @@ impl Contact {
         Ok(())
     }
 
-    /// Cancels a decommission or a drain.
+    /// Cancels a decommission, or a drain (the transfer of a node's leaderships to other nodes).
     async fn recommission(&self, node: NodeId) -> Result<(), Failure> {
         let state = NodeState::Active;
         self.ask(Call::SetNodeState { node, state }).await?;

@@ -35,8 +35,8 @@ pub(super) fn run(command: &WatchCommand) -> Result<(), Failure> {
     })
 }
 
-/// Prints changes of the cluster's health to standard error. Node rows do not show health: they hold the
-/// state that the operator has requested.
+/// Prints changes of the cluster's health to standard error. The rows of the topic `nodes` do not
+/// show health: they hold the state that the operator has requested.
 async fn print_health(contact: &Contact) -> Infallible {
     let mut printed = None;
     loop {

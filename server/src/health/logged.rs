@@ -40,7 +40,7 @@ pub(super) struct LogDebouncer {
 }
 
 impl LogDebouncer {
-    /// Whether the last line names a full disk.
+    /// Whether the last logged line names a full disk.
     pub(super) fn names_full_disk(&self) -> bool {
         !self.last_logged.full.is_empty()
     }

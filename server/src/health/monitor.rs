@@ -139,7 +139,7 @@ impl MonitorTask {
         }
     }
 
-    /// Pings the nodes whose liveness is in doubt. Returns false if this node has been removed.
+    /// Pings the suspects, the nodes whose liveness is in doubt. Returns false if this node has been removed.
     async fn ping_suspects(&mut self) -> bool {
         let node = self.monitor.db.node();
         let (me, view) = (node.id(), node.router.view());

@@ -2,7 +2,9 @@
 //!
 //! * `BoundNode`: a starting node, with its data directory locked and its ports bound.
 //! * `clients`: the SQL front end. `peers`: the connections to other nodes.
-//! * `FileShares`: the node's file descriptor budget.
+//! * `joining`: sends a new node's request to join a cluster.
+//! * `memory`: the default memory limit, and the release of caches when the node is idle.
+//! * `FileShares` (in `limits`): the node's file descriptor budget.
 //! * `Failure`: an error that ends the process.
 //! * `PeerMode`: how the node communicates with other nodes.
 

@@ -58,8 +58,8 @@ impl Peers {
     /// Sets up RPC for the node that `row` describes; its id is not known yet.
     ///
     /// # Errors
-    /// Its certificates cannot be read, or it has none and no way to obtain one, or the token is of another
-    /// cluster.
+    /// The node's certificates cannot be read, or it has none and no way to obtain one, or its join token is
+    /// of another cluster.
     pub(super) fn new(
         config: &NodeConfig,
         data_dir: &Path,
@@ -273,6 +273,7 @@ impl JoinClient for NoJoin {
 struct RpcDispatcher {
     db: Db,
     monitor: Arc<Monitor>,
+    /// Empty until the SQL engine is open.
     engine: EngineSlot,
     /// Nodes have certificates.
     secure: bool,

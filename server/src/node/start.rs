@@ -38,11 +38,13 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(10);
 /// A node that serves.
 pub(crate) struct Node {
     engine: Arc<Engine>,
+    /// Tracks the cluster's health, and holds the node's store.
     monitor: Arc<Monitor>,
     /// `None` if the node serves no SQL.
     clients: Option<Clients>,
     admin_address: SocketAddr,
     rpc_address: Option<SocketAddr>,
+    /// Stops the sessions, the SQL and admin listeners and the background tasks.
     shutdown: watch::Sender<bool>,
     /// Stops the RPC server, which outlives the sessions and the store.
     shutdown_peers: watch::Sender<bool>,

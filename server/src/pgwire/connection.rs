@@ -77,6 +77,7 @@ pub(crate) struct Connection<S> {
     pub(crate) session: Session,
     pub(crate) cancel: CancelHandle,
     pub(crate) metrics: Arc<Metrics>,
+    /// Counts the session against the node's limit. Some slots are reserved for superusers.
     slot: Arc<SessionSlot>,
     /// The unnamed portal, kept out of `portals` because it is by far the most used.
     pub(crate) unnamed: Option<Portal>,

@@ -10,6 +10,9 @@
 //! panics on truncated frames and silently replaces invalid UTF-8, and whose handlers write once per message.
 //! Frame lengths are validated before memory is reserved.
 //!
+//! `io` holds a connection's buffers, `socket` detects a disconnect during a statement, and `shutdown` is a
+//! connection's view of the node's shutdown signal.
+//!
 //! This module must not inspect the text of a statement.
 //!
 //! `starting`, unlike `startup`, concerns the node: it answers clients with `57P03` until the node is ready.

@@ -208,6 +208,7 @@ impl RowEncoder {
     }
 }
 
+/// Finishes a DataRow: fills in its length field at `at`.
 fn end(out: &mut [u8], at: usize) -> Result<(), SqlError> {
     if out.len() - at > i32::MAX as usize {
         return Err(too_large());

@@ -171,6 +171,7 @@ impl Drop for ThreadSlot {
 /// The task that runs a session on its thread or on the long-statement pool, and ends when the session
 /// migrates. A new task takes over the future and polls it at once, so no wake-up is lost.
 struct SessionTask {
+    /// Where this task runs.
     place: Place,
     /// `None` when the session has moved.
     slot_and_session: Option<(ThreadSlot, BoxFuture<'static, ()>)>,

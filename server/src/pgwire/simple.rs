@@ -92,6 +92,7 @@ impl<S: Stream> Connection<S> {
         Ok(completion)
     }
 
+    /// Sends a statement's rows or runs its COPY; returns the message that is to end the answer.
     async fn answer(&mut self, outcome: Outcome) -> Result<Completion, SqlError> {
         Ok(match outcome {
             Outcome::Rows {

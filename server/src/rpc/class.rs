@@ -9,8 +9,8 @@ use pontoon_raft::transport::{Envelope, Request};
 /// A traffic class. Each has its own connection to each node, to avoid head-of-line blocking.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Class {
-    /// Small and urgent: votes, transfers of leadership, heartbeats, quiescence, and a leader's notice to a
-    /// follower that the follower has lost acknowledged entries (`LogLost`).
+    /// Small and urgent: votes, transfers of leadership, heartbeats, the messages that stop and resume the
+    /// heartbeats of an idle group, and a leader's notice that a follower has lost acknowledged entries.
     Control,
     /// Raft log entries.
     Log,

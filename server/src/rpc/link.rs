@@ -42,7 +42,7 @@ const DOUBLINGS_MAX: u32 = 5;
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(3);
 /// After a failure, calls wait at most this long for the reconnect.
 const SUSPECT_AFTER: Duration = Duration::from_millis(250);
-/// Idle checks per idle timeout.
+/// How many times per idle timeout a link checks whether its stream is unused.
 const IDLE_CHECKS: u32 = 10;
 
 /// The destination of a link.
@@ -110,6 +110,7 @@ struct State {
 enum Stage {
     Idle,
     Live(Arc<Exchange>),
+    /// The stream has failed: calls fail with `reason` until the backoff ends at `until`.
     Down { until: Instant, reason: Arc<str> },
 }
 

@@ -54,7 +54,7 @@ pub(crate) enum Operation {
     NameSpans(Vec<Span>),
     /// Runs this SQL text: ALTER TABLE | INDEX ... SPLIT AT or UNSPLIT.
     SplitOrUnsplit(String),
-    /// The node's local diagnosis, which needs no SQL layer.
+    /// Requests the node's own view of the cluster's health, which needs no SQL layer.
     Diagnose,
 }
 

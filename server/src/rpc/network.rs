@@ -92,13 +92,15 @@ impl Network {
         Err(reason)
     }
 
-    /// Whether a node responds within `wait_max`. The request needs no quorum, and every release supports it.
+    /// Whether a node responds within `wait_max`. The request asks about an empty list of transactions:
+    /// it needs no quorum, and every release supports it.
     pub(crate) async fn ping(&self, recipient: Recipient, wait_max: Duration) -> bool {
         let called = self.call(recipient, Call::OpenTxns(Vec::new()));
         matches!(tokio::time::timeout(wait_max, called).await, Ok(Ok(_)))
     }
 
-    /// Why the last attempt to open a data-class stream to a node failed, if the cause is permanent.
+    /// Why the last attempt to open a stream to a node failed, if the cause is permanent. Only the stream of
+    /// `Class::Data`, which `ping` uses, counts.
     pub(crate) fn permanent_failure(&self, recipient: Recipient) -> Option<PermanentFailure> {
         self.inner
             .link(recipient.into(), Class::Data)

@@ -42,14 +42,14 @@ impl PermanentFailure {
         }
     }
 
-    /// The refusal, marked with this failure.
+    /// Adds this failure to the metadata of `status`, which rejects a caller.
     pub(super) fn mark(self, mut status: Status) -> Status {
         let name = MetadataValue::from_static(self.name());
         status.metadata_mut().insert(METADATA_KEY, name);
         status
     }
 
-    /// The failure that a refusal is marked with.
+    /// The failure that `mark` has added to `status`, if any.
     pub(super) fn of(status: &Status) -> Option<Self> {
         let name = status.metadata().get(METADATA_KEY)?;
         Self::ALL.into_iter().find(|known| name == known.name())

@@ -6,7 +6,7 @@
 //! that is read gets a response, or its stream ends.
 //!
 //! A request runs to completion even if its stream breaks, since a half-finished commit is worse than an
-//! unacknowledged one. Only SQL plan fragments are cancelled.
+//! unacknowledged one. Only requests of the SQL layer, which run fragments of query plans, are cancelled.
 
 use std::convert::Infallible;
 use std::sync::Arc;

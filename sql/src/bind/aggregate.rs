@@ -326,7 +326,7 @@ impl Binder<'_> {
         Ok((found, args, ty))
     }
 
-    /// GROUPING(...)
+    /// Binds `GROUPING(...)` and returns a reference to the column that holds its result.
     pub(crate) fn grouping(
         &mut self,
         parts: &CallParts<'_>,

@@ -22,11 +22,14 @@ use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unor
 /// The syntax of a call, split into its name, arguments and clauses.
 pub(crate) struct CallParts<'q> {
     pub(crate) name: String,
+    /// Where the name starts in the statement, for errors.
     pub(crate) position: usize,
     pub(crate) args: Vec<&'q Ast>,
+    /// The call is written `f(*)`.
     pub(crate) star: bool,
     pub(crate) variadic: bool,
     pub(crate) distinct: bool,
+    /// The ORDER BY inside the parentheses.
     pub(crate) order: &'q [OrderByExpr],
     pub(crate) within_group: &'q [OrderByExpr],
     pub(crate) filter: Option<&'q Ast>,
@@ -92,6 +95,7 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlErr
     }
 }
 
+/// Splits a call into its parts, with named arguments in the order of the function's parameters.
 pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
     let AstFunction {
         name,

@@ -54,7 +54,7 @@ impl Binder<'_> {
             .try_fold(value, |value, domain| self.cast_to_domain(value, domain))
     }
 
-    /// Binds `expr` and casts it to `target`, the type of the values of `ty`.
+    /// Binds `expr` and casts it to `target`: the written type `ty` or, if that is a domain, its base type.
     fn cast_operand(
         &mut self,
         expr: &Ast,
@@ -100,8 +100,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Resolves the type of a cast. In a view's text, the name of a user-defined type is replaced by its
-    /// reference if `writes_reference`, and else removed.
+    /// Resolves the type of a cast; a domain gives its base type and its own OID. In a view's text, the name of
+    /// a user-defined type is replaced by its reference if `writes_reference`, and else removed.
     pub(super) fn cast_target(
         &mut self,
         ty: &DataType,

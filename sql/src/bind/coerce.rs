@@ -1,7 +1,8 @@
 //! Casts and common types, by the rules of PostgreSQL's parse_coerce.c.
 //!
 //! Unlike in PostgreSQL, a `char(n)` datum has no trailing blanks: it is padded on output, by its typmod.
-//! Where no one width fits all values, they include their blanks, and the typmod is `KEEPS_BLANKS_TYPMOD`.
+//! Where the values of an expression have no common width, the datums include their trailing blanks, and the
+//! typmod is `KEEPS_BLANKS_TYPMOD`.
 
 use super::context::Binder;
 use super::tree::{CastKind, Expr};

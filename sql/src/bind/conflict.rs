@@ -21,7 +21,8 @@ const INDEX_KEY: (&str, &str) = ("index expressions", "index expression");
 const INDEX_PREDICATE: (&str, &str) = ("index predicates", "index predicate");
 
 impl Binder<'_> {
-    /// Binds the clause. `columns` are those of the proposed row (`excluded`), each with its position in the table.
+    /// Binds the clause. `to` is the table or view of the INSERT. `columns` are those of the proposed row
+    /// (`excluded`), each with its position in the table.
     pub(super) fn on_conflict(
         &mut self,
         to: &Destination,
@@ -86,7 +87,7 @@ impl Binder<'_> {
     }
 
     /// Infers the unique indexes of a conflict target. Without a target the list is empty, which means any
-    /// unique index. The target's WHERE selects among partial indexes; a full index satisfies any.
+    /// unique index. The target's WHERE selects among partial indexes; a full index fits any WHERE.
     fn arbiters(
         &mut self,
         to: &Destination,

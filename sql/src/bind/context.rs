@@ -43,7 +43,7 @@ pub struct BindContext<'a> {
     pub params: &'a [Oid],
     /// The session's state (time zone, DateStyle), for parsing literals and folding constants.
     pub eval: &'a dyn EvalContext,
-    /// Looks up a virtual table by schema and name.
+    /// Looks up a virtual table (a system table whose rows are computed, like `pg_class`) by schema and name.
     pub virtual_table: fn(&str, &str) -> Option<&'static VirtualTable>,
 }
 
@@ -65,7 +65,8 @@ pub struct Binder<'a> {
     pub(crate) takes_locks: bool,
     /// Id of the most recent FROM clause. The ids tell apart the LATERAL scopes of nested FROM clauses.
     pub(crate) last_from_id: u32,
-    /// The edits of a new view's text; `None` in other statements, and within the views that it reads.
+    /// For CREATE VIEW, the edits that turn the written query into the text that the catalog stores. `None` in
+    /// other statements, and within the views that the new view reads.
     pub(crate) view_edits: Option<Box<ViewEdits>>,
     /// Checks for cancellation periodically during binding.
     pub(crate) steps: InterruptCounter,
@@ -87,7 +88,7 @@ pub struct Binder<'a> {
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
     pub(crate) named_types: BTreeSet<Oid>,
-    /// The constraints of the domains among them.
+    /// The bound constraints of each domain that the statement casts to.
     pub(super) domains: BTreeMap<Oid, Arc<super::domain::BoundDomain>>,
     /// The types, functions and operators of extensions that the statement uses.
     pub(crate) member_uses: RefCell<Vec<MemberUse>>,

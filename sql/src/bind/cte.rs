@@ -159,7 +159,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The id of the last CTE in scope, and a reference to it; `None` if it is a write.
+    /// The id of the last CTE in scope, and a reference to it; `None` if it is a data-modifying statement.
     pub(super) fn innermost_with_query(&mut self) -> Option<(u32, Rel)> {
         let entry = self.ctes.last().filter(|entry| !entry.is_write)?;
         let (cte, columns) = (entry.id, entry.columns.clone()?);

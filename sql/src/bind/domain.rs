@@ -70,7 +70,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// The domain of an expression that is a cast to a domain, or a table's column declared with one.
+    /// The domain of `expr`, if it is a cast to a domain or a table column whose declared type is a domain.
     pub(super) fn domain_of(&self, expr: &Expr, level: &Level<'_>) -> Option<Oid> {
         match expr {
             Expr::Cast {

@@ -1,8 +1,8 @@
 //! Finds functions and operators by name, among the built-in ones and those of installed extensions.
 //!
-//! Invariant: SQL stored in the catalog does not use the search path for extensions, so installing one does
-//! not change its meaning. It qualifies their *members* (types, functions, operators) as
-//! [`catalog_text::extension_schema`] says.
+//! Invariant: SQL stored in the catalog does not use the search path for extensions, so installing an
+//! extension does not change what that SQL means. It qualifies the *members* of an extension (types, functions,
+//! operators) by the pseudo-schema `pg_extension_<oid>` ([`catalog_text::extension_schema`]).
 
 use std::borrow::Cow;
 
@@ -19,7 +19,8 @@ use crate::types::{Oid, UserTypes, catalog_text};
 pub(crate) struct MemberUse {
     pub(crate) extension: Oid,
     name: &'static str,
-    /// Of the possibly qualified name; of something else for an implicit operator, as in `IN`.
+    /// Where the possibly qualified name starts in the statement; 0 in SQL from the catalog. An implicit
+    /// operator, as in `IN`, has no written name, so this points at another token.
     position: usize,
 }
 
@@ -30,6 +31,7 @@ pub(super) fn split(name: &str) -> (Option<&str>, &str) {
 }
 
 impl Binder<'_> {
+    /// Whether a name qualified by `schema`, or unqualified if that is `None`, can mean `member`.
     fn finds_member(&self, member: Oid, schema: Option<&str>) -> bool {
         (schema.is_some() || !self.is_in_stored_sql) && self.finds_built_in(member, schema)
     }

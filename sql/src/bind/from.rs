@@ -95,6 +95,7 @@ impl Binder<'_> {
         self.comma_list(self.last_from_id, items, Some(&level))
     }
 
+    /// Cross-joins `items`. `from_id` identifies their FROM clause, to tell its LATERAL scopes from outer ones.
     fn comma_list(
         &mut self,
         from_id: u32,
@@ -307,6 +308,7 @@ impl Binder<'_> {
         Ok((on, ns))
     }
 
+    /// Binds one operand of a join: a relation, a subquery, a function or a parenthesized join.
     fn factor(
         &mut self,
         factor: &TableFactor,
@@ -583,8 +585,9 @@ impl Binder<'_> {
         }
     }
 
-    /// A scan of a table, or of the `tree` below it, and its columns with their positions. `with_hidden` adds
-    /// the row id of a table without a primary key, and the columns that only descendants have.
+    /// A scan of a table or, with `tree`, of the table and its descendants (partitions or inheriting tables).
+    /// Also returns the columns with their positions in the scanned row. `with_hidden` adds the row id of a
+    /// table without a primary key, and the columns that only descendants have.
     pub(super) fn scan(
         &mut self,
         t: &Arc<TableDesc>,

@@ -252,7 +252,7 @@ impl Binder<'_> {
         self.zipped(items, &name, ordinality, alias)
     }
 
-    /// Joins functions on their last columns, which number their rows.
+    /// Zips the results of functions: a full join on the last column of each, which numbers its rows.
     fn zipped(
         &mut self,
         items: Vec<(Rel, Vec<NamedColumn>)>,

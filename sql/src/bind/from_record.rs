@@ -15,7 +15,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType};
 
-/// As for a table.
+/// Maximum number of entries in a column definition list, the same as of columns in a table.
 const COLUMNS_MAX: usize = 1_600;
 
 /// The argument type of a function that needs a column definition list.

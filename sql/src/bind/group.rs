@@ -43,7 +43,7 @@ impl Grouping {
         self.keys.iter().find(|(k, _)| same(k, e)).map(|(_, c)| c)
     }
 
-    /// Whether every grouping set has that key.
+    /// Whether `e` is a key of every grouping set.
     fn always_has(&self, e: &Expr) -> bool {
         let mut keys = self.keys.iter().enumerate();
         keys.any(|(n, (key, _))| {
@@ -479,8 +479,8 @@ impl Binder<'_> {
     }
 }
 
-/// The error for an ungrouped column. A table's match marker in an outer join is read
-/// by whole-row references, so it is reported as `t.*`.
+/// The error for an ungrouped column. A table's *match marker*, the hidden column that is NULL in the unmatched
+/// rows of an outer join, is read by whole-row references, so it is reported as `t.*`.
 fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
     let name = level
         .ns

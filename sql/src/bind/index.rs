@@ -18,7 +18,7 @@ use crate::parse::depth::with_stack;
 use crate::types::registry::{Function, Volatility};
 use crate::types::{Oid, RangeType, Representation};
 
-/// The expressions of a partial or expression index. Their column ids are positions in the table's descriptor,
+/// The expressions of a partial or expression index. Their column ids are positions in `TableDesc::columns`,
 /// except in the result of [`Self::with_statement_columns`].
 #[derive(Clone)]
 pub struct BoundIndex {
@@ -31,7 +31,8 @@ pub struct BoundIndex {
 }
 
 /// Omits the expressions. A scan holds the indexes of its table, and `bind::same` compares subqueries by their
-/// `Debug` output. It would take the positions in these expressions for column ids of the statement.
+/// `Debug` output. That comparison would mistake the column positions in these expressions for column ids of
+/// the statement.
 impl fmt::Debug for BoundIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "BoundIndex({})", self.oid.0)

@@ -27,12 +27,14 @@ pub(super) struct Targets {
     /// The statement lists them.
     are_listed: bool,
     overriding: Option<Overriding>,
-    /// The error for a further value, if it would go to a computed column of a view.
+    /// For a view without a column list: `positions` ends before the first column that cannot be assigned, such
+    /// as a computed one. This is the error if a row has a value for that column.
     beyond: Option<SqlError>,
 }
 
 impl Targets {
-    /// The targets of an INSERT that names `to`.
+    /// The targets of an INSERT into the table or view `to`, with the column list `names` (empty if there is
+    /// none).
     fn of(
         to: &Destination,
         names: &[Ident],
@@ -345,7 +347,7 @@ fn generated_always(c: &ColumnDesc) -> SqlError {
     }
 }
 
-/// The rows of a plain VALUES.
+/// The rows of a query that is only a VALUES list, without WITH, ORDER BY, LIMIT or a locking clause.
 fn plain_values(q: &Query) -> Option<Vec<&[Ast]>> {
     let plain = q.with.is_none()
         && q.order_by.is_none()

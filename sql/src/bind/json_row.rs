@@ -69,7 +69,8 @@ impl Binder<'_> {
     }
 }
 
-/// The function to call when the row has become JSON already.
+/// The name of the function to call: `to_json` for a `row_to_json` whose row is already a JSON object,
+/// otherwise `name`.
 pub(crate) fn json_variant<'a>(name: &'a str, args: &[Expr]) -> &'a str {
     match args {
         [one] if name == "row_to_json" && one.ty().oid == Oid::JSON => "to_json",

@@ -21,7 +21,7 @@ use crate::parse::lexer::char_position;
 #[derive(Clone, Debug)]
 pub(crate) struct TableKey {
     pub(crate) table: Arc<TableDesc>,
-    /// The tree below `table`, if the scan reads it.
+    /// `table` with its partitions or inheriting tables, if the scan reads those too.
     pub(crate) tree: Option<Arc<TableTree>>,
     pub(crate) columns: Vec<Column>,
 }

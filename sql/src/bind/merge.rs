@@ -66,7 +66,7 @@ impl Binder<'_> {
                 statement: self.merge_action(action, rows, &scope)?,
             });
         }
-        // An action may take a unique key that an earlier kind frees.
+        // Deletes run first, then updates, then inserts, so that a row can take a unique key that is freed.
         steps.sort_by_key(|step| match step.statement {
             BoundStatement::Delete(_) => 0,
             BoundStatement::Update(_) => 1,

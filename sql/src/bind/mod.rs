@@ -2,8 +2,8 @@
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
 //! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
-//! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. `MERGE`: the command
-//!   name that identifies the former.
+//! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. The constant `MERGE`
+//!   is the command name in the steps of a MERGE.
 //! * `names`: name resolution. `resolve`: overload resolution. `same`: structural equality of expressions.
 //! * `stored`: expressions that the catalog stores as text, such as defaults and checks. [`canonical`]
 //!   validates one and produces that text.
@@ -15,6 +15,12 @@
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
+//! * `view_rename`: rewrites that text after a relation or column is renamed. `view_write`: writes through
+//!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
+//! * `from_record`: functions in FROM with a column definition list. `sample`: TABLESAMPLE.
+//! * `extension`: finds functions and operators by name, including those of extensions.
+//! * `position`: where an expression starts in the statement's text. `statement`: accessors common to all
+//!   kinds of bound statements.
 
 mod aggregate;
 mod call;

@@ -33,7 +33,7 @@ pub(crate) struct NamedTable {
     /// Schema, for references `schema.table.column`; none with an alias.
     pub(crate) schema: Option<String>,
     pub(crate) columns: Vec<NamedColumn>,
-    /// The stored table.
+    /// The descriptor, if the item is a stored table.
     pub(crate) table: Option<Arc<TableDesc>>,
     /// For row locks: the keys of the stored table, or of those within a subquery, view or join.
     pub(crate) lockable_keys: Vec<TableKey>,
@@ -175,6 +175,7 @@ pub(crate) struct Level<'p> {
     /// Id of the FROM clause, if this level only exposes names to its LATERAL items and is not a real query
     /// level.
     pub(crate) lateral_from_id: Option<u32>,
+    /// Set if a LATERAL item sees the tables of this level, but a reference to them is an error.
     pub(crate) forbidden: Option<Forbidden>,
 }
 

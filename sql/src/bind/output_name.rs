@@ -71,7 +71,7 @@ fn infer_name(e: &Expr) -> Option<(String, u8)> {
     }
 }
 
-/// The name of a subquery's column; it has strength 2 even if it is the fallback name.
+/// The name of a subquery's first column, or the fallback name.
 fn subquery(q: &Query) -> String {
     fn first(body: &SetExpr) -> Option<String> {
         match body {

@@ -37,7 +37,7 @@ fn type_list(types: &[Oid], scope: &dyn UserTypes) -> String {
         .join(", ")
 }
 
-/// Records the type that a polymorphic type stands for; `None` if it already stands for another.
+/// Records in `known` that a polymorphic type stands for `ty`; `None` if it already stands for another type.
 fn agree(known: &mut Option<Oid>, ty: Oid) -> Option<()> {
     (*known.get_or_insert(ty) == ty).then_some(())
 }
@@ -576,7 +576,7 @@ impl Binder<'_> {
         call(function, &values, self.cx.eval).ok()
     }
 
-    /// Applies a binary operator, with one position for all errors.
+    /// Applies any binary operator, not only a comparison, with one position for all errors.
     pub(crate) fn compare(
         &mut self,
         name: &str,

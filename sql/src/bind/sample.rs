@@ -12,7 +12,8 @@ use crate::parse::Sample;
 use crate::types::{Oid, PgType};
 
 impl Binder<'_> {
-    /// Samples a table that is bound with its key. A hash of the seed and the key decides on each row.
+    /// Applies TABLESAMPLE to a bound FROM item, which must be a stored table whose scan outputs its key
+    /// columns. A hash of the seed and a row's key decides whether the row is kept.
     pub(super) fn sampled(
         &mut self,
         (rel, ns): BoundFromItem,

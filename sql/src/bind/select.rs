@@ -91,9 +91,11 @@ fn is_computed_late(items: &[TargetEntry], order: &[(SortKey, usize)], sets: &[S
     items.iter().any(|item| is_late(&item.expr)) && !order.iter().any(|(key, _)| is_late(&key.expr))
 }
 
+/// How the error for a locking clause names set-returning functions.
 const SET_FUNCTIONS: &str = "set-returning functions in the target list";
 
-/// Refuses a locking clause beside the first of these features that the query has.
+/// Checks a query with a locking clause. `features` pairs whether the query has a feature that forbids locking
+/// with the feature's name; the error names the first that it has.
 fn check_lockable(features: &[(bool, &'static str)]) -> Result<(), SqlError> {
     let found = features.iter().find(|(is_used, _)| *is_used);
     found.map_or(Ok(()), |(_, what)| Err(not_lockable(what)))

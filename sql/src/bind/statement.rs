@@ -47,7 +47,8 @@ impl BoundStatement {
         returning.as_ref().map(|returning| &returning.output)
     }
 
-    /// The table that it writes. Of several, one that is not temporary, if there is one.
+    /// The table that the statement writes. If it writes several, a permanent table takes precedence over a
+    /// temporary one.
     pub(crate) fn target_table(&self) -> Option<&TableDesc> {
         match self {
             Self::Query(_) => None,

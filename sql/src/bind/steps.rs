@@ -159,7 +159,8 @@ impl Binder<'_> {
         }
     }
 
-    /// Takes `count` CTEs out of scope. A query that only the source of one step reads becomes part of it.
+    /// Takes the `count` innermost CTEs out of scope. A WITH query that only the source of one step reads
+    /// becomes part of that source; any other is appended to `steps` as a step of its own.
     pub(super) fn leave_with_for_steps(
         &mut self,
         count: usize,
@@ -189,8 +190,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Moves the subqueries of RETURNING to a query. The write then returns that query's input, as the CTE with
-    /// the returned id.
+    /// If RETURNING has a subquery, moves its whole list to a separate query. The write then returns the
+    /// columns that this query needs, as a new CTE. Returns the id of the CTE, and the query.
     fn split_returning(&mut self, write: &mut BoundStatement) -> Option<(u32, BoundStatement)> {
         let mut table_oid = None;
         let (returning, source, row) = match write {

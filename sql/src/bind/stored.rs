@@ -1,5 +1,6 @@
 //! Expressions that the catalog stores as text: defaults, checks, generated columns, indexes. They are
-//! stored in canonical form and bound again where they are used.
+//! stored in *canonical form*, the text that `deparse` prints for the bound expression, and bound again where
+//! they are used.
 
 use sqlparser::ast::{Expr as Ast, Value};
 
@@ -191,7 +192,7 @@ pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
         .collect()
 }
 
-/// [`table_columns`], each with its position in the descriptor.
+/// [`table_columns`], each with its position in `table.columns`.
 pub(crate) fn position_columns(table: &TableDesc) -> Vec<(usize, Column)> {
     let columns = table_columns(&table.columns).into_iter();
     columns.map(|c| (c.id.0 as usize, c)).collect()

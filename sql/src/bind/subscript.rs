@@ -81,7 +81,8 @@ impl Binder<'_> {
         })
     }
 
-    /// The value `old` of the column `name` with `value` at `subscripts`.
+    /// Binds `SET name[subscripts] = value`: returns the column's value `old` with that element, slice or
+    /// member replaced.
     pub(super) fn with_part(
         &mut self,
         (name, old): (&Ident, Expr),

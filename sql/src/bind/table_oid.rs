@@ -36,7 +36,8 @@ impl TableOid {
         )
     }
 
-    /// A column that a scan of a table's tree produces.
+    /// An existing column that holds each row's table OID, as a scan of a table with its partitions or
+    /// inheriting tables produces it.
     pub(crate) fn of_column(column: &Column, table: Oid) -> Self {
         Self::new(Expr::Column(column.id, column.ty), table, None)
     }

@@ -42,7 +42,7 @@ pub(crate) struct Member {
     pub(crate) tree_positions: Vec<Option<usize>>,
     /// Its partial, expression and inverted indexes.
     pub(crate) indexes: Vec<Arc<BoundIndex>>,
-    /// For a partition below the root, the number of its parent among the members.
+    /// For a partition below the root, the index of its parent in `TableTree::members`.
     pub(crate) parent: Option<usize>,
     pub(crate) partitioning: Option<Partitioning>,
 }
@@ -54,7 +54,8 @@ pub(crate) struct Partitioning {
     pub(crate) map: PartitionMap,
 }
 
-/// Subqueries are compared by their `Debug` output.
+/// Prints only the root's OID. `bind::same` compares subqueries by their `Debug` output, and would mistake the
+/// column positions in the partition keys for column ids of the statement.
 impl fmt::Debug for TableTree {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TableTree({})", self.root.oid.0)
@@ -62,14 +63,14 @@ impl fmt::Debug for TableTree {
 }
 
 impl Member {
-    /// The position in its table of a column of the tree row.
+    /// The position in this member's table of the column at `tree_position` in a tree row.
     pub(crate) fn position_of(&self, tree_position: usize) -> Option<usize> {
         self.tree_positions
             .iter()
             .position(|own| *own == Some(tree_position))
     }
 
-    /// Its row with the values of a tree row.
+    /// Converts a tree row to a row of this member's table.
     pub(crate) fn row_of(&self, tree_row: &[Datum]) -> Vec<Datum> {
         let value = |at: &Option<usize>| at.and_then(|at| tree_row.get(at)).cloned();
         self.tree_positions
@@ -200,7 +201,7 @@ impl TableTree {
         self.oid_position() + 1 + self.extra_columns.len()
     }
 
-    /// The member with this OID, and its number.
+    /// The member with this OID, and its index in `members`.
     pub(crate) fn member(&self, oid: Oid) -> Result<(usize, &Member), SqlError> {
         let found = self
             .numbers

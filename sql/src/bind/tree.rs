@@ -4,6 +4,10 @@
 //! that is unique within the statement, so a tree can be rearranged freely and the lowering to DataFusion
 //! names columns `c<id>`. A correlated reference is an [`Expr::Column`] whose id the operators below do not
 //! produce.
+//!
+//! A column's *position* (in the descriptor) is its index in `TableDesc::columns`. The *tree* of a table is the
+//! table with its partitions or inheriting tables; a row of the tree has the table's columns, then `tableoid`,
+//! then the columns that only its descendants have.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -25,7 +25,7 @@ fn to_typmod(number: i64) -> i32 {
     i32::try_from(number).unwrap_or(-1)
 }
 
-/// The type of the values of a parsed type name. `42704` if the type does not exist.
+/// Resolves a parsed type name; a domain resolves to its base type. `42704` if the type does not exist.
 pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
     Ok(resolve_with_domain(ty, scope)?.0)
 }
@@ -48,6 +48,7 @@ pub(crate) fn resolve_with_domain(
     Ok((base, Some(named.oid)))
 }
 
+/// Resolves a parsed type name without replacing a domain by its base type.
 fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => {

@@ -25,7 +25,7 @@ use crate::types::Datum;
 #[derive(Clone)]
 pub(super) struct Target {
     pub(super) table: Arc<TableDesc>,
-    /// The tree below `table`, if the statement changes that too.
+    /// `table` with its partitions or inheriting tables, if the statement changes those too.
     pub(super) tree: Option<Arc<TableTree>>,
     /// The columns of a whole row, hidden ones included, with their positions.
     pub(super) old: Vec<(usize, Column)>,
@@ -46,7 +46,7 @@ impl Target {
 
 impl Binder<'_> {
     /// Prepares `names` for clauses that see only a projection of `rel`: hides `tableoid`, and keeps the match
-    /// markers of outer joins.
+    /// markers, the hidden columns that are NULL in the unmatched rows of outer joins.
     pub(super) fn restrict_to_output(&self, rel: &Rel, names: &mut Namespace) {
         for table in &mut names.tables {
             table.table_oid = None;
@@ -62,7 +62,7 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Vec<(usize, Expr)>, SqlError> {
         let mut out: Vec<(usize, Expr)> = Vec::new();
-        // The columns that get parts, with their values so far.
+        // The columns that are assigned by subscript, as in `SET a[1] = ...`, with their values so far.
         let mut in_parts: BTreeMap<usize, (Expr, &Ident)> = BTreeMap::new();
         for clause in clauses {
             match clause {

@@ -62,7 +62,9 @@ pub(crate) struct ViewEdits {
     natural_joins: Vec<Range<usize>>,
     /// See [`ViewText::aliased_columns`].
     pub(super) aliased_columns: BTreeSet<ColumnKey>,
+    /// Each occurrence of a stored relation's name in FROM, for rewriting the text after a rename.
     pub(super) mentions: Vec<Mention>,
+    /// The column references of the query.
     pub(super) uses: ColumnUses,
 }
 

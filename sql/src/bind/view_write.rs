@@ -56,7 +56,8 @@ impl Write {
     }
 }
 
-/// One SELECT between a statement and its table.
+/// One SELECT on the way from the view that a statement names down to the table: the query of a view, or a
+/// subquery in its FROM.
 struct Layer {
     view: Arc<TableDesc>,
     select: Box<Select>,
@@ -239,6 +240,8 @@ impl Binder<'_> {
             && !self.cx.catalog.sequences.contains_key(&relation.oid)
     }
 
+    /// Follows a view, and the views below it, down to the table that a write changes. Fails if one of them is
+    /// not updatable.
     fn below_view(
         &mut self,
         mut view: Arc<TableDesc>,
@@ -435,7 +438,8 @@ impl Binder<'_> {
         Ok(rel)
     }
 
-    /// `rel`, which fails for a new `row` that violates a CHECK OPTION.
+    /// Adds filters to `rel` that raise an error if a new row, whose columns are `row`, violates a CHECK
+    /// OPTION.
     pub(super) fn checked_rows(
         &mut self,
         to: &Destination,

@@ -46,7 +46,7 @@ pub(super) fn column(t: &TableDesc, position: usize) -> Result<&ColumnDesc, SqlE
 
 /// The scope entry for a table under `alias`. `columns` pairs positions in `t.columns` with the bound columns
 /// that their names resolve to. The hidden row id (attnum 0) is left out. The position after the table's
-/// columns is `tableoid`, as in the rows of its tree.
+/// columns is `tableoid`, as in a scan of the table with its partitions or inheriting tables.
 pub(super) fn scope_entry(
     t: &Arc<TableDesc>,
     alias: &str,
@@ -114,7 +114,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The assignment cast of `$1` from type `from` to type `to`.
+    /// An expression that casts the parameter `$1` from type `from` to type `to` as an assignment does. Foreign
+    /// key checks and actions evaluate it to convert a key value.
     pub(crate) fn assigned_parameter(
         &mut self,
         from: PgType,

@@ -36,7 +36,7 @@ pub const UNCOMMITTED_VERSIONS: u64 = 1 << 63;
 /// Number of caches at which those that no session uses are evicted.
 const CACHES_MAX: usize = 64;
 
-/// The list of databases that was loaded last, with its version of the catalog.
+/// The newest list of databases that the node has loaded, preceded by the catalog version of that list.
 type NewestDatabases = Mutex<(u64, Arc<Databases>)>;
 
 /// The caches of a node, one for each database in use.

@@ -55,7 +55,7 @@ pub enum Identity {
     ByDefault,
 }
 
-/// A column of a table.
+/// A column of a table. Other descriptors refer to it by *position*: its index in `TableDesc::columns`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ColumnDesc {
     /// attnum, from 1; never used twice within a table. 0 marks the *hidden row id*: the generated key of a
@@ -437,7 +437,8 @@ pub struct CatalogSnapshot {
     pub names: SharedMap<(Oid, String), Oid>,
     /// OID of the table of each index.
     pub indexed_tables: SharedMap<Oid, Oid>,
-    /// The inheritance trees that statements have bound.
+    /// The binder's cache of `TableTree`s (a table with its partitions or inheriting tables), by the OID of the
+    /// root.
     pub trees: BoundCache,
 }
 

@@ -8,7 +8,7 @@ use super::desc::{CatalogSnapshot, PG_CATALOG};
 use crate::types::Oid;
 use crate::types::extension::Extension;
 
-/// Owns the schema pontoon_internal, which keeps that out of dumps.
+/// OID of the extension `pontoon`. It owns the schema pontoon_internal, so that pg_dump omits that schema.
 pub(crate) const PONTOON_EXTENSION: Oid = Oid(15_999);
 
 /// The extensions that every database has, in pg_catalog. They have a catalog row only to hold a comment.

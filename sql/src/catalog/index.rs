@@ -51,7 +51,7 @@ pub struct KeyExpression {
 /// An immutable expression over a row: a key, or the predicate of a partial index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct IndexSql {
-    /// SQL text in canonical form.
+    /// SQL text in canonical form, as the binder prints the bound expression.
     pub text: String,
     /// Positions of the columns that it uses.
     pub columns: Vec<usize>,
@@ -189,8 +189,9 @@ impl IndexDesc {
     }
 }
 
-/// Holds a bound form, such as that of an index's expressions, whose type the binder owns. A copy is empty,
-/// because descriptors and snapshots are copied in order to be changed.
+/// Caches what the binder derives from a descriptor or snapshot, such as the bound expressions of an index;
+/// only the binder knows the value's type. A copy is empty, because descriptors and snapshots are copied in
+/// order to be changed.
 #[derive(Default)]
 pub struct BoundCache(pub(crate) OnceLock<Arc<dyn Any + Send + Sync>>);
 

@@ -1,7 +1,8 @@
 //! A table's place in an inheritance tree, and the partition key and bounds of a partitioned one.
 //!
 //! A partition is a child of its partitioned table. Every table of a tree has its own storage and its own copy
-//! of the columns, checks, indexes and foreign keys that it inherits; that of a partitioned table stays empty.
+//! of the columns, checks, indexes and foreign keys that it inherits. The storage of a partitioned table stays
+//! empty.
 //!
 //! Invariant: a parent lists a child exactly if the child lists the parent. Columns of a tree match by name,
 //! and their positions differ.
@@ -32,7 +33,8 @@ pub struct Inheritance {
     pub(crate) inherited_checks: Vec<Oid>,
     /// The checks that are marked NO INHERIT.
     pub(crate) no_inherit_checks: Vec<Oid>,
-    /// Each index and foreign key of a partition that belongs to one of its parent, with that one.
+    /// For a partition: pairs of the OID of one of its indexes or foreign keys, and the OID of the parent's
+    /// index or foreign key that it belongs to.
     pub(crate) attached: Vec<(Oid, Oid)>,
     /// The indexes of a partitioned table that some partition lacks, after CREATE INDEX ON ONLY.
     pub(crate) invalid_indexes: Vec<Oid>,
@@ -155,13 +157,13 @@ impl PartitionBound {
 }
 
 impl Inheritance {
-    /// The parent's index or foreign key that this one belongs to.
+    /// The parent's index or foreign key that this partition's index or foreign key `own` belongs to.
     pub(crate) fn attached_to(&self, own: Oid) -> Option<Oid> {
         let link = self.attached.iter().find(|(child, _)| *child == own);
         link.map(|(_, parent)| *parent)
     }
 
-    /// The index or foreign key that belongs to this one of the parent.
+    /// This partition's index or foreign key that belongs to the parent's index or foreign key `parent`.
     pub(crate) fn attached_under(&self, parent: Oid) -> Option<Oid> {
         let link = self.attached.iter().find(|(_, other)| *other == parent);
         link.map(|(own, _)| *own)
@@ -189,7 +191,7 @@ impl TableDesc {
         self.is_partitioned() || self.has_children() || !self.inheritance.parents.is_empty()
     }
 
-    /// Whether an index covers all rows.
+    /// False for an index of a partitioned table that some partition still lacks.
     pub(crate) fn is_valid_index(&self, index: &IndexDesc) -> bool {
         !self.inheritance.invalid_indexes.contains(&index.oid)
     }
@@ -310,7 +312,8 @@ impl CatalogSnapshot {
         })
     }
 
-    /// A foreign key that references a partitioned table, as one that references this partition of it.
+    /// Translates `key`, a foreign key that references a partitioned table, to one that references `partition`
+    /// of that table.
     pub(crate) fn key_to_partition(
         &self,
         key: &ForeignKeyDesc,

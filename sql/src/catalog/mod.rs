@@ -6,8 +6,10 @@
 //! * `inheritance`: parents, children and partition bounds. `partition_map`: finds a partition by key.
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
-//! * `type_scope`: finds user-defined types and extensions on a search path. `advisory`: encodes the key of an advisory lock
-//!   as bytes.
+//! * `type_scope`: finds user-defined types and extensions on a search path.
+//! * `advisory`: encodes the key of an advisory lock as bytes.
+//! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
+//! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
 //! * `rows`: the keys and the encoding of the stored rows. `recent`: the row that lists the latest changes.
 //! * `shared_map`: a map whose unchanged parts are shared between snapshots.
 //! * `pretty`: removes redundant parentheses from printed expressions.

@@ -83,7 +83,8 @@ impl PartitionMap {
         Ok(())
     }
 
-    /// The sort key of a value of the key at `at`. Integers of all widths share their keys.
+    /// One item of a point: the sort key (bytes that compare as the values do) of `value`, for the partition
+    /// key column with index `at`. Equal integers of all widths have the same sort key.
     pub(crate) fn limit(&self, at: usize, value: &Datum) -> RangeLimit<Vec<u8>> {
         let mut bytes = Vec::new();
         match (
@@ -104,6 +105,7 @@ impl PartitionMap {
         values.map(|(at, value)| self.limit(at, value)).collect()
     }
 
+    /// The point of a bound whose values are text, as the catalog stores them.
     fn stored_point(
         &self,
         limits: &[RangeLimit<String>],

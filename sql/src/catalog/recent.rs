@@ -2,8 +2,8 @@
 //! With it a node updates its snapshot by reading those descriptors, and not all.
 //!
 //! Invariant: if the row's `through` is the catalog's version, then no descriptor has changed after the version
-//! `since` but those that it lists. Any other change deletes the row. A release that does not know the row
-//! leaves `through` behind.
+//! `since` but those that it lists. Any other change deletes the row. An older release that does not know the
+//! row increments the version without updating `through`, so readers then ignore the row.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,7 +25,9 @@ type Change = (u64, Oid, Oid);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RecentChanges {
+    /// The list is complete for the catalog versions after this one.
     since: u64,
+    /// The last catalog version that the list covers.
     through: u64,
     /// Oldest first.
     changes: VecDeque<Change>,

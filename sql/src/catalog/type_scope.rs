@@ -159,7 +159,7 @@ fn reference_at(tokens: &[Lexed]) -> Option<Reference> {
     Some(Reference { bytes, ty, value })
 }
 
-/// 2, the number of its tokens, if a `[]` is at that position; otherwise 0.
+/// The number of tokens of a `[]` at index `at`: 2, or 0 if there is none.
 fn brackets(tokens: &[Lexed], at: usize) -> usize {
     let next = tokens
         .iter()
@@ -184,6 +184,7 @@ fn references(sql: &str) -> Vec<Reference> {
 /// A member (type, function or operator) of an extension in stored SQL. Ranges are in bytes.
 struct MemberReference {
     extension: Oid,
+    /// The qualifier: the pseudo-schema `pg_extension_...` that stands for the extension.
     schema: Range<usize>,
     name: Range<usize>,
     /// The qualified name, with the `OPERATOR(...)` around it.

@@ -48,9 +48,10 @@ pub(crate) struct Decoder {
     escape: u8,
     /// `None` for UTF-8.
     converter: Option<TextDecoder>,
-    /// A byte-order mark at the start is no data. In a dump, which is text without a header, it is.
+    /// Whether a byte-order mark at the start is skipped. In the text format without a header, which dumps use,
+    /// it is part of the first value.
     skips_mark: bool,
-    /// Whether CR alone ends a line; `None` until the end of the first is known.
+    /// Whether CR alone ends a line; `None` until the end of the first line is known.
     return_ends_lines: Option<bool>,
     /// The previous record has ended with CR, which LF may follow.
     is_after_return: bool,

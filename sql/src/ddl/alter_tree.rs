@@ -318,6 +318,7 @@ impl Ddl {
         Ok(())
     }
 
+    /// Applies a parent's added columns, new NOT NULL constraints and dropped columns to `child`.
     async fn follow_columns(
         &mut self,
         child: Oid,
@@ -396,6 +397,7 @@ impl Ddl {
         self.fill_column(table, new, place, needs_rewrite).await
     }
 
+    /// Applies a parent's added, renamed, validated and dropped checks to `child`.
     async fn follow_checks(
         &mut self,
         child: Oid,

@@ -45,7 +45,9 @@ pub(crate) struct CatalogChange {
     next_version: Option<u64>,
     /// A permanent object has changed.
     dirty: bool,
-    /// `None` once the statement has made a change that this list cannot hold.
+    /// The stored list of recently changed tables and sequences, by which nodes reload only those descriptors.
+    /// `None` once the statement has changed another kind of object, and in a change of temporary objects or of
+    /// another database.
     recent: Option<RecentChanges>,
 }
 
@@ -198,7 +200,8 @@ impl CatalogChange {
         self.touch_relation(None)
     }
 
-    /// Marks the catalog as changed, writes the version row once, and lists the `relation` that changes.
+    /// Marks the catalog as changed and writes the version row once. Adds `relation`, a table or sequence, to
+    /// the stored list of recent changes; without a relation or without `recent`, deletes that list.
     fn touch_relation(&mut self, relation: Option<Oid>) -> Result<(), SqlError> {
         if let Some(version) = self.next_version.take() {
             self.txn

@@ -1,5 +1,5 @@
 //! Drops user-defined types and extensions with the parts of relations that use them: columns, defaults, checks,
-//! indexes and views. A set of `types` has the OIDs of both kinds.
+//! indexes and views. A parameter `types` holds the OIDs of extensions as well as of types.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,6 +78,7 @@ impl Ddl {
         self.remove_types(types).await
     }
 
+    /// Describes a type or an extension for messages, as "type t" or "extension e".
     pub(super) fn type_text(&self, oid: Oid) -> String {
         match Extension::of(oid).filter(|extension| extension.oid == oid) {
             Some(extension) => format!("extension {}", extension.name),

@@ -1,7 +1,8 @@
 //! CREATE DOMAIN and ALTER DOMAIN.
 //!
-//! A write depends on the domains of its table's columns, as on the table itself. So it commits either before
-//! the scan that validates a new constraint, or with that constraint in force.
+//! A transaction that writes rows conflicts with a concurrent change to the domains of the table's columns, as
+//! with one to the table itself. So it commits either before the scan that validates a new constraint, or with
+//! that constraint in force.
 
 use sqlparser::ast::Expr;
 
@@ -23,6 +24,7 @@ use crate::types::{Oid, PgType, TypeDefinition, TypeDesc, format_type};
 /// Maximum number of types that a domain uses, directly or through other domains.
 const USED_TYPES_MAX: usize = 1_000;
 
+/// Looks up the CHECK constraint `name` of a domain; `42704` if there is none.
 fn check_named<'a>(
     domain: &'a mut DomainDesc,
     domain_name: &str,
@@ -122,6 +124,8 @@ impl Ddl {
         Ok("CREATE DOMAIN")
     }
 
+    /// The definition to store for the domain `oid`, with its checks sorted by name. Fails if the domain uses
+    /// itself or too many other types.
     fn checked_definition(
         &self,
         oid: Oid,
@@ -148,7 +152,7 @@ impl Ddl {
         base: PgType,
     ) -> Result<Option<String>, SqlError> {
         let (text, _) = self.bind_default(default, name, base)?;
-        // Renaming or dropping a sequence updates only the defaults of columns.
+        // Renaming or dropping a sequence updates only the defaults of columns, so this text would go stale.
         if text.contains("'::regclass") {
             return Err(
                 SqlError::unsupported("a sequence in the default of a domain")

@@ -162,8 +162,9 @@ impl Ddl {
     }
 
     /// The dependents of the dropped `roots` in discovery order, excluding objects that are dropped anyway.
-    /// Returns each with what it depends on, as ("view v", "table t"), and the OIDs of the relations that go with
-    /// the roots: views, inheriting tables, and partitions, which have no line.
+    /// Returns the lines for messages, each a dependent and what it depends on, as ("view v", "table t"). Also
+    /// returns the OIDs of the relations that are dropped with the roots: views, inheriting tables and
+    /// partitions. Partitions have no line, so they need no CASCADE.
     fn dependents(&self, roots: &[Relation]) -> (Vec<(String, String)>, Vec<Oid>) {
         let mut dropped_oids: BTreeSet<Oid> = roots.iter().map(Relation::oid).collect();
         let mut queue: Vec<Relation> = roots.to_vec();

@@ -175,7 +175,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// The descriptor of a new index of `table`, without an id. A given `name` may be taken.
+    /// The descriptor of a new index of `table`, without an id. The caller checks that a given `name` is free.
     async fn new_index(
         &mut self,
         table: &TableDesc,

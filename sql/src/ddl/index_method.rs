@@ -12,10 +12,11 @@ use crate::parse::statement::{IndexDefinition, Name};
 use crate::types::opclass::{IndexMethod, OperatorClass};
 use crate::types::{Oid, PgType, UserTypes, format_type};
 
-/// Maximum number of keys of an inverted index, as in PostgreSQL.
+/// Maximum number of keys of a GIN or GiST index (both are inverted indexes here), as in PostgreSQL.
 const INVERTED_KEYS_MAX: usize = 32;
 
-/// Refuses what the access method of a new index lacks. A b-tree replaces `hash` and `brin`.
+/// The access method of a new index; a b-tree replaces `hash` and `brin`. Refuses the features that the named
+/// method lacks.
 pub(super) fn method_of(index: &IndexDefinition) -> Result<IndexMethod, SqlError> {
     let name = index.method.as_deref().unwrap_or("btree");
     let method = match name {
@@ -89,7 +90,8 @@ impl Ddl {
             })
     }
 
-    /// The operator class to store for a key of type `ty`: the `named` one, or else the default.
+    /// The operator class to store for a key of type `ty`: the `named` one, or else the default. `None` stands
+    /// for the default of a b-tree. Fails if the type has no fitting class.
     pub(super) fn key_class(
         &self,
         method: IndexMethod,

@@ -91,7 +91,7 @@ fn check_has_definition(child: &TableDesc, parent: &TableDesc) -> Result<(), Sql
             Some(own) if wanted.generated.is_some() && own.generated != wanted.generated => {
                 format!("column \"{name}\" in child table has a conflicting generation expression")
             }
-            // A routed row has the parent's generated values only.
+            // An insert through the parent computes only the parent's generated columns.
             Some(own) if parent.is_partitioned() && own.generated != wanted.generated => {
                 return Err(SqlError::unsupported(
                     "a generated column that only a partition has",
@@ -227,8 +227,8 @@ impl Ddl {
         Ok((columns, conflicts))
     }
 
-    /// Puts the columns of the parents before those of a new table, and merges those of the same name.
-    /// `wanted` follows its columns.
+    /// Puts the columns of the parents before those of a new table, and merges those of the same name. Updates
+    /// the column positions in `wanted`, the sequences to create for serial and identity columns.
     pub(super) fn inherit_columns(
         &mut self,
         table: &mut TableDesc,

@@ -12,6 +12,8 @@
 //! * `template_name`: the name of the database that CREATE DATABASE copies.
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
+//! * `rewrite`: copies all rows of a table to new storage.
+//! * `view_use`: keeps views valid when the relations that they use change.
 
 pub(crate) mod alter;
 mod alter_column;

@@ -270,8 +270,9 @@ impl Ddl {
             .map(|t| t.oid)
     }
 
-    /// Writes the descriptors of a partition and of the partitions below it. Returns the name of one that has a
-    /// row outside its bounds.
+    /// Returns the name of a table that has a row outside its bounds, among `partition` and the partitions
+    /// below it. First writes their descriptors, unchanged, so that concurrent writers of these tables
+    /// conflict.
     async fn table_out_of_bounds(&mut self, partition: Oid) -> Result<Option<String>, SqlError> {
         let mut tables = Vec::new();
         for table in self.with_descendants(partition)? {
@@ -350,7 +351,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Records that an index or foreign key of a partition belongs to one of its parent.
+    /// Records that the index or foreign key `own` of a partition belongs to `of_parent`, that of its parent.
     fn note_attached(&mut self, partition: Oid, own: Oid, of_parent: Oid) -> Result<(), SqlError> {
         let mut table = Arc::unwrap_or_clone(self.table_now(partition)?);
         table.inheritance.attached.push((own, of_parent));

@@ -42,7 +42,7 @@ impl Ddl {
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
-        // It returns without parents and children.
+        // The restored table has no inheritance parents, children or partitions.
         table.inheritance = Inheritance {
             key: table.inheritance.key,
             no_inherit_checks: table.inheritance.no_inherit_checks,
@@ -134,7 +134,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores the sequences that the table's columns own.
+    /// Restores the sequences that the table's columns own. `reader` and `past` see the state before the
+    /// drop.
     async fn restore_sequences(
         &mut self,
         reader: &Runner,

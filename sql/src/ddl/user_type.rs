@@ -57,6 +57,8 @@ impl Ddl {
         Ok(())
     }
 
+    /// An unused OID for a user-defined type. It keeps only the low bits of a newly allocated OID, so a
+    /// candidate may collide with an existing type.
     pub(super) async fn new_type_oid(&mut self) -> Result<Oid, SqlError> {
         let mut oid = self.new_oid().await?.to_user_type();
         while self.catalog().types.contains_key(&oid) {

@@ -11,7 +11,8 @@ use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
 
 impl Ddl {
-    /// The views of a table for which `matches` holds. A view that no longer binds has no result to preserve.
+    /// The views that depend on `table` and for which `matches` holds. Omits a view whose query does not
+    /// bind: it already fails, so no change can break it.
     fn views_where(
         &mut self,
         table: Oid,
@@ -119,7 +120,8 @@ impl Ddl {
         Ok(())
     }
 
-    /// Rewrites the text of one view. Returns whether that is possible.
+    /// Rewrites the text of one view from the names in the catalog `before` to the current ones. Returns
+    /// whether that is possible.
     fn follow_rename(
         &mut self,
         before: &Arc<CatalogSnapshot>,

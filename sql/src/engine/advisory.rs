@@ -280,7 +280,7 @@ impl AdvisoryLocks {
         self.state().is_some_and(|state| !state.held.is_empty())
     }
 
-    /// Whether the transaction has locked a table.
+    /// Whether the transaction holds a lock from LOCK TABLE, which is implemented as an advisory lock.
     pub(crate) fn holds_table(&self) -> bool {
         self.state().is_some_and(|state| {
             state

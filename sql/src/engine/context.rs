@@ -44,7 +44,7 @@ pub(crate) const DATABASE_OWNER: &str = "postgres";
 /// State that a session shares with its statements.
 pub(crate) struct SharedSession {
     pub(crate) engine: Arc<Engine>,
-    /// The catalog of its database.
+    /// The catalog of the session's database.
     pub(crate) catalog: Arc<CatalogCache>,
     pub(crate) termination: Termination,
     /// Client address and connection time in microseconds since 1970; `None` for an internal session.

@@ -41,7 +41,7 @@ impl Engine {
     }
 
     /// The execution context of a plan fragment: default settings and an empty catalog. Anything that depends
-    /// on either runs on the gateway.
+    /// on either runs on the gateway, the node of the client's session.
     fn context_of(
         self: &Arc<Self>,
         fragment: &PlanFragment,

@@ -102,7 +102,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// The node that it runs on.
+    /// The id of this engine's node.
     pub fn node(&self) -> NodeId {
         self.db.node().id()
     }

@@ -294,4 +294,5 @@ impl RowSource for BoundedRows {
     }
 }
 
+/// The clause's name in error messages.
 pub(crate) const AS_OF_CLAUSE: &str = "AS OF SYSTEM TIME";

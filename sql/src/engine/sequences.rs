@@ -235,6 +235,7 @@ fn take_value(ready: &mut ReservedValues, sequence: &SequenceDesc) -> Option<i64
     Some(value)
 }
 
+/// Reserves a new block of values, unless a concurrent call has just done so, and issues the next value.
 async fn refill(db: &Db, block: &Block, sequence: &SequenceDesc) -> Result<i64, SqlError> {
     let _refill = block.refill.lock().await;
     let wanted = {

@@ -8,7 +8,8 @@ use crate::parse::depth::with_stack;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, format_type};
 
-/// The row of a domain's check.
+/// The input of a domain's CHECK expression: every column reference, that is `VALUE`, yields the tested
+/// value.
 struct TestedValue<'a>(&'a Datum);
 
 impl Row for TestedValue<'_> {

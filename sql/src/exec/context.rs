@@ -135,8 +135,8 @@ struct TableCache {
 }
 
 impl TableCache {
-    /// A rolled-back and a committed `ALTER TABLE` make descriptors of the same version, so the contents
-    /// are compared too.
+    /// Whether this entry was derived from `table`. A rolled-back and a committed `ALTER TABLE` make
+    /// descriptors of the same version, so the contents are compared too.
     fn is_of(&self, table: &TableDesc) -> bool {
         self.version == table.version
             && *self.columns == *table.columns

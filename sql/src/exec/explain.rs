@@ -222,6 +222,7 @@ impl Printer<'_> {
         self.lines.push(line);
     }
 
+    /// Adds a detail line, such as `Filter: ...`, under the operator at `depth`.
     fn note(&mut self, depth: usize, text: String) {
         self.lines
             .push(format!("{}{text}", " ".repeat(depth * 6 + 2)));
@@ -264,6 +265,7 @@ impl Printer<'_> {
             .join(", ")
     }
 
+    /// Prints a scan through inverted indexes (`gin`, `gist`).
     fn search(&mut self, depth: usize, table: &str, access: &InvertedAccess, rows: f64) {
         let mut indexes: Vec<&str> = access
             .search

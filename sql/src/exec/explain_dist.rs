@@ -1,7 +1,7 @@
 //! EXPLAIN (DIST): shows which node runs each plan fragment.
 //!
-//! ANALYZE adds measurements and the ranges to which the gateway sent KV requests directly. Fragments are
-//! listed by operator.
+//! ANALYZE adds measurements and the ranges to which the gateway (the node of the session) sent KV requests
+//! directly. Fragments are listed by operator.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const LINES_MAX: usize = 40;
 
 /// The data for the DIST section.
 pub(super) struct DistReport {
-    /// This node, where it is one of several.
+    /// This node's id; `None` if it has no transport to other nodes.
     me: Option<NodeId>,
     /// ANALYZE: the statement was executed, so there are measurements.
     analyzed: bool,

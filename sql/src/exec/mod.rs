@@ -9,7 +9,7 @@
 //!
 //! * `Executable`: a bound statement with its cached point plan and query plan.
 //! * `steps`: runs MERGE, or a statement with writes in WITH, as a sequence of queries and writes.
-//! * `search`: finds rows through inverted indexes (`gin`, `gist`).
+//! * `reader`: reads a table's rows. `search`: finds rows through inverted indexes (`gin`, `gist`).
 //! * `NodeResources`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 //! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.

@@ -1,4 +1,5 @@
-//! Runs a query on the row engine or, if it is large, on DataFusion, and streams or collects its rows.
+//! Runs a query on the row engine (a row-at-a-time interpreter) or, if the query is large, on DataFusion, and
+//! streams or collects its rows.
 
 use std::sync::Arc;
 

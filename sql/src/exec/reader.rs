@@ -56,7 +56,8 @@ pub struct RowReader {
     storage: u32,
     /// The keys are index entries, whose values point to rows.
     through_index: bool,
-    /// A search that has yet to supply `rows` or `spans`.
+    /// A search of inverted indexes that has yet to run. It fills `rows` with its candidates or, if it cannot
+    /// restrict them, `spans` with the whole table.
     search: Option<TermQuery<Span>>,
     /// Keys of index entries that are still to be read.
     entries: VecDeque<Key>,

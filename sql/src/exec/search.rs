@@ -23,7 +23,7 @@ use crate::{interrupt, memory_limit, scheduling};
 const ROWS_MAX: usize = 1 << 19;
 /// The entries to read for one term in each attempt.
 const ENTRY_LIMITS: [usize; 4] = [1 << 10, 1 << 13, 1 << 16, ROWS_MAX];
-/// Reading so many rows is cheaper than searching for further terms.
+/// With at most this many candidate rows, reading them is cheaper than searching for further terms.
 const FEW_ROWS: usize = 8;
 
 /// The keys of the rows that entries in a span point to, sorted and distinct; `None` if there are more than
@@ -52,6 +52,7 @@ pub(super) async fn rows_in(txn: &Txn, storage: u32, span: Span, entries_max: us
 /// Sorted row keys; `None` stands for all rows.
 type Found = Result<Option<Vec<Key>>, SqlError>;
 
+/// The candidate rows for `query`, reading at most `entries_max` entries per term.
 fn attempt<'a>(
     txn: &'a Txn,
     storage: u32,

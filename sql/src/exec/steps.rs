@@ -119,7 +119,7 @@ impl StepState {
 #[derive(Clone)]
 pub struct CurrentStep {
     pub(super) state: Arc<StepState>,
-    /// It is an action of MERGE, for which a second change of a row is an error.
+    /// The step is an action of MERGE, for which a second change of a row is an error.
     pub(super) is_merge_action: bool,
 }
 
@@ -182,7 +182,8 @@ async fn run_each(
         }
         let executable = Executable::from(with_stack(|| state.with_constants(&step.statement)));
         let returned = super::run_to_end(&executable, &cx).await?;
-        // A row that MERGE puts under a deleted parent must fail before a cascade can delete it.
+        // The actions of MERGE are checked last to first: a row that one makes reference a deleted row must
+        // fail its foreign key check before ON DELETE CASCADE can delete it.
         match is_merge_action {
             true => changes.push_front(cx.changes_to_check),
             false => changes.push_back(cx.changes_to_check),

@@ -367,7 +367,7 @@ pub enum AlterAction {
     SetOptions(Vec<StorageOption>),
     /// RESET (parameter, ...).
     ResetOptions(Vec<StorageOption>),
-    /// Sets a property that only PostgreSQL acts on.
+    /// Sets a property that is recorded but has no effect in Pontoon, such as CLUSTER ON or SET STATISTICS.
     Tune(super::tuning::Tune),
     /// ATTACH, DETACH, INHERIT or NO INHERIT.
     Relink(Relink),

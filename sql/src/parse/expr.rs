@@ -41,7 +41,7 @@ pub(crate) mod power {
     pub(crate) const UNARY_MINUS: u8 = 13;
 }
 
-/// The AST encoding of an operator.
+/// The AST encoding of an operator. `position` is its character position in the query string, for errors.
 pub(crate) fn operator(name: &str, position: usize) -> BinaryOperator {
     BinaryOperator::PGCustomBinaryOperator(vec![name.to_owned(), position.to_string()])
 }

@@ -44,6 +44,7 @@ pub(super) fn table_list(p: &mut Parser<'_>) -> Parse<Vec<TableWithJoins>> {
     p.commas(joined)
 }
 
+/// Parses one item of FROM: a table, function or subquery, with the joins that follow it.
 pub(super) fn joined(p: &mut Parser<'_>) -> Parse<TableWithJoins> {
     with_stack(|| {
         let relation = factor(p)?;
@@ -124,7 +125,7 @@ pub(super) fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
                 .into_iter()
                 .map(|c| ObjectName::from(vec![c])),
         );
-        // sqlparser's syntax has no alias here, so it follows the columns as a name of two parts.
+        // sqlparser's AST has no alias for USING, so the alias is appended to the columns as `as.alias`.
         if p.eat(&["as"]) {
             names.push(ObjectName::from(vec![Ident::new("as"), p.column_id()?]));
         }
@@ -133,6 +134,7 @@ pub(super) fn join(p: &mut Parser<'_>) -> Parse<Option<Join>> {
     Ok(Some(plain(relation, make(constraint))))
 }
 
+/// Parses an operand of a join: a table, a function, a subquery, or a join in parentheses.
 fn factor(p: &mut Parser<'_>) -> Parse<TableFactor> {
     let lateral = p.eat(&["lateral"]);
     if matches!(p.peek().token, Token::LParen) {

@@ -143,7 +143,7 @@ fn hash_bound(p: &mut Parser<'_>) -> Parse<BoundClause> {
     })
 }
 
-/// Parses an action of ALTER TABLE, or of ALTER INDEX if `is_index`, if it is one of these.
+/// Parses an action of ALTER TABLE, or of ALTER INDEX if `is_index`; `None` if it is not a `Relink`.
 pub(super) fn relink(p: &mut Parser<'_>, is_index: bool) -> Parse<Option<Relink>> {
     Ok(Some(if p.eat(&["attach", "partition"]) {
         match is_index {

@@ -1,5 +1,5 @@
-//! Clauses that sqlparser's syntax has no place for. The parser writes each as an expression in a nearby list,
-//! and the binder reads it back here.
+//! Clauses that sqlparser's syntax has no place for. The parser writes each as a *marker*: an expression in a
+//! nearby list of the syntax tree. The binder decodes the markers with this module.
 
 use sqlparser::ast::{Expr, Ident};
 
@@ -15,7 +15,7 @@ pub(crate) struct Sample<'q> {
     pub(crate) seed: Option<&'q Expr>,
 }
 
-/// The clauses of a table in FROM, which are its hints.
+/// ONLY and TABLESAMPLE of a table in FROM. Their markers are in sqlparser's list of table hints, `with_hints`.
 pub(crate) struct TableHints<'q> {
     pub(crate) only: bool,
     pub(crate) sample: Option<Sample<'q>>,
@@ -71,7 +71,8 @@ impl<'q> TableHints<'q> {
     }
 }
 
-/// EXCLUDE of a window frame. It follows the keys of PARTITION BY, as a name with the quote `!`.
+/// EXCLUDE of a window frame. Its marker is appended to the keys of PARTITION BY: an identifier with the quote
+/// character `!`, which the lexer never produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exclusion {
     /// The row itself.

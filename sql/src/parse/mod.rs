@@ -9,6 +9,9 @@
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
 //! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text.
+//! * `list_items`: finds the position of each item of a select list in a query's text.
+//! * `marker`: encodes the clauses that sqlparser's AST lacks: ONLY and TABLESAMPLE (`TableHints`, `Sample`),
+//!   and EXCLUDE of a window frame (`Exclusion`).
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
 mod as_of;

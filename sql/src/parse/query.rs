@@ -375,7 +375,7 @@ fn select(p: &mut Parser<'_>) -> Parse<Select> {
         out.selection = Some(expr(p)?);
     }
     if p.eat(&["group", "by"]) {
-        // sqlparser's syntax has no DISTINCT here, so it is the clause's one modifier.
+        // sqlparser's AST has no GROUP BY DISTINCT, so the otherwise unused modifier `Totals` stands for it.
         let is_distinct = !p.eat(&["all"]) && p.eat(&["distinct"]);
         let modifiers = Vec::from_iter(is_distinct.then_some(GroupByWithModifier::Totals));
         out.group_by = GroupByExpr::Expressions(p.commas(group_item)?, modifiers);
@@ -403,7 +403,7 @@ pub(super) fn target_list(p: &mut Parser<'_>) -> Parse<Vec<SelectItem>> {
     p.commas(target)
 }
 
-/// A wildcard whose token spans the text that a view's definition replaces by the columns.
+/// A wildcard at `token`. When a view's query is stored, the column names replace the text that `token` spans.
 fn wildcard_at(token: TokenWithSpan) -> WildcardAdditionalOptions {
     WildcardAdditionalOptions {
         wildcard_token: AttachedToken(token),

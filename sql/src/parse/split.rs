@@ -122,8 +122,8 @@ pub(crate) fn natural_joins(sql: &str) -> Result<Vec<Range<usize>>, SqlError> {
     Ok((0..tokens.len()).filter_map(join_at).collect())
 }
 
-/// The expressions of a query that may be items of a select list, with their character positions. The syntax
-/// tree does not have their ends.
+/// A superset of the items of a query's select lists: each expression after SELECT, DISTINCT, ALL, a comma or a
+/// closing parenthesis, with its character positions. The syntax tree does not record where an expression ends.
 pub(crate) fn list_items(sql: &str) -> Result<Vec<(Expr, Range<usize>)>, SqlError> {
     let tokens = lex(sql)?;
     let item_after = |index: usize| {

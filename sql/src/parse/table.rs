@@ -350,6 +350,7 @@ pub(super) fn alter_table(p: &mut Parser<'_>, kind: ObjectKind) -> Parse<Stateme
     ))))
 }
 
+/// Parses an optional CASCADE or RESTRICT; true for CASCADE.
 pub(super) fn cascade(p: &mut Parser<'_>) -> bool {
     let cascade = p.eat(&["cascade"]);
     if !cascade {

@@ -1,4 +1,5 @@
 //! Parses the actions of ALTER TABLE that tune PostgreSQL's storage, planner and logical replication.
+//! Pontoon records them for `pg_catalog` and dumps; they have no other effect.
 
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;

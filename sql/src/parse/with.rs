@@ -1,4 +1,4 @@
-//! Parses WITH clauses. Only that of a whole statement may contain INSERT, UPDATE or DELETE.
+//! Parses WITH clauses. Only the clause of a top-level statement may contain INSERT, UPDATE or DELETE.
 
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{Cte, CteAsMaterialized, TableAlias, TableAliasColumnDef, With};

@@ -52,6 +52,7 @@ fn named_row(oid: Oid, method: IndexMethod, name: &str, schema: Oid) -> Row {
     ]
 }
 
+/// The operator classes that are built in or belong to an installed extension, each with its `named_row`.
 fn installed_classes(s: &CatalogSnapshot) -> impl Iterator<Item = (&'static OperatorClass, Row)> {
     let classes = OperatorClass::all().iter();
     classes.filter_map(|c| {

@@ -51,8 +51,9 @@ pub(super) fn pg_stat_activity(
 /// The type and the name of a wait event.
 type Wait = (&'static str, &'static str);
 
-/// The `state` column and the wait event. `decode_key` accepts only the keys of advisory locks; any other
-/// lock is a row lock, which PostgreSQL reports as a wait for the holder's transaction id.
+/// The `state` column and the wait event. `decode_key` accepts only the keys of advisory locks, which also
+/// implement LOCK TABLE. Any other lock is a row lock, which PostgreSQL reports as a wait for the holder's
+/// transaction id.
 fn state_and_wait(backend: &Backend, locks: &[LockInfo]) -> (&'static str, Option<Wait>) {
     let client = Some(("Client", "ClientRead"));
     match backend.activity.state {

@@ -24,7 +24,14 @@ use crate::types::{Datum, Oid};
 type Rows = Result<Vec<Row>, SqlError>;
 
 /// One line per view: the code of its schema (`c` for pontoon_internal), name, OID, relkind; a tab; `name:type`
-/// of each column. `leads` of `nodes` is the number of ranges that the node leads.
+/// of each column.
+///
+/// * `nodes`: `roles` lists `data` (the node holds replicas) and `query` (it serves SQL clients); `leads` is
+///   the number of ranges that it leads.
+/// * `ranges`: `generation` increases with every split, merge, freeze and unfreeze; `replicas` are the ids of
+///   the nodes that hold one; `settled` means that the membership is not changing and no merge is pending.
+/// * `placement_rules`: `placement` restricts the nodes that may hold a replica; `leaders` is the leader
+///   preference among them; `why` explains a rule that is not `satisfied`.
 pub(super) const COLUMNS: &str = "\
 c nodes 15001 v\tnode_id:int8 is_live:bool state:text roles:text locality:text rpc_address:text sql_address:text admin_address:text version:text replicas:int8 leads:int8 disk_bytes:int8 free_bytes:int8 data_bytes:int8 is_coordinator:bool
 c ranges 15002 v\trange_id:int8 start_key:text end_key:text schema_name:name table_name:name generation:int8 leader_node:int8 replicas:_int8 bytes:int8 settled:bool

@@ -25,7 +25,7 @@ pub(super) const PG_NAMESPACE: u32 = 2615;
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// attnums of columns by position.
+/// The attnums of the columns at `positions`, which are indexes into `table.columns`.
 pub(super) fn attnums(table: &TableDesc, positions: impl IntoIterator<Item = usize>) -> Vec<i16> {
     positions
         .into_iter()
@@ -58,9 +58,9 @@ struct Constraint<'a> {
     exclusion: &'a [Oid],
     /// The domain of a check that belongs to no table.
     domain: Option<&'a TypeDesc>,
-    /// `conparentid`: the constraint of a partitioned table that this one of a partition belongs to.
+    /// `conparentid`: for a constraint of a partition, the matching constraint of the partitioned table.
     attached_to: Option<Oid>,
-    /// The number of parents that pass on a check.
+    /// For a check, the number of parent tables from which the table inherits it.
     sources: usize,
 }
 
@@ -168,7 +168,7 @@ fn index_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid
         .filter_map(|i| Some((i.as_ref(), i.constraint?)))
 }
 
-/// Those of primary and unique keys.
+/// The indexes that back PRIMARY KEY and UNIQUE constraints, each with the constraint's OID.
 pub(super) fn key_constraints(table: &TableDesc) -> impl Iterator<Item = (&IndexDesc, Oid)> {
     index_constraints(table).filter(|(index, _)| index.is_unique())
 }

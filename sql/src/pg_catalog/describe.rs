@@ -28,7 +28,7 @@ use crate::types::NoUserTypes;
 use crate::types::registry::{EvalContext, Function, FunctionBody, registry};
 use crate::types::{Datum, Oid, PgType};
 
-/// The functions that describe partitions.
+/// Evaluates `function`, one of the SQL functions that describe partitions, for `relation`.
 fn of_partitions(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,

@@ -666,6 +666,7 @@ fn collations(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(["default", "C", "POSIX"].map(row).to_vec())
 }
 
+/// The view `collation_character_set_applicability`.
 fn collation_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |name: &str| {
         vec![

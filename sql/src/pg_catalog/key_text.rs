@@ -16,7 +16,7 @@ use crate::table::key::{PRIMARY, index_span};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
-/// Tables by storage id, which is the table id in keys.
+/// Tables by storage id: the number that identifies a table in its keys, which is not its OID.
 pub(super) struct TablesByStorage<'a>(HashMap<u32, &'a Arc<TableDesc>>);
 
 /// A span formatted for display.
@@ -47,6 +47,7 @@ pub(crate) fn name_spans(
 
 /// The decoded prefix of a table key.
 struct TableKeyPrefix {
+    /// The table's storage id.
     storage: u32,
     /// The index id; `None` if the key ends after the storage id.
     index: Option<u32>,

@@ -1,4 +1,5 @@
-//! pg_locks: all advisory locks and all row locks with waiters, across the cluster.
+//! pg_locks: all advisory locks and all row locks with waiters, across the cluster. The lock of LOCK TABLE is
+//! an advisory lock internally, and is shown as a `relation` lock.
 //!
 //! Uncontended row locks are omitted: there may be one for each row that an open transaction has written.
 

@@ -12,6 +12,8 @@
 //! * `registered`: the rows of types, functions, operators and casts.
 //! * `objects`: the rows of schemas, databases, comments, collations and similar objects.
 //! * `key_text`, `NamedSpan`: keys and key spans of the key-value store, formatted for display.
+//! * `definitions`: prints views, indexes and constraints as SQL. `statements`: pg_stat_statements.
+//! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity.
 //! * `row`: builds catalog rows.
 //! * `session_views`: pg_settings, pg_stat_database and pg_timezone_names. `lock_mode`: `pg_locks.mode`.
 

@@ -87,7 +87,8 @@ fn acl(items: &[&str]) -> Datum {
 /// The privileges on system schemas.
 const SYSTEM_RIGHTS: &[&str] = &["postgres=UC/postgres", "=U/postgres"];
 
-/// pg_dump writes GRANT for privileges that differ from these.
+/// The initial privileges of pg_catalog and pontoon_internal. They equal those in pg_namespace, so pg_dump
+/// writes no GRANT for these schemas.
 pub(super) fn pg_init_privs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |(schema, source): (Oid, &str)| {
         vec![

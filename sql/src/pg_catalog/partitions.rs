@@ -203,6 +203,7 @@ impl ConditionPrinter<'_> {
         }
     }
 
+    /// The condition of the default partition: a row fits the bound of no other partition.
     fn outside_other_bounds(&self, s: &CatalogSnapshot) -> Option<String> {
         let (mut values, mut ranges) = (Vec::new(), Vec::new());
         for bound in s
@@ -258,8 +259,8 @@ pub(super) fn constraint_definition(
     (!parts.is_empty()).then(|| joined(parts, "AND"))
 }
 
-/// The table that is or has a relation, if it is partitioned or a partition, and the relation's OID if it is
-/// an index.
+/// For a table, that table and `None`; for an index, its table and its OID. `None` if the relation is neither
+/// partitioned nor a partition.
 fn in_partition_tree(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, Option<Oid>)> {
     let (table, index) = match s.relation(oid)? {
         Relation::Table(table) => (table.oid, None),

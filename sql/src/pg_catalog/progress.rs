@@ -11,7 +11,8 @@ fn count(number: u64) -> Datum {
     Datum::Int8(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// A row for each session whose progress has `columns`. They follow its pid and its database.
+/// A row for each session for whose progress `columns` returns values: the session's pid, the OID and name of
+/// its database, then those values.
 fn rows(
     catalog: &CatalogSnapshot,
     cx: &dyn EvalContext,
@@ -30,6 +31,7 @@ fn rows(
     Ok(rows.collect())
 }
 
+/// The rows of pg_stat_progress_copy, for COPY FROM only. `bytes_total` is 0.
 pub(super) fn copy(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
     rows(catalog, cx, |progress| match progress {
         Progress::Copy {
@@ -53,7 +55,7 @@ pub(super) fn copy(catalog: &CatalogSnapshot, cx: &dyn EvalContext) -> Result<Ve
     })
 }
 
-/// Only `tuples_done` is counted.
+/// The rows of pg_stat_progress_create_index. Of its counters only `tuples_done` is tracked; the others are 0.
 pub(super) fn create_index(
     catalog: &CatalogSnapshot,
     cx: &dyn EvalContext,

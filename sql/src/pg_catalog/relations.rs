@@ -68,10 +68,11 @@ struct Class<'a> {
     /// `relpartbound`.
     bound: Option<String>,
     options: &'a [String],
-    /// That of the table, also for an index.
+    /// The source of `relpersistence` and `relreplident`. An index has the value of its table.
     tuning: TableTuning,
 }
 
+/// A one-letter catalog code as text, or `default` if there is none.
 fn code_or(code: Option<char>, default: &str) -> Datum {
     code.map_or_else(
         || Datum::text(default),
@@ -246,9 +247,9 @@ struct Attribute<'a> {
     declared: PgType,
     tuning: ColumnTuning,
     dropped: bool,
-    /// Only a parent defines it.
+    /// The column comes only from a parent table: the negation of `attislocal`.
     is_inherited: bool,
-    /// The number of parents that have it.
+    /// `attinhcount`: the number of parent tables that have the column.
     sources: usize,
 }
 

@@ -53,8 +53,8 @@ pub(super) fn is_constant_in_scan(e: &Expr, scan_columns: &BTreeMap<ColId, usize
         && !e.columns().iter().any(|id| scan_columns.contains_key(id))
 }
 
-/// The key that a condition constrains, and how, if an index on it can enforce the condition. `key_of` gives
-/// the number of the key that an expression is.
+/// The key (a column or an indexed expression) that a condition constrains, and how, if an index on that key
+/// can enforce the condition. `key_of` returns the caller's number for an expression that is a key.
 pub(super) fn recognise(
     condition: &Expr,
     scan_columns: &BTreeMap<ColId, usize>,
@@ -133,8 +133,9 @@ pub(super) fn recognise(
 }
 
 /// Chooses a scan's access path and removes the conditions it consumes from `conditions`. `computed` has the
-/// table's indexes that are not simple, and `scan_columns` the descriptor position of each column;
-/// `table_rows` is an estimate. Also returns the estimated rows before the remaining conditions apply.
+/// table's partial, expression and inverted indexes. `scan_columns` maps each column of the scan to its index
+/// in `table.columns`. `table_rows` is an estimate. Also returns the estimated rows before the remaining
+/// conditions apply.
 pub fn choose(
     table: &Arc<TableDesc>,
     computed: &[Arc<BoundIndex>],
@@ -199,8 +200,8 @@ struct Candidate {
 
 /// The accesses through those of the partial and expression indexes `computed` that the conditions can use.
 ///
-/// Invariant: a partial index is read only if the conditions imply its predicate. They still apply to the
-/// rows, unless the keys enforce them.
+/// Invariant: a partial index is read only if the conditions imply its predicate. The conditions still
+/// filter the rows, unless the keys enforce them.
 fn computed_candidates(
     table: &TableDesc,
     computed: &[Arc<BoundIndex>],

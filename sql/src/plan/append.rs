@@ -3,6 +3,9 @@
 //!
 //! Constants prune when the plan is built; parameters, stable functions and outer references at each execution.
 //!
+//! The table and its descendants form a *tree*. Each table of the tree is a *member*, numbered by its index in
+//! `TableTree::members`. A *branch* is the scan of one member that is not itself partitioned.
+//!
 //! Invariant: a pruned partition has no row that satisfies the conditions. The remaining scans still apply
 //! all of them.
 

@@ -28,7 +28,7 @@ const SEMI_JOINS_MAX: usize = 100;
 /// Row count estimate for a table by storage id (its id in keys), if available.
 pub type RowEstimates<'a> = dyn Fn(u32) -> Option<f64> + Send + Sync + 'a;
 
-/// Builds a plan that produces at least `wanted`.
+/// Builds a plan that produces at least the columns `wanted`.
 ///
 /// # Errors
 /// Those of [`interrupt::check`]: ordering hundreds of joins takes seconds.
@@ -108,6 +108,7 @@ fn hashed_semi_join(
     })
 }
 
+/// Puts `conditions`, if there are any, into one `Op::Filter`. Unlike `filter`, it builds no semi joins.
 fn filtered(input: Plan, conditions: Vec<Expr>) -> Plan {
     if conditions.is_empty() {
         return input;

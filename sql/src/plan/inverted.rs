@@ -30,6 +30,7 @@ use crate::types::{Datum, Oid};
 /// A key of an inverted index that is not partial, or whose predicate the scan's conditions imply.
 struct SearchableKey<'a> {
     index: &'a Arc<IndexDesc>,
+    /// The number of the key in the index, from 0.
     number: u8,
     kind: TermKind,
     expr: Expr,
@@ -89,7 +90,8 @@ fn search(
     }
 }
 
-/// The search that the inverted indexes among `bound` offer for a scan's conditions.
+/// The search that the inverted indexes of `table` offer for a scan's conditions. `bound` has the keys and
+/// predicates of these indexes as bound expressions.
 pub(super) fn choose(
     table: &TableDesc,
     bound: &[Arc<BoundIndex>],

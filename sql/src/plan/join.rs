@@ -1,6 +1,8 @@
 //! Join planning: flattens a group of inner joins into leaves and conditions, orders the leaves greedily
 //! (next is the smallest one connected by an equality), and chooses a hash, lookup or nested-loop join for
 //! each pair. Outer and lateral joins keep their written order.
+//!
+//! A *lookup join* scans its right side once for each left row, by a key that this row supplies.
 
 use std::collections::BTreeSet;
 

@@ -212,8 +212,8 @@ pub enum Op {
         /// Which of its columns.
         positions: Vec<usize>,
     },
-    /// In a fragment of a distributed plan: the rows received through the fragment's exchange input of this
-    /// index.
+    /// In a fragment (the part of a distributed plan that one node runs): the rows received from other
+    /// fragments. The number is the index among the fragment's inputs.
     ExchangeInput(usize),
 }
 
@@ -222,7 +222,7 @@ pub enum Op {
 pub struct TableScan {
     /// The table.
     pub table: Arc<TableDesc>,
-    /// Position in the descriptor of each column of the plan.
+    /// For each output column of the scan, its index in `table.columns`.
     pub positions: Vec<usize>,
     /// Which keys are read.
     pub access: Access,
@@ -322,8 +322,9 @@ pub struct TermSearch {
     pub index: Arc<IndexDesc>,
     /// The number of the key in it, from 0.
     pub key: u8,
-    /// The operator's query for terms, which here are the byte strings under which the index lists rows.
+    /// Computes, from the value of `operand`, the terms to search for: the byte strings under which the index
+    /// lists rows.
     pub query: QueryFn,
-    /// It does not reference columns of the scan.
+    /// The side of the condition that is not the key. It does not reference columns of the scan.
     pub operand: Expr,
 }

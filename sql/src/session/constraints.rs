@@ -33,7 +33,8 @@ impl Session {
         }
         let tx = self.transaction();
         if tx.has_begun() {
-            // After a conflict, a replay would rerun the earlier statements under the new constraint modes.
+            // Disables replay, which repeats the earlier statements after a conflict: they would run under the
+            // new constraint modes.
             tx.replay_log = None;
         }
         self.shared.deferred.set(constraints, deferred);

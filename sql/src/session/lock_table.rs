@@ -1,8 +1,9 @@
 //! LOCK TABLE.
 //!
 //! The modes up to ROW EXCLUSIVE conflict only with schema changes, which the commit detects, and take no
-//! lock. The others take a lock of the table that only LOCK TABLE waits for. Other statements proceed, so the
-//! holder's reads are validated at every isolation level: it commits only if it has run as if alone.
+//! lock. The others take an advisory lock on the table, for which only another LOCK TABLE waits. Writes of
+//! other transactions are not blocked. Instead, the holder's later reads are validated at commit, at every
+//! isolation level: the holder commits only if no other transaction has changed what it has read.
 
 use super::state::Session;
 use super::statement::done;

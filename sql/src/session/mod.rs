@@ -6,6 +6,8 @@
 //! * `past`: reads at a past timestamp. `prefetch`: reads rows ahead for pipelined statements.
 //! * `replay`: runs a transaction's statements again after a conflict.
 //! * `constraints`: SET CONSTRAINTS and deferred checks. `maintenance`: VACUUM and ANALYZE.
+//! * `extended`: the extended protocol. `state`: `Session` itself, and the retries of statements.
+//! * `temporary`: ON COMMIT of temporary tables, and DISCARD TEMP.
 //! * `databases`: opens a session on a database, and checks cluster-wide which sessions use one.
 
 mod activity;

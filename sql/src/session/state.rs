@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-// Its hash function is several times as fast as the standard one, and each statement looks names up.
+// This map's hash function is several times as fast as the standard one, and each statement looks names up.
 use datafusion::common::HashMap;
 use futures::FutureExt;
 use pontoon_kv::Timestamp;
@@ -93,7 +93,7 @@ pub struct Session {
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
     pub(crate) portals: HashMap<String, Portal>,
     pub(crate) cursors: HashMap<String, Cursor>,
-    /// The text of the latest statement of the simple protocol.
+    /// The text of the latest statement of the simple protocol, which a replay parses again.
     pub(super) text: Arc<str>,
     /// The variables of the statement being replayed.
     pub(super) replayed_settings: Option<Arc<SettingValues>>,

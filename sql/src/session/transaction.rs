@@ -41,7 +41,7 @@ pub(crate) struct SavepointEntry {
 pub(crate) struct Transaction {
     /// The KV transaction, begun by the first statement that needs it.
     pub(crate) txn: Option<Txn>,
-    /// The previous attempt, whose locks the next attempt inherits.
+    /// The KV transaction that ended in a conflict. The next KV transaction inherits its locks.
     previous_attempt: Option<Txn>,
     /// Opened by BEGIN.
     pub(crate) block: bool,
@@ -276,8 +276,8 @@ impl Session {
         Ok(())
     }
 
-    /// Commits a transaction of one write or schema change, which a conflict restarts instead of replaying:
-    /// the client has seen no result, so none needs to be compared.
+    /// Commits a transaction of one write or schema change. After a conflict the caller *restarts* it: runs the
+    /// statement again without comparing results, because the client has seen none.
     ///
     /// After an error the transaction stays open without its writes and locks, so that the restart keeps what
     /// SET has changed earlier in the same query string.

@@ -19,8 +19,8 @@ use crate::types::datetime::Zone;
 pub(crate) struct SettingValues {
     /// Canonical values that are not the defaults, by PostgreSQL's spelling of the name.
     changed: BTreeMap<String, String>,
-    /// The custom variables that the session has ever set. All layers share them: after a rollback or a reset
-    /// such a variable is empty, not unknown.
+    /// The custom variables (undefined names with a dot) that the session has ever set. All layers share them:
+    /// after a rollback or a reset such a variable is empty, not unknown.
     custom_names: Arc<Mutex<BTreeSet<String>>>,
     /// `TimeZone`.
     pub(crate) time_zone: Zone,

@@ -15,8 +15,9 @@ use crate::types::{Datum, Representation};
 use super::layout::{Field, Layout, RowView};
 use super::stored::damaged;
 
-/// Decodes the columns at `positions` of the table's descriptor from encoded rows. The hidden row id, the
-/// generated key of a table created without a primary key, is the only column without a slot in `layout`.
+/// Decodes columns from encoded rows; `positions` are indexes into `TableDesc::columns`. Each column has a
+/// *slot*, its place in an encoded row, except the hidden row id: the generated key of a table created without
+/// a primary key.
 pub fn decode(
     layout: &Layout,
     rows: &[RowView<'_>],

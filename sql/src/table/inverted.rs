@@ -3,7 +3,7 @@
 //! entry for each term of each key:
 //!
 //! ```text
-//! index prefix ‖ number of the key (1) ‖ term ‖ row key without its prefix
+//! index prefix ‖ number of the key (1 byte) ‖ term ‖ row key without its prefix
 //! ```
 //!
 //! An exclusion constraint adds entries that put possibly conflicting rows next to each other:
@@ -38,7 +38,7 @@ fn with_term(prefix: &[u8], term: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The entries under `prefix` whose term lies in an interval.
+/// The entries under `prefix` whose term is from `first` to `last`, inclusive.
 pub(crate) fn span(prefix: &[u8], [first, last]: &[Term; 2]) -> Span {
     Span {
         start: with_term(prefix, first).into(),
@@ -90,6 +90,7 @@ impl IndexedRow<'_> {
         self.index.is_exclusion() && !self.values().any(Datum::is_null)
     }
 
+    /// The keys that the exclusion constraint compares with `operator`, and their values.
     fn keys_with(&self, operator: &str) -> impl Iterator<Item = (&IndexColumn, &Datum)> {
         let keys = self.keys_and_values().zip(self.index.exclusion_operators());
         keys.filter_map(move |(key, own)| (own.name == operator).then_some(key))

@@ -164,7 +164,7 @@ pub fn is_primary(index: &IndexDesc) -> bool {
     index.id == PRIMARY
 }
 
-/// The key values of a row in a secondary index.
+/// A row's values for the *keys* of a secondary index: the indexed columns or expressions.
 pub struct IndexedRow<'a> {
     pub(super) index: &'a IndexDesc,
     source: Source<'a>,
@@ -220,7 +220,7 @@ impl<'a> IndexedRow<'a> {
         index_start(table, self.index, self.values())
     }
 
-    /// Calls `f` for each entry of the row with this key.
+    /// Calls `f` with the key and the value of each index entry of the row stored at `row_key`.
     pub fn for_each_entry(
         &self,
         table: &TableDesc,
@@ -239,7 +239,7 @@ impl<'a> IndexedRow<'a> {
             .try_for_each(|key| f(key, value.clone()))
     }
 
-    /// The entry in a b-tree of the row with this key.
+    /// The key and the value of the b-tree entry of the row stored at `row_key`.
     pub fn entry(&self, table: &TableDesc, row_key: &[u8]) -> Result<(Key, Value), SqlError> {
         let mut key = self.prefix(table)?;
         let row_key_suffix = row_key.get(PREFIX_LEN..).unwrap_or_default();

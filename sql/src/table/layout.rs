@@ -118,7 +118,7 @@ impl Layout {
         })
     }
 
-    /// Number of positions of the descriptor.
+    /// The number of columns in the table's descriptor, including dropped ones and the hidden row id.
     pub fn width(&self) -> usize {
         self.slot_by_position.len()
     }

@@ -24,7 +24,7 @@ impl AdvisoryLock {
         }
     }
 
-    /// The table, if it is the lock of one.
+    /// The locked table, if this is a lock of LOCK TABLE.
     pub fn table(self) -> Option<Oid> {
         (self.key_count == 0).then_some(Oid(self.object))
     }

@@ -175,7 +175,7 @@ impl Parser<'_> {
         Ok(out)
     }
 
-    /// One pair of braces at a depth.
+    /// Parses one pair of braces and its content. `depth` is 0 for the outermost pair.
     fn level(&mut self, depth: usize) -> Result<(), SqlError> {
         if depth >= DIMS_MAX {
             return Err(SqlError::new(
@@ -308,7 +308,7 @@ impl Parser<'_> {
     }
 }
 
-/// Output of an array.
+/// Output of an array. `extra` is the `extra_float_digits` for its elements.
 pub(super) fn write(
     array: &ArrayValue,
     element: PgType,

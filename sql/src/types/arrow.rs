@@ -111,6 +111,7 @@ fn text(v: &str, ty: Oid) -> Datum {
     }
 }
 
+/// Decodes a value of a `FixedSizeBinary` column: an interval, a timetz or a uuid.
 fn fixed(bytes: &[u8], ty: Oid) -> Datum {
     match ty {
         Oid::INTERVAL => Interval::from_bytes(bytes).map_or(Datum::Null, Datum::Interval),

@@ -52,7 +52,7 @@ pub struct Activity {
     pub query_started: Option<i64>,
     /// When the open transaction began.
     pub transaction_started: Option<i64>,
-    /// Known only on the session's own node.
+    /// The progress of a running COPY FROM or index build. Known only on the session's own node.
     #[serde(skip)]
     pub progress: Option<Progress>,
 }

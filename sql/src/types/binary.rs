@@ -63,7 +63,7 @@ impl<'a> BinaryReader<'a> {
     }
 }
 
-/// The body of the `_send` function of a type that its datum identifies.
+/// Implements the `_send` function of any type that can be inferred from the argument's datum.
 pub(super) fn send_function(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     send_as(io::type_of(args.datum(0)), cx, args)
 }
@@ -107,6 +107,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("tsquerysend", |cx, args| send_as(Oid::TSQUERY, cx, args)),
 ];
 
+/// The bytes as text; `22021` if they are not UTF-8 or contain a zero byte.
 pub(super) fn text(bytes: &[u8]) -> Result<&str, SqlError> {
     let text = std::str::from_utf8(bytes).map_err(|e| invalid_utf8(bytes, e.valid_up_to()))?;
     if text.contains('\0') {

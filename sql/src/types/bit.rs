@@ -4,7 +4,7 @@
 //! of a byte tells a full group from the last one, which has zero to six bits and is padded with zeros:
 //!
 //! ```text
-//! (7 bits ‖ 1)* ‖ (padded bits ‖ 0) ‖ number of bits in the last group (1)
+//! (7 bits ‖ 1)* ‖ (padded bits ‖ 0) ‖ number of bits in the last group (1 byte)
 //! ```
 
 use super::binary::{BinaryReader, send_function};
@@ -35,7 +35,7 @@ pub(super) const VARBIT: TypeOps = TypeOps {
     functions: &[],
 };
 
-/// The bits of a value, as in PostgreSQL.
+/// The maximum number of bits in a value, as in PostgreSQL.
 const BITS_MAX: usize = i32::MAX as usize - 7;
 const GROUP_BITS: usize = 7;
 
@@ -55,6 +55,7 @@ fn unpack(byte: u8, count: usize) -> impl Iterator<Item = char> {
     shifts.map(move |shift| digit(byte >> shift & 1 == 1))
 }
 
+/// The datum of type `ty` (`bit` or `bit varying`) with these binary digits.
 fn value(ty: Oid, digits: &str) -> DatumResult {
     if digits.len() > BITS_MAX {
         let message = format!("bit string length exceeds the maximum allowed ({BITS_MAX})");

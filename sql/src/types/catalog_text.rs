@@ -74,7 +74,7 @@ pub(crate) fn constant(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> Strin
     )
 }
 
-/// The type that holds the keys of a user-defined one.
+/// The type of the keys of the user-defined type `ty`: `bytea` for an enum, else `bytea[]`.
 fn key_type(ty: Oid) -> PgType {
     PgType::new(if ty.is_enum() {
         Oid::BYTEA

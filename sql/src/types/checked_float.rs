@@ -18,7 +18,8 @@ impl CheckedFloat {
         self.0.map_err(|error| error())
     }
 
-    /// Only an infinite operand may give an infinite result, and a zero must be `exact_zero`.
+    /// Applies `operator`. An infinite result of finite operands is an overflow. A zero result is an underflow
+    /// unless `exact_zero` holds for the operands.
     fn combine(
         self,
         other: Self,

@@ -10,7 +10,7 @@ use super::registry::registry;
 use super::{json, search};
 
 /// Whether a type has no order and no equality by which its values could be sorted, grouped or made a key.
-/// Unlike in PostgreSQL, `json[]` has them, as in earlier releases.
+/// Unlike in PostgreSQL, `json[]` has both, for compatibility with earlier releases of Pontoon.
 pub(crate) fn is_unordered(ty: Oid) -> bool {
     let element = registry().element_of(ty).unwrap_or(ty);
     ty == Oid::JSON || matches!(element, Oid::JSONPATH | Oid::XML) || is_geometric(element)

@@ -1,6 +1,6 @@
 //! Domains: base types with a default and constraints.
 //!
-//! No value has a domain as its type. A column or a cast has the base type, and names the domain beside it.
+//! No value has a domain as its type. A column or a cast has the base type, and records the domain separately.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ pub struct CheckDesc {
     pub oid: Oid,
     /// Its name.
     pub name: String,
-    /// The condition as SQL text in canonical form.
+    /// The condition as SQL text in canonical form: deparsed from the bound expression, not as typed.
     pub expr: String,
     /// NOT VALID: pre-existing rows may violate it.
     #[serde(default)]

@@ -6,8 +6,8 @@ use encoding_rs::{self as web, DecoderResult, EncoderResult};
 
 use crate::error::{SqlError, SqlState};
 
-/// PostgreSQL's name of each encoding, its other names without punctuation, and its converter. LATIN1 has none,
-/// since its bytes are the first 256 code points.
+/// PostgreSQL's name of each encoding, its other names without punctuation, and its converter. LATIN1 has no
+/// converter, because its bytes are the first 256 code points.
 #[rustfmt::skip]
 static ENCODINGS: &[(&str, &str, Option<&web::Encoding>)] = &[
     ("LATIN1", "ISO88591", None),
@@ -68,8 +68,8 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 impl Encoding {
-    /// The encoding of that name; `None` for those that need no conversion. `invalid` is the message for an
-    /// unknown name.
+    /// The encoding of that name; `None` for UTF8 and SQL_ASCII, which need no conversion. `invalid` is the
+    /// message for an unknown name.
     pub(crate) fn named(
         name: &str,
         invalid: impl FnOnce() -> String,
@@ -138,6 +138,7 @@ fn untranslatable(bytes: &[u8], from: &str, to: &str) -> SqlError {
 /// Converts a stream, which may be split at any byte, to UTF-8.
 pub(crate) struct TextDecoder {
     encoding: Encoding,
+    /// `None` for LATIN1, which needs no converter.
     state: Option<web::Decoder>,
 }
 

@@ -10,7 +10,7 @@ use super::registry::EvalContext;
 use super::{Datum, NoUserTypes, Oid, io};
 
 /// The 64-bit hash of a value of a type in [`SCALARS`], or of a `bool`, `date` or `bytea`. The 32-bit hash is
-/// the lower half of that with the seed 0.
+/// the lower half of the 64-bit hash with the seed 0.
 pub(crate) fn hash_of_value(value: &Datum, ty: Oid, seed: u64) -> u64 {
     let mut bytes = Vec::new();
     io::send(value, ty, &NoUserTypes, &mut bytes);
@@ -116,7 +116,7 @@ fn hash_of_bytes(bytes: &[u8], seed: u64) -> u64 {
         state.add(block);
         state.mix();
     }
-    // The lowest byte of the third word stays free.
+    // As in PostgreSQL, the last partial block skips the lowest byte of the third word.
     if rest.len() > 8 {
         rest.insert(8, 0);
     }
@@ -124,6 +124,7 @@ fn hash_of_bytes(bytes: &[u8], seed: u64) -> u64 {
     state.finish()
 }
 
+/// The 32-bit hash of the argument.
 fn short_hash(_: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     let value = args.datum(0);
     Ok(Datum::Int4(

@@ -253,6 +253,7 @@ impl Inet {
         format!("{}/{}", self.host(), self.prefix)
     }
 
+    /// The text of an `inet`: without the prefix length if the prefix is the whole address.
     fn short_text(self) -> String {
         if self.prefix == self.width {
             self.host()

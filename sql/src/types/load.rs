@@ -17,6 +17,7 @@ use super::{aggregate, functions, json, jsonpath, range, search, text, vector};
 /// The types, functions, operators and casts, with lookup by name and OID.
 pub struct Registry {
     types: HashMap<Oid, &'static TypeInfo>,
+    /// The types of pg_catalog, in the order of `rows/type.tsv`.
     ordered_types: Vec<&'static TypeInfo>,
     extension_types: Vec<&'static TypeInfo>,
     type_names: HashMap<&'static str, Oid>,
@@ -186,6 +187,7 @@ pub(super) fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&
         })
 }
 
+/// Parses an OID; 0 if the text is not a number.
 pub(super) fn number(text: &str) -> Oid {
     Oid(text.parse().unwrap_or(0))
 }
@@ -301,9 +303,11 @@ fn comparison_functions() -> HashMap<Oid, Comparison> {
 
 /// The implementations of pg_catalog's functions, by `prosrc`.
 struct Bodies {
+    /// The comparison that a function implements, by the function's OID.
     comparisons: HashMap<Oid, Comparison>,
     scalars: HashMap<&'static str, ScalarFn>,
     sets: HashMap<&'static str, SetReturning>,
+    /// Implementations on whole Arrow columns.
     vectors: HashMap<&'static str, VectorFn>,
 }
 

@@ -1,4 +1,5 @@
-//! `pg_lsn`: a position in PostgreSQL's write-ahead log. It is a data type only; no function reports one.
+//! `pg_lsn`: a position in PostgreSQL's write-ahead log. Pontoon has only the data type; no function reports
+//! a current position.
 //!
 //! A value is stored as its 64 bits, big endian, which sort by value and are also its binary format.
 

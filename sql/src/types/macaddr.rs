@@ -45,7 +45,7 @@ const MANUFACTURER_OCTETS: usize = 3;
 struct Notation {
     /// The text between two groups of octets.
     separator: &'static str,
-    /// The octets of a group.
+    /// The number of octets in a group.
     group: usize,
     /// The most characters of an octet.
     octet_chars_max: usize,

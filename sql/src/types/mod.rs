@@ -20,6 +20,10 @@
 //! * `KEEPS_BLANKS_TYPMOD`: marks a `bpchar` expression of mixed widths, whose values keep trailing blanks.
 //! * `advisory`: requests from the advisory lock functions to their session.
 //! * `vector`: the vectorized kernels. `in_range`: the offset comparison of RANGE window frames.
+//! * `call`: calls a function on single values. `body`: argument access for the implementations of functions.
+//! * `compare_fields`: the order of two fields in a row comparison.
+//! * `differential`: tests against recorded results of PostgreSQL.
+//! * `io`: the text input and output of values. `binary`: their binary format in the client protocol.
 //! * `wire`: encodes values for clients. `serialize`: encodes them for messages between nodes.
 //! * `are_identical`: whether two values are indistinguishable, which is stricter than SQL equality.
 //! * `is_unordered`: whether a type cannot be sorted or grouped, as `json` cannot.

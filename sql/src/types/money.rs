@@ -154,6 +154,7 @@ fn words(cents: i64) -> String {
     out
 }
 
+/// The result of checked arithmetic as a value; `None` gives the out-of-range error.
 fn checked(cents: Option<i64>) -> DatumResult {
     cents.map(money).ok_or_else(|| out_of_range("money"))
 }

@@ -69,7 +69,8 @@ impl PgType {
         }
     }
 
-    /// The common type of a result that passes values of these types through unchanged.
+    /// The common type of a result that passes values of these types through unchanged. A `bpchar` result
+    /// inherits their common padding, or gets `KEEPS_BLANKS_TYPMOD` if they are padded differently.
     pub fn with_mixed_typmods(oid: Oid, values: impl Iterator<Item = Self> + Clone) -> Self {
         let values = values.map(|ty| if ty.oid == oid { ty } else { Self::new(oid) });
         let common = Self::with_padding_of(oid, values.clone());

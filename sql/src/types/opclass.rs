@@ -47,11 +47,12 @@ pub(crate) struct OperatorClass {
     pub(crate) oid: Oid,
     pub(crate) name: &'static str,
     pub(crate) method: IndexMethod,
+    /// `opcintype`: the type that the class indexes.
     pub(crate) input: Oid,
     /// Except for pg_catalog's b-tree classes, each class is its own family.
     pub(crate) family: Oid,
     pub(crate) is_default: bool,
-    /// `opckeytype`.
+    /// `opckeytype`: the type of the data in PostgreSQL's index; 0 means the same as `input`.
     pub(crate) stored_type: Oid,
 }
 

@@ -18,7 +18,7 @@ pub enum Representation {
     Int4,
     /// int8
     Int8,
-    /// oid and family
+    /// oid, xid, cid, and the OID alias types such as regclass
     Oid,
     /// float4
     Float4,
@@ -60,6 +60,7 @@ impl Representation {
         Self::declared(ty).unwrap_or(Self::Text)
     }
 
+    /// The representation that is listed for the type; `None` if `of` falls back to text.
     fn declared(ty: Oid) -> Option<Self> {
         Some(match ty {
             Oid::BOOL => Self::Bool,

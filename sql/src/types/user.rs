@@ -1,5 +1,6 @@
 //! User-defined types: their descriptors, and OIDs whose bits show that a type is one of them or an array of
-//! one. The type of a value is then an enum, since values of a [domain](super::domain) have its base type.
+//! one. A value of a user-defined type is always of an enum, since a value of a [domain](super::domain) has
+//! the domain's base type.
 //!
 //! ```text
 //! OID = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
@@ -103,6 +104,7 @@ impl Oid {
         Self(self.0 | 1)
     }
 
+    /// Whether the type of a value is an enum. The OID of a domain passes this test too, but no value has it.
     pub(crate) fn is_enum(self) -> bool {
         self.underlying_user_type() == Some(self)
     }

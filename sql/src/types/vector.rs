@@ -288,7 +288,7 @@ fn days_between(_: &dyn EvalContext, c: &[ArrayRef], rows: usize) -> Column {
     })
 }
 
-/// The kernels by the name of PostgreSQL's routine.
+/// The kernels by the `pg_proc.prosrc` of the function that each implements.
 pub(super) const VECTORS: &[Vector] = &[
     ("int2pl", add22),
     ("int2mi", sub22),

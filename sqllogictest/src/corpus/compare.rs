@@ -28,6 +28,7 @@ pub(super) fn check(
     }
 }
 
+/// Compares with expected lines that hold one row each.
 fn check_rows(
     sort: SortMode,
     rows: &[Vec<Option<String>>],
@@ -79,6 +80,8 @@ fn escaped(text: &str) -> String {
     out
 }
 
+/// Compares with SQLite's format: one value on each line, or a single line with the count and the MD5 hash of
+/// all values.
 fn check_values(
     types: &str,
     sort: SortMode,

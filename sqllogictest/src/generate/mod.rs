@@ -11,6 +11,7 @@
 //! without ORDER BY or which of several equal values min returns, so the comparison is strict. No expression
 //! has an error that depends on the plan.
 //!
+//! `generator` holds the state while one statement is generated; `types` lists the SQL types and their values.
 //! `whole` generates top-level statements; `nan` clears the sign of NaNs before the comparison.
 //! `Findings` holds the results of a run. `ComparisonFailure` is an error that prevents further comparison.
 

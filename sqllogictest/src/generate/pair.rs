@@ -54,6 +54,7 @@ pub(super) struct Pair {
     server: Option<Server>,
     /// The PostgreSQL server, which stops when it is dropped.
     _reference: Server,
+    /// PostgreSQL's binary form of every value that a parameter can have.
     encodings: Encodings,
     /// How often Pontoon had to be started again.
     pub(super) restarts: usize,

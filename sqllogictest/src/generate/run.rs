@@ -20,7 +20,7 @@ const PROGRESS_ROUNDS: u64 = 100;
 const LARGE_PERCENT: usize = 15;
 /// Time zones of a session, which change from round to round.
 const ZONES: [&str; 4] = ["UTC", "America/New_York", "Asia/Kolkata", "Europe/Berlin"];
-/// Differences of one kind that are shrunk and printed; further ones are counted.
+/// Differences of one kind that are minimized and printed; further ones are counted.
 const SHOWN_MAX: usize = 5;
 /// Rows of an answer that are printed.
 const ROWS_SHOWN: usize = 8;
@@ -51,7 +51,7 @@ pub struct Findings {
     pub refused: BTreeMap<String, usize>,
     /// Statements that took too long on one of the servers.
     pub slow: usize,
-    /// How often the server had to be started again.
+    /// How often Pontoon had to be started again.
     pub restarts: usize,
 }
 

@@ -73,6 +73,7 @@ impl<'a> Shrinker<'a> {
         self.trials >= TRIALS_MAX || self.began.elapsed() >= TIME_MAX
     }
 
+    /// Runs one trial: whether the servers' answers differ in the way that `kind` describes.
     fn differs(
         &mut self,
         tables: &[Table],
@@ -86,6 +87,7 @@ impl<'a> Shrinker<'a> {
         Ok(answers.verdict == Verdict::Different(self.kind.clone()))
     }
 
+    /// Minimizes the case's statement: first how it is sent, then each node of its tree.
     fn statement(&mut self, case: &mut Case) -> Result<(), ComparisonFailure> {
         'simpler: loop {
             for simpler in case.statement.simpler() {
@@ -114,6 +116,7 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
+    /// Removes each table that the difference does not need, and minimizes the rows and columns of the others.
     fn tables(&mut self, case: &mut Case) -> Result<(), ComparisonFailure> {
         for index in (0..case.tables.len()).rev() {
             let mut tables = case.tables.clone();

@@ -403,6 +403,7 @@ impl PontoonNode {
         tail(&self.log)
     }
 
+    /// Waits until the node serves; kills it if it does not come up.
     fn wait(&mut self) -> Result<(), ServerControlError> {
         let (ports, log) = (self.ports, self.log.clone());
         let (host, address) = (self.node_host.host.clone(), self.address());

@@ -8,8 +8,8 @@ use super::worker::{Worker, query_i64};
 use super::{Checker, Level, TxnOutcome, locked};
 use crate::wire::{Client, WireError};
 
-/// Row `n` of a chain has the key prefix `n % SLOTS`. Each such slot is a range, so consecutive rows are in
-/// different ranges.
+/// Row `n` of a chain has the key prefix `n % SLOTS`. The table is split at each such slot, so consecutive rows
+/// are in different ranges (separately replicated spans of keys).
 const SLOTS: u64 = 5;
 
 /// How many rows ahead of the writer a reader may start.

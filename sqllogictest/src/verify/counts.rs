@@ -10,6 +10,7 @@ use crate::wire::{Client, WireError};
 /// The checker.
 #[derive(Default)]
 pub(super) struct Counts {
+    /// Counts the transactions of all clients; each derives the primary key of its row from this number.
     next_serial: AtomicU64,
     /// Each committed transaction with the number that it allocated.
     numbers: Mutex<Vec<(TimedOutcome, i64)>>,

@@ -14,7 +14,8 @@ use crate::wire::{Client, WireError};
 
 /// Operations, over all clients, after which the clients move to a new pair of rows.
 const STEPS_PER_PAIR: u64 = 12;
-/// The key distance between the two rows of a pair, which puts them in different ranges.
+/// The key distance between the two rows of a pair, which puts them in different ranges (separately
+/// replicated spans of keys).
 const KEY_DISTANCE: u64 = 1_000_000;
 
 /// The checker.

@@ -157,7 +157,8 @@ trait Checker: Sync {
     fn about(&self) -> &'static str;
     /// Statements that create its tables in the shared schema.
     fn create_statements(&self) -> Vec<String>;
-    /// The statement that splits a table into ranges, if the server has ranges.
+    /// The statement that splits a table into ranges, Pontoon's separately replicated spans of keys, so that
+    /// transactions cross them. The run ignores its error, since PostgreSQL has no ranges.
     fn split_statement(&self) -> Option<&'static str> {
         None
     }

@@ -103,6 +103,7 @@ impl<'a> Worker<'a> {
         result
     }
 
+    /// Counts the outcome of a transaction that started at `began`, and records the present time as its end.
     fn end(&self, began: u64, txn_outcome: TxnOutcome) -> TimedOutcome {
         let count = match txn_outcome {
             TxnOutcome::Committed => &self.tally.committed,

@@ -1,5 +1,5 @@
 //! Randomized test of single-replica mode on a simulated disk: power failures, stops, and handovers to a new
-//! instance on the same log, as in the switch to openraft.
+//! instance on the same log, as when a group gains a second replica and openraft takes over its log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -68,8 +68,8 @@ impl Deferred {
         });
     }
 
-    /// Returns the events that are no longer deferred (all of them at commit) and marks them as checked.
-    /// Subjects are ordered by their first event.
+    /// Returns the events (row changes) whose check is no longer deferred, all of them at commit, and marks
+    /// them as checked. Subjects are ordered by their first event.
     pub(super) fn take_due(&self, commits: bool) -> Vec<(Subject, Vec<Event>)> {
         let backlog = &mut *self.0.lock();
         backlog.rounds += 1;

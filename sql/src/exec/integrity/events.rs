@@ -59,7 +59,8 @@ impl Subject {
 /// The change of one row.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
-    /// The constraint's columns: old values for a parent, new values otherwise.
+    /// The values of the constraint's columns: the old ones for a parent, otherwise the new ones. Empty for
+    /// an exclusion constraint, whose check reads the row again.
     pub(super) values: Vec<Datum>,
     /// For an updated parent, the new values of the referenced columns. For a child and for an exclusion
     /// constraint, the values of the key under which the row is stored. Otherwise empty.
@@ -161,8 +162,9 @@ impl Events {
         Ok(())
     }
 
-    /// Announces that the deletion of a row is part of an update. A foreign key to a partitioned table above
-    /// it then takes its ON UPDATE action.
+    /// Records that an update moves the row at `row_key` to another partition, with the values `new`. A
+    /// foreign key that references a partitioned ancestor of the old partition then treats the row's deletion
+    /// as an update, and takes its ON UPDATE action.
     pub(crate) fn note_move(&self, row_key: Key, new: Vec<Datum>) {
         self.moved.lock().insert(row_key, new);
     }

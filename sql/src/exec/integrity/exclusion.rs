@@ -24,6 +24,8 @@ pub(crate) struct Exclusion<'a> {
     table: &'a TableDesc,
     index: &'a IndexDesc,
     cx: &'a ExecContext,
+    /// The transaction, with reads that the commit does not validate; the searched spans are validated
+    /// instead.
     reader: Txn,
 }
 

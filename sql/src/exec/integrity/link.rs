@@ -122,7 +122,7 @@ impl<'a> IndexPath<'a> {
     }
 }
 
-/// A foreign key as one to `table`, which is its referenced table or a partition of that.
+/// `key`, changed to reference `table`, which is its referenced table or a partition of that table.
 pub(super) fn key_to<'k>(
     table: &TableDesc,
     key: &'k ForeignKeyDesc,
@@ -145,6 +145,7 @@ pub(super) struct Link<'a> {
     /// A transaction writes a valueless *marker* key, which the other validates at commit: under `r` for a
     /// removed parent, and under `a` for an added child unless an index covers all referencing columns.
     pub(super) relationship: ForeignKeyMarkerPrefixes,
+    /// For each column of the foreign key; `None` if it needs no cast.
     casts: Vec<Option<Casts>>,
     parent_path: IndexPath<'a>,
     /// `None` where children are found by a scan of their table.

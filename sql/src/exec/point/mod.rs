@@ -61,7 +61,7 @@ pub enum PointPlan {
         set: Vec<(usize, Expr)>,
         /// RETURNING over the decoded row and the new one.
         returning: Option<Returning>,
-        /// Columns that stand for the new row, by position.
+        /// The columns by which `returning` references the new row, each with its position in the table.
         returning_row: Vec<(usize, Column)>,
     },
     /// DELETE by key.

@@ -212,7 +212,7 @@ impl PointRead {
         }
     }
 
-    /// Expands a decoded row to all descriptor positions.
+    /// Expands a decoded row to one value per column of the table, with NULL for the columns not decoded.
     fn full(&self, row: &[Datum]) -> Vec<Datum> {
         let mut out = vec![Datum::Null; self.table.columns.len()];
         for (position, value) in self.positions.iter().zip(row) {

@@ -150,8 +150,8 @@ fn draft_with_spans<'p>(
     broadcast_state: &Broadcasts,
 ) -> Result<Option<(SqlPeers, Draft<'p>, SpansByLeader)>, SqlError> {
     let cx = &executor.cx;
-    // Only the gateway sees the transaction's writes, including schema changes. An executor with exchange
-    // inputs runs a fragment, which is never distributed again.
+    // Only the session's node sees the transaction's writes, including schema changes. An executor with
+    // exchange inputs runs a fragment, which is never distributed again.
     let may_distribute =
         cx.distribute && !cx.txn.has_writes() && executor.exchange_inputs.is_empty();
     let Some(sql_peers) = cx.node_resources.sql_peers().filter(|_| may_distribute) else {

@@ -396,9 +396,9 @@ impl<'p> Draft<'p> {
         shuffled + self.broadcasts.len()
     }
 
-    /// Whether its rows come from a scan and may be shuffled. An index scan may not if the transaction
-    /// validates its reads: its read set travels to the gateway with its rows, and shuffled rows bypass the
-    /// gateway.
+    /// Whether the draft's rows come from a scan and may be shuffled. An index scan may not if the
+    /// transaction validates its reads: its read set travels with its rows to the gateway (the node of the
+    /// session), and shuffled rows bypass the gateway.
     fn may_be_shuffled(&self, broadcast_state: &Broadcasts) -> bool {
         match &self.base {
             Base::Scan(scan) => !(broadcast_state.validates && scan.through_index()),

@@ -1,4 +1,5 @@
-//! Distributed execution: runs plan fragments on the nodes that lead the ranges a query reads.
+//! Distributed execution: runs plan fragments on the nodes that lead the ranges a query reads. The *gateway*
+//! is the node of the session that runs the statement.
 //!
 //! ```text
 //! Scan        rows = fragment 1, fragment 2, ...     in key order

@@ -1,4 +1,6 @@
 //! [`FragmentOperators`]: the serializable operator pipeline of a plan fragment.
+//!
+//! An *exchange input* is a numbered input of a fragment with rows that are broadcast or shuffled to it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -161,8 +161,8 @@ impl<'a> Partitioner<'a> {
 }
 
 impl Partition {
-    /// Sends the buffered batches as one page. `rows_read` is `Some(0)` to mark the last page; the real number of
-    /// table rows read reaches the gateway in `totals`.
+    /// Sends the buffered batches as one page. `rows_read` is `Some(0)` to mark the last page; the real
+    /// number of table rows read reaches the session's node in `totals`.
     async fn send(
         &mut self,
         rows_read: Option<u64>,

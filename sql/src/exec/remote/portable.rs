@@ -1,4 +1,6 @@
 //! Decides which expressions evaluate identically on every node.
+//!
+//! Only those go into plan fragments. The others stay on the *gateway*, the node of the session.
 
 use crate::bind::tree::{CastKind, Expr};
 use crate::bind::walk::children_mut;

@@ -1,4 +1,6 @@
 //! Produces the result pages of a plan fragment that this node runs for another.
+//!
+//! The *gateway* is the node of the session that runs the statement.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

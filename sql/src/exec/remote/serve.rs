@@ -4,6 +4,8 @@
 //! Invariant: a fragment runs only while it is in the [`Registry`]. It is removed when it is closed or
 //! its lease expires. Unless it feeds a shuffle, it is also removed when its last page is fetched or a
 //! request for its next page is dropped (the caller disconnected).
+//!
+//! The *gateway* is the node of the session that runs the statement.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -4,7 +4,8 @@
 //! producers, so only their output passes through the gateway. The gateway renews the producers' leases and
 //! closes them.
 //!
-//! A side is one shuffled scan: a join has two, an aggregate one.
+//! A *side* is one shuffled scan: a join has two, an aggregate one. The *gateway* is the node of the session
+//! that runs the statement.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -228,6 +229,7 @@ fn remote_fragment(
     }
 }
 
+/// A producer that is not open yet: its node, its fragment, and its statistics for EXPLAIN (DIST).
 type Producer = (NodeId, PlanFragment, Option<Arc<FragmentReport>>);
 
 /// The producers of a side, including the local one.

@@ -1,5 +1,7 @@
 //! Replies between the SQL layers of nodes, and the encoding of messages. Changes need a new inter-node
 //! protocol version; new variants are appended.
+//!
+//! The *gateway* is the node of the session that runs the statement.
 
 use std::borrow::Cow;
 

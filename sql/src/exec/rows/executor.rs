@@ -43,7 +43,7 @@ struct CteRows {
 pub struct Executor {
     /// The execution context.
     pub cx: ExecContext,
-    /// A fragment's exchange inputs.
+    /// The rows that are broadcast or shuffled to a plan fragment; empty for a statement.
     pub exchange_inputs: Vec<ExchangeInput>,
     /// Planned subqueries by id.
     pub(super) subplans: Mutex<HashMap<SubqueryId, Arc<SubPlan>>>,
@@ -386,6 +386,8 @@ impl Executor {
         }
     }
 
+    /// Runs the set-returning functions of a select list in lockstep for each input row, and appends their
+    /// values to it. Shorter results are padded with NULL.
     async fn project_set(
         &self,
         input: &Plan,

@@ -19,8 +19,8 @@ use crate::table::key;
 use crate::types::Datum;
 
 impl Executor {
-    /// Runs [`Op::Lock`]. At most `wanted` rows are needed. Only those are locked,
-    /// and with SKIP LOCKED the rows that OFFSET discards.
+    /// Runs [`Op::Lock`]. The caller needs at most `wanted` rows, and only those are locked. With SKIP
+    /// LOCKED, the rows that OFFSET discards are locked too.
     pub(super) async fn lock<'a>(
         &'a self,
         input: &'a Plan,

@@ -1,6 +1,6 @@
 //! A hash-based row filter for DISTINCT and the set operations.
 //!
-//! It stores one key per distinct row, not the rows. Both engines use it.
+//! It stores one key per distinct row, not the rows. The row-at-a-time and the vectorized engine both use it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,7 +18,7 @@ pub(super) fn row_key(row: &[Datum], columns: &[Column]) -> Result<Vec<u8>, SqlE
     let mut key = Vec::with_capacity(row.len() * 9);
     for (value, column) in row.iter().zip(columns) {
         match value {
-            // Such `bpchar` values keep their trailing blanks for output only; equality ignores them.
+            // `bpchar` values with this typmod keep their trailing blanks for output; equality ignores them.
             Datum::Text(text) if column.ty.typmod == KEEPS_BLANKS_TYPMOD => {
                 let trimmed = Datum::text(text.trim_end_matches(' '));
                 append_group_key(&trimmed, column.ty.oid, &mut key);

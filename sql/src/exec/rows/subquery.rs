@@ -52,8 +52,8 @@ pub(super) struct SubPlan {
     /// CTEs that it reads and that are computed outside of it.
     ctes: Vec<u32>,
     /// Whether a result is reused for the same enclosing values: the subquery is not volatile, or is
-    /// uncorrelated. A [`SubqueryKind::Operand`] is the binder's wrapper around a volatile operand, and runs
-    /// for each row.
+    /// uncorrelated. A [`SubqueryKind::VolatileOperand`] is the binder's wrapper around a volatile operand,
+    /// and runs for each row.
     is_cacheable: bool,
     results: Mutex<SubqueryCache>,
 }

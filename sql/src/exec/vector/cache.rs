@@ -1,8 +1,8 @@
 //! [`ColumnCache`]: caches scanned table rows in columnar form.
 //!
-//! It holds [`Chunk`]s up to a byte budget. The cache does not track validity: each reader asks the store, at
-//! its read timestamp, which keys in the chunk's span have changed. The cache can therefore evict anything at
-//! any time and needs no invalidation on writes.
+//! It holds [`Chunk`]s, each with the rows of one key span, up to a byte budget. The cache does not track
+//! validity: each reader asks the store, at its read timestamp, which keys in the chunk's span have changed.
+//! The cache can therefore evict anything at any time and needs no invalidation on writes.
 //!
 //! Eviction removes the least recently used table. A table larger than the budget keeps its first chunks;
 //! if it evicted its own, each scan would evict the chunks that the next one needs first.

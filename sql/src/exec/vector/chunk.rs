@@ -116,7 +116,7 @@ impl Chunk {
         Arc::ptr_eq(&self.layout, layout) && positions.iter().all(|p| self.column(*p).is_some())
     }
 
-    /// The descriptor positions of its columns.
+    /// The positions of its columns among the table's columns.
     pub fn positions(&self) -> impl Iterator<Item = usize> {
         self.columns.iter().map(|(position, _)| *position)
     }
@@ -224,7 +224,7 @@ impl ChunkBuilder {
         }
     }
 
-    /// The descriptor positions of its columns, sorted.
+    /// The positions of its columns among the table's columns, sorted.
     pub fn positions(&self) -> &[usize] {
         &self.positions
     }

@@ -185,7 +185,7 @@ impl ColumnReader {
     /// Begins to read a span from the store.
     fn open(&mut self, span: Span) {
         let pending = if self.fills_cache {
-            // Before the scan begins, so that no write comes between the two.
+            // The watch starts before the scan, so that no write between the two goes unrecorded.
             self.txn.watch(&span).map(|watch| {
                 let mut positions = self
                     .node_resources

@@ -12,7 +12,8 @@ use crate::exec::context::{BoundCheck, ExecContext};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, record};
 
-/// A row in descriptor order, with positions as column ids.
+/// A row with one value per column of its table, as the input of an expression whose column ids are the
+/// columns' positions in the table.
 pub(crate) struct ByPosition<'a>(pub(crate) &'a [Datum]);
 
 impl Row for ByPosition<'_> {
@@ -26,7 +27,8 @@ pub fn bind_checks(table: &Arc<TableDesc>, cx: &ExecContext) -> Result<Vec<Bound
     let (mut binder, mut checks) = (Binder::new(&cx.for_stored_expressions()), Vec::new());
     for (position, column) in (0..).zip(&table.columns) {
         if let Some(domain) = column.domain {
-            // The cast raises its own error, and a row value is never false.
+            // The cast raises its own error on a violation. It is wrapped in `ROW(...)` so that the value
+            // `false` of a boolean domain does not count as a failed check.
             let cast = binder.cast_to_domain(Expr::Column(ColId(position), column.ty), domain)?;
             checks.push(BoundCheck {
                 name: String::new(),
@@ -90,6 +92,7 @@ pub fn check_row(
     super::partition::check_bounds(table, row, cx)
 }
 
+/// The error detail "Failing row contains (...)."
 pub(super) fn failing_row(table: &TableDesc, row: &[Datum], eval: &dyn EvalContext) -> String {
     let value = |position: usize| row.get(position).unwrap_or(&Datum::Null);
     record::failing_row(

@@ -9,7 +9,7 @@ use crate::exec::context::ExecContext;
 use crate::table::key::IndexedRow;
 use crate::types::Datum;
 
-/// `row` as `index` sees it; `None` if a partial index has no entry for it.
+/// The key values of `row` in `index`; `None` if a partial index has no entry for the row.
 pub(crate) fn indexed_row<'a>(
     table: &TableDesc,
     index: &'a IndexDesc,

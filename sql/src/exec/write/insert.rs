@@ -399,6 +399,7 @@ fn project(columns: &[(usize, Column)], row: &[Datum]) -> (Slots, Vec<Datum>) {
     (Slots::new(&columns), values)
 }
 
+/// The error for a DO UPDATE that would move the row to another partition.
 fn moving_update() -> SqlError {
     SqlError::new(
         SqlState::FEATURE_NOT_SUPPORTED,

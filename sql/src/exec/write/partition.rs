@@ -1,6 +1,10 @@
 //! Routes rows to their partitions, and checks that a row which is written to a partition belongs there.
 //!
 //! Invariant: every row of a partition routes to it from the top of its tree.
+//!
+//! A *tree* is a table with all its partitions, and a *member* is one of those tables, numbered by its index
+//! in `TableTree::members`. A *tree row* has the values of a row at the positions of the root's columns,
+//! which may differ from those in a partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

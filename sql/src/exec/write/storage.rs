@@ -21,8 +21,8 @@ use super::entries::indexed_row;
 use super::partition::{all_or_nothing, grouped};
 use super::row_id::RowIds;
 
-/// Inserts complete rows: one value per live column, in descriptor order and of the column's type. Returns
-/// the row count.
+/// Inserts complete rows: one value for each column that is neither dropped nor hidden, in the table's order
+/// and of the column's type. Returns the row count.
 pub async fn insert_rows(
     table: &Arc<TableDesc>,
     rows: Vec<Vec<Datum>>,

@@ -1,5 +1,6 @@
-//! INSERT, UPDATE and DELETE of a table with partitions or inheriting tables. The source has *tree rows*
-//! ([`TableTree`]); each is turned into a change of the member that stores it.
+//! INSERT, UPDATE and DELETE of a table with partitions or inheriting tables. These tables and the root are
+//! the *members* of a [`TableTree`]. The source has *tree rows*: the root's columns, then `tableoid`, then
+//! the columns that only other members have. Each is turned into a change of the member that stores it.
 //!
 //! An update that changes a row's partition deletes it from the old one and inserts it into the new one.
 
@@ -40,7 +41,7 @@ fn move_positions<T>(list: &mut [(usize, T)], member: &Member) -> Result<(), Sql
     Ok(())
 }
 
-/// An insert into a partitioned table as one into a partition of it, without a source.
+/// Rewrites an insert into a partitioned table to target `partition`. The result has no source relation.
 fn insert_into(
     partition: &Member,
     insert: &BoundInsert,

@@ -46,7 +46,8 @@ pub(super) fn row_of(
 pub(super) struct ChangedRows(pub(super) Option<HashSet<Key>>);
 
 impl ChangedRows {
-    /// Whether a row is seen for the first time.
+    /// Whether the statement has not changed a row yet, here or in an earlier *step*: another write in WITH, or
+    /// another action of MERGE. In MERGE a second change is an error.
     pub(super) fn insert_if_new(
         &mut self,
         table: &TableDesc,
@@ -236,6 +237,7 @@ pub async fn delete(
     Ok(returned)
 }
 
+/// The values of `exprs` for the row in `env`.
 pub(super) fn evaluated(
     exprs: &[Expr],
     env: &Env<'_>,

@@ -2,7 +2,8 @@
 //! the *partial state*, which another state merges, so that plan fragments can aggregate separately.
 //!
 //! `collect` has string_agg, array_agg and the JSON aggregates; `extreme` has min and max; `ordered` has the
-//! ordered-set aggregates (WITHIN GROUP).
+//! ordered-set aggregates (WITHIN GROUP); `count` also has the boolean and bitwise aggregates and the sum of
+//! `money`.
 
 mod collect;
 mod count;

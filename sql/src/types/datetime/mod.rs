@@ -6,7 +6,7 @@
 //!
 //! * `Civil`: a Gregorian date and time of day. `fields`: `extract`, `date_part` and `date_trunc`.
 //! * A *template* is the format string of `to_char`, `to_date` or `to_timestamp`. `StandardTemplate` is
-//!   one of the method `.datetime()` of a JSON path.
+//!   the template of the JSON path method `.datetime()`.
 //! * `words`: the tokens of date and time texts, such as month names and `ordinal` suffixes.
 //! * `template_day`: combines the fields parsed with a template into a date and time.
 //! * `follows_locale`: whether a template has day or month names that depend on `lc_time`.

@@ -24,7 +24,7 @@ pub(super) enum Key {
     Weekday,
     /// `FF1` to `FF6`
     Fraction(u8),
-    /// `FX`
+    /// `FX`: fixed format; on input, each separator of the template consumes exactly one character.
     Exact,
     /// `HH24`
     Hour,

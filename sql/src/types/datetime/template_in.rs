@@ -82,6 +82,7 @@ fn mismatch(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
 }
 
+/// With `is_standard`, the rules of a `StandardTemplate` apply.
 fn parse(text: &str, pieces: &[Piece<'_>], is_standard: bool) -> Result<ParsedDateTime, SqlError> {
     let mut reader = Reader {
         rest: text,

@@ -40,6 +40,7 @@ struct Parts {
 /// A number and the width to which it is padded with zeros. For most fields the width excludes a minus sign.
 struct Number(i64, usize);
 
+/// The error for a keyword that needs a calendar date or a zone, in the template of an interval.
 fn no_calendar() -> SqlError {
     SqlError::new(
         SqlState::INVALID_DATETIME_FORMAT,

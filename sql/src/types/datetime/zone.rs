@@ -39,6 +39,7 @@ fn shift_to_covered_year(micros: i64) -> i64 {
     micros - (start - days_from_civil(alike, 1, 1)) * DAY
 }
 
+/// The timestamp as chrono's date and time, in a year that the tables of chrono-tz cover.
 fn naive(micros: i64) -> Option<NaiveDateTime> {
     DateTime::from_timestamp_micros(shift_to_covered_year(micros)).map(|t| t.naive_utc())
 }

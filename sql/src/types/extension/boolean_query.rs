@@ -120,6 +120,7 @@ impl<T: FromStr + Display> BooleanQuery<T> {
         out.extend(in_parentheses.then_some(" )"));
     }
 
+    /// Evaluates the query; `is_true` gives the value of each operand.
     pub(super) fn holds(&self, is_true: &impl Fn(&T) -> bool) -> bool {
         match self {
             Self::Operand(operand) => is_true(operand),

@@ -32,7 +32,8 @@ fn as_texts(a: &[Datum]) -> Vec<Datum> {
     a.iter().map(text).collect()
 }
 
-/// The arguments of a regular expression function, whose flags at `flags_at` ignore case unless they have `c`.
+/// The arguments of a regular expression function, with `i` (ignore case) put before the flags argument at
+/// `flags_at`. A `c` among the caller's flags overrides the `i`.
 fn ignoring_case(a: &[Datum], flags_at: usize) -> Vec<Datum> {
     let mut a = as_texts(a);
     let flags = Datum::text(format!(

@@ -16,7 +16,7 @@ use crate::types::registry::EvalContext;
 const BCRYPT_DIGITS: &[u8; 64] =
     b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 const MD5_DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-/// The binary logarithm of bcrypt's number of rounds.
+/// The valid costs of bcrypt. A cost is the binary logarithm of the number of rounds.
 const BCRYPT_COSTS: RangeInclusive<i64> = 4..=31;
 const BCRYPT_COST_DEFAULT: i64 = 6;
 const MD5_ROUNDS: i64 = 1_000;
@@ -61,6 +61,7 @@ fn bcrypt_cost_and_salt(setting: &str) -> Option<(i64, [u8; 16])> {
     Some((cost, salt.to_be_bytes()))
 }
 
+/// `setting` is the salt argument of `crypt` after its prefix `$2a$`.
 fn bcrypt(password: &[u8], setting: &str) -> Result<String, SqlError> {
     let (cost, salt) =
         bcrypt_cost_and_salt(setting).ok_or_else(|| invalid_parameter("invalid salt"))?;
@@ -90,6 +91,7 @@ fn bcrypt(password: &[u8], setting: &str) -> Result<String, SqlError> {
     ))
 }
 
+/// `setting` is the salt argument of `crypt` after its prefix `$1$`.
 fn md5_crypt(password: &[u8], setting: &str) -> Result<String, SqlError> {
     /// The positions of the hash's bytes in each group of digits.
     const GROUPS: [&[usize]; 6] = [

@@ -75,6 +75,7 @@ fn soundex(text: &str) -> String {
         .collect()
 }
 
+/// The number of positions, 0 to 4, at which the Soundex codes of the arguments are equal.
 fn difference(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (left, right) = (soundex(a.text(0)?), soundex(a.text(1)?));
     let equal = (0..4).filter(|at| left.as_bytes().get(*at) == right.as_bytes().get(*at));

@@ -62,7 +62,7 @@ impl Extension {
         self.oid.extension().is_none()
     }
 
-    /// The implementation of its functions of that name. One serves all overloads.
+    /// The implementation of the extension's function with this name. All overloads share one implementation.
     pub(in crate::types) fn body(&self, function: &str) -> Option<FunctionBody> {
         let (scalars, sets): (&[Scalar], &[SetReturning]) = match self.name {
             "btree_gist" => (distance::SCALARS, &[]),

@@ -41,6 +41,7 @@ pub(super) fn receive_text(bytes: &[u8]) -> Result<&str, SqlError> {
     binary::text(bytes.strip_prefix(&[1]).ok_or_else(binary::incorrect)?)
 }
 
+/// Whether a label may contain the character.
 pub(in crate::types) fn is_of_label(c: char) -> bool {
     is_of_word(c) || c == '_'
 }

@@ -134,7 +134,7 @@ fn lca(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     common.map_or(Ok(Datum::Null), |labels| parse(&labels.join(".")))
 }
 
-/// Either side may be a text.
+/// `||`: joins two paths. Either argument may be a `text`, which is parsed as a path.
 fn concatenate(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let path = |i| {
         a.datum(i)

@@ -11,7 +11,7 @@
 //! fails with `0A000`.
 //!
 //! * `list`: the available extensions. `distance`: btree_gist's operator `<->`.
-//! * `cipher`, `crypt`: pgcrypto's encryption and password hashes.
+//! * `cipher`, `crypt`: pgcrypto's encryption and password hashes. `trigram`: pg_trgm.
 //! * `lquery`: ltree's patterns. `boolean_query`: the query syntax that intarray and ltree share.
 
 mod boolean_query;

@@ -14,10 +14,10 @@ use crate::types::registry::EvalContext;
 use crate::types::text::case::{is_of_word, lower_char};
 use crate::types::{Datum, Oid};
 
-/// Three ASCII characters, or a hash of three others.
+/// Three ASCII characters, or a hash of three characters that are not all ASCII.
 pub(in crate::types) type Trigram = [u8; 3];
 
-/// What of the second text a similarity compares the first text with.
+/// The part of the second text that a similarity compares with the first text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::types) enum Extent {
     /// All of it.
@@ -28,7 +28,8 @@ pub(in crate::types) enum Extent {
     Words,
 }
 
-/// `show_trgm` prints the hash, so it is PostgreSQL's: a CRC-32 that shifts left with the reflected table.
+/// Encodes three characters. The hash for non-ASCII characters equals PostgreSQL's, because `show_trgm` prints
+/// it: a CRC-32 that shifts left with the reflected table.
 fn trigram(chars: [char; 3]) -> Trigram {
     if chars.iter().all(char::is_ascii) {
         return chars.map(|c| c as u8);
@@ -76,7 +77,7 @@ pub(in crate::types) fn trigrams(text: &str) -> BTreeSet<Trigram> {
     distinct(interruptible_chars(text).map(Some))
 }
 
-/// The trigrams that every text has which matches a pattern of LIKE or ILIKE.
+/// The trigrams that a text must have to match this pattern of LIKE or ILIKE.
 pub(in crate::types) fn trigrams_of_pattern(pattern: &str) -> BTreeSet<Trigram> {
     let mut chars = interruptible_chars(pattern);
     distinct(std::iter::from_fn(|| {

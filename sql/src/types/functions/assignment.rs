@@ -30,7 +30,7 @@ fn subscripts<'a>(a: &'a [Datum], kind: &str) -> Result<Vec<&'a Datum>, SqlError
     Ok(row.iter().map(|(_, subscript)| subscript).collect())
 }
 
-/// The number of items in spans, within the limit of an array.
+/// The number of items in an array with these dimensions; `54000` if it exceeds the size limit of arrays.
 fn item_count(spans: &[Span]) -> Result<usize, SqlError> {
     let count = spans.iter().fold(1_i64, |count, (first, last)| {
         count.saturating_mul(last - first + 1)
@@ -133,7 +133,8 @@ fn set_element(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     assigned(old_array(a)?, &target, std::slice::from_ref(a.datum(1)))
 }
 
-/// The subscripts are pairs of bounds. One that is no number is omitted, and means that of the array.
+/// The subscripts are pairs of a lower and an upper bound. The binder passes an omitted bound, as in `a[:2]`,
+/// as a boolean; the array's current bound takes its place.
 fn set_slice(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (old, bounds) = (old_array(a)?, subscripts(a, "array")?);
     let Datum::Array(source) = a.datum(1) else {

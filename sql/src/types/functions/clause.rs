@@ -16,7 +16,8 @@ fn fields(row: &Datum) -> &[Field] {
     }
 }
 
-/// Fails for a row that a view does not show. The arguments are the view's name and the row.
+/// Always fails: the plan calls it only for a new row that violates a view's condition. The arguments are the
+/// view's name and the row.
 fn check_option(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let view = a.datum(0).as_str().unwrap_or_default();
     let row = fields(a.datum(1))

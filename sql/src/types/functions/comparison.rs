@@ -1,5 +1,5 @@
-//! The six comparison operators, each implemented once for all types but `bpchar` and those of text search, and the `_cmp`, `_larger`
-//! and `_smaller` functions.
+//! The six comparison operators, each implemented once for all types but `bpchar` and those of text search,
+//! and the `_cmp`, `_larger` and `_smaller` functions.
 
 use std::cmp::Ordering;
 
@@ -53,10 +53,12 @@ fn char_order(args: &[Datum]) -> Ordering {
     trimmed(args.datum(0)).cmp(trimmed(args.datum(1)))
 }
 
+/// Compares two `tsvector` values.
 fn vector_order(args: &[Datum]) -> Ordering {
     compare_as(Oid::TSVECTOR, args.datum(0), args.datum(1))
 }
 
+/// Compares two `tsquery` values.
 fn query_order(args: &[Datum]) -> Ordering {
     compare_as(Oid::TSQUERY, args.datum(0), args.datum(1))
 }

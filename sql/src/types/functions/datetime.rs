@@ -190,6 +190,7 @@ fn interval_mul(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         a.float(1)?,
     )?))
 }
+/// `float8 * interval`
 fn mul_d_interval(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Interval(arith::multiply(
         a.interval(1)?,
@@ -372,6 +373,7 @@ fn seconds_text(s: f64) -> String {
 fn make_time(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Time(time_micros(a.int(0)?, a.int(1)?, a.float(2)?)?))
 }
+/// The local timestamp of the arguments year, month, day, hour, minute and second.
 fn make_local(cx: &dyn EvalContext, a: &[Datum]) -> Result<i64, SqlError> {
     let Datum::Date(days) = make_date(cx, a)? else {
         return Err(wrong_argument("make_timestamp"));
@@ -531,12 +533,14 @@ pub(super) const SCALARS: &[Scalar] = &[
 fn interval_pl_timetz(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     time_shift(a, 1, 0, 1)
 }
+/// `time + date`, or `date + time`.
 fn timestamp_of_date_time(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match a.datum(0) {
         Datum::Date(_) => datetime_timestamp(cx, a),
         _ => time_plus_date(cx, a),
     }
 }
+/// `timestamptz(date, time)`, in the session's time zone.
 fn date_time_timestamptz(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     match datetime_timestamp(cx, a)? {
         Datum::Timestamp(v) => Ok(Datum::Timestamptz(cx.time_zone().to_utc(v)?)),

@@ -121,6 +121,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads the sign for `MI`, `PL` or `SG`, if the next character is one of `wanted`.
     fn explicit_sign(&mut self, wanted: &[char]) {
         match self.peek() {
             Some(sign) if wanted.contains(&sign) => {

@@ -250,6 +250,7 @@ fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 fn null(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Null)
 }
+/// The `int4` 0.
 fn zero4(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(0))
 }

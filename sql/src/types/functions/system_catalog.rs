@@ -131,7 +131,7 @@ fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(true))
 }
-/// For an object of pg_catalog, which is always visible, or of an extension.
+/// Whether the search path finds an object of pg_catalog, which it always does, or a member of an extension.
 fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
 }

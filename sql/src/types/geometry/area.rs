@@ -13,7 +13,8 @@ pub(super) struct Rectangle {
 }
 
 impl Rectangle {
-    /// The rectangle with these opposite corners. Of 0 and -0, that of `b` goes to the high corner.
+    /// The rectangle with these opposite corners. If a coordinate is equal in both, such as 0 and -0, the high
+    /// corner takes it from `b`.
     pub(super) fn new(a: Point, b: Point) -> Self {
         let (x, y) = (sorted(a.x, b.x), sorted(a.y, b.y));
         Self {
@@ -90,12 +91,13 @@ impl Rectangle {
         is_below(self.low, other.low) && is_below(other.high, self.high)
     }
 
-    /// This test has no tolerance.
+    /// Compares exactly, without the rounding tolerance of `fuzzy`.
     pub(super) fn contains(self, point: Point) -> bool {
         (self.low.x..=self.high.x).contains(&point.x)
             && (self.low.y..=self.high.y).contains(&point.y)
     }
 
+    /// Whether `crossing` finds a point on any side.
     fn is_crossed(self, crossing: impl Fn(Segment) -> Computed<Option<Point>>) -> Computed<bool> {
         let mut crossings = self
             .sides()
@@ -130,7 +132,8 @@ impl Rectangle {
         }
     }
 
-    /// For a segment that meets the rectangle, the point of the segment that is closest to the center.
+    /// The point of the rectangle that is closest to the segment. If the two meet, the point of the segment
+    /// that is closest to the center.
     pub(super) fn closest_to_segment(self, segment: Segment) -> Computed<Closest> {
         match self.meets(segment)? {
             true => Ok(Closest::touching(segment.closest_to(self.center()?)?.point)),
@@ -185,7 +188,7 @@ impl Circle {
         Ok(fuzzy::le(self.center.distance(other.center)?, slack))
     }
 
-    /// This test has no tolerance.
+    /// Compares exactly, without the rounding tolerance of `fuzzy`.
     pub(super) fn contains(self, point: Point) -> Computed<bool> {
         Ok(self.center.distance(point)? <= self.radius)
     }

@@ -85,7 +85,7 @@ macro_rules! bodies {
     };
 }
 
-/// The points of `polygon(circle)`.
+/// The number of points of `polygon(circle)`.
 const DEFAULT_POINTS: i32 = 12;
 
 fn line_through(a: Point, b: Point) -> Computed<Line> {
@@ -95,7 +95,7 @@ fn line_through(a: Point, b: Point) -> Computed<Line> {
     }
 }
 
-/// Two open paths as one.
+/// Joins two open paths; `None` if either is closed.
 fn concatenate(mut first: Outline, second: Outline) -> Option<Outline> {
     first.points.extend(second.points);
     (!first.is_closed && !second.is_closed).then_some(first)

@@ -41,6 +41,7 @@ impl Line {
         fuzzy::is_zero(self.b)
     }
 
+    /// Whether the coefficients describe a line: `a` and `b` are not both zero.
     pub(super) fn has_direction(self) -> bool {
         !(self.is_horizontal() && self.is_vertical())
     }

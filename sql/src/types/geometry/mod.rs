@@ -6,7 +6,8 @@
 //! The operations of a formula are in the order that PostgreSQL has, because the order decides the last digit
 //! of a result and whether it overflows.
 //!
-//! * `point`, `line`, `area`, `outline`: the shapes and their relations.
+//! * The shapes and their relations: `point`; `line` (also `lseg`); `area` (`box` and `circle`); `outline`
+//!   (`path` and `polygon`).
 //! * `text`: text input. `value`: the other formats, and the conversions from and to a datum.
 //! * `functions`: the SQL functions and operators.
 

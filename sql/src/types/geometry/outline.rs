@@ -11,12 +11,12 @@ use crate::memory_limit;
 use crate::parse::depth::{too_deep, with_stack};
 use crate::types::errors::invalid_parameter;
 
-/// The points that PostgreSQL's largest value holds.
+/// The maximum number of points in a path or polygon, as in PostgreSQL.
 pub(super) const POINTS_MAX: usize = (i32::MAX as usize - 40) / size_of::<Point>();
 /// How often the test for containment can divide a segment at the edges of a polygon.
 const DIVISIONS_MAX: usize = 10_000;
 
-/// Invariant: it has at least one point.
+/// A `path`: points joined by edges. Invariant: it has at least one point.
 pub(super) struct Outline {
     pub(super) points: Vec<Point>,
     pub(super) is_closed: bool,
@@ -294,7 +294,7 @@ impl Polygon {
         if self.0.contains(point)? {
             return Ok(0.0);
         }
-        // The direction of the closing edge decides the last digit.
+        // The closing edge is reversed, because its direction affects the last digit of the distance.
         let mut edges = self.0.edges();
         let closing = edges
             .next()

@@ -38,7 +38,8 @@ pub(super) mod fuzzy {
     }
 }
 
-/// Starts a formula.
+/// Wraps the first operand of a formula, so that its operators check for overflow, underflow and division by
+/// zero.
 pub(super) fn checked(value: f64) -> CheckedFloat {
     CheckedFloat::of(value)
 }
@@ -84,7 +85,7 @@ impl Point {
         })
     }
 
-    /// With a NaN among the coordinates, they must be identical.
+    /// Whether the points are equal within the tolerance; exactly equal if any coordinate is NaN.
     pub(super) fn is_same(self, other: Self) -> bool {
         are_same(&[(self.x, other.x), (self.y, other.y)])
             .unwrap_or(fuzzy::eq(self.x, other.x) && fuzzy::eq(self.y, other.y))
@@ -146,7 +147,8 @@ impl Point {
     }
 }
 
-/// If any number is NaN, whether those of each pair are identical.
+/// Whether the two numbers of each pair are exactly equal, where NaN equals NaN. `None` if no number is NaN:
+/// the caller then compares with the tolerance.
 pub(super) fn are_same(pairs: &[(f64, f64)]) -> Option<bool> {
     let has_nan = pairs.iter().any(|(a, b)| a.is_nan() || b.is_nan());
     has_nan.then(|| pairs.iter().all(|(a, b)| float_order(*a, *b).is_eq()))
@@ -168,7 +170,7 @@ impl Closest {
         }
     }
 
-    /// Of two at the same distance, this one.
+    /// The one with the smaller distance; `self` on a tie.
     pub(super) fn or_closer(self, other: Self) -> Self {
         if float_order(other.distance, self.distance).is_lt() {
             other

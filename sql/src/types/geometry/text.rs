@@ -53,7 +53,7 @@ impl<'a> ShapeText<'a> {
         self.require(is_found)
     }
 
-    /// Skips the comma that may follow a point. White space may follow only if more does.
+    /// Skips the comma that may follow a point, and the white space after it unless the point `is_last`.
     fn separator(&mut self, is_last: bool) {
         match self.rest.strip_prefix(',') {
             Some(rest) if is_last => self.rest = rest,

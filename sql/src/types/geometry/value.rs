@@ -106,7 +106,8 @@ pub(super) trait Shape: Sized {
     /// Appends the text format.
     fn write(&self, extra: ExtraDigits, out: &mut String);
 
-    /// Checks a value from a client. Functions can make values that do not pass.
+    /// Checks a value that a client sent in binary format. `decode` omits this check, because SQL functions
+    /// can return values that would fail it.
     fn validated(self) -> Computed<Self> {
         Ok(self)
     }

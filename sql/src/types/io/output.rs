@@ -14,7 +14,8 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
     output_with(value, ty, cx.extra_float_digits(), cx, out);
 }
 
-/// [`output`] whatever the session's `extra_float_digits`. A text that is stored must use [`ExtraDigits::EXACT`].
+/// [`output`] with `extra` in place of the session's `extra_float_digits`. A text that is stored must use
+/// [`ExtraDigits::EXACT`].
 pub(crate) fn output_with(
     value: &Datum,
     ty: PgType,

@@ -181,10 +181,11 @@ pub fn write_bytea(value: &[u8], out: &mut String) {
 pub struct ExtraDigits(pub i8);
 
 impl ExtraDigits {
-    /// The default, with which no value changes.
+    /// The default: the text reads back as the same value.
     pub const EXACT: Self = Self(1);
 
-    /// Writes `v` rounded, unless the setting is positive; returns whether it did.
+    /// Writes `v` rounded, unless the setting is positive; returns whether it did. `guaranteed` is the number
+    /// of digits for the setting 0.
     fn write_rounded(self, v: f64, guaranteed: i32, out: &mut String) -> bool {
         if self.0 <= 0 {
             let digits = (guaranteed + i32::from(self.0)).max(1);

@@ -7,6 +7,8 @@
 //! `Json` is a parsed jsonb value; `Raw` is a parsed value with its source text.
 //! `parse_structure` is `parse_raw` without decoding Unicode escapes; `key_text` formats an SQL value as the
 //! key of a JSON object.
+//!
+//! `build` converts SQL values to JSON; `record` has `json_to_record` and its family.
 
 mod build;
 mod ops;

@@ -108,6 +108,7 @@ pub fn parse_value(text: &str) -> Result<Json, SqlError> {
 struct Parser<'a> {
     text: &'a str,
     decodes_unicode: bool,
+    /// The cursor: the byte offset of the next character in `text`.
     at: usize,
     depth: usize,
     steps: InterruptCounter,

@@ -10,8 +10,8 @@ use crate::types::errors::invalid_parameter;
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType, io};
 
-/// The body of all four functions. After the JSON value, the binder passes the name of the called function, and
-/// the name and type of each column.
+/// Implements `json_to_record`, `json_to_recordset` and their `jsonb` variants. After the JSON value, the
+/// binder passes the name of the called function, and the name and type of each column.
 pub(super) fn to_records(
     cx: &dyn EvalContext,
     args: &[Datum],
@@ -77,7 +77,7 @@ fn field(object: &Raw<'_>, key: &str, ty: Oid, cx: &dyn EvalContext) -> Result<D
     }
 }
 
-/// A string loses its quotes unless it becomes JSON.
+/// The text for the input function of `ty`. A string loses its quotes unless `ty` is `json` or `jsonb`.
 fn input_text<'a>(value: &'a Raw<'_>, ty: Oid) -> &'a str {
     match &value.kind {
         RawKind::String(text) if !matches!(ty, Oid::JSON | Oid::JSONB) => text,

@@ -1,4 +1,4 @@
-//! Writes the canonical text of a path.
+//! Writes the canonical text of a JSON path: the normalized form in which a `jsonpath` is stored and shown.
 
 use super::item::Item;
 use super::tree::{
@@ -10,7 +10,7 @@ use crate::types::json::quote;
 /// How tightly the operator of an expression binds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Binding {
-    /// Of the context within parentheses or brackets, which needs no others.
+    /// The context inside parentheses or brackets, where no operator needs further parentheses.
     None,
     Or,
     And,
@@ -18,7 +18,7 @@ enum Binding {
     Sum,
     Product,
     Sign,
-    /// Of what has no operator, or brings its own parentheses.
+    /// An expression without an operator, or one that writes its own parentheses.
     Atom,
 }
 
@@ -68,7 +68,7 @@ impl PathExpr {
             {
                 true
             }
-            // `like_regex` has them only as the whole path.
+            // `like_regex` gets parentheses only in the context `Sign`, which is also that of the whole path.
             Source::Predicate(predicate) if matches!(**predicate, Predicate::LikeRegex(..)) => {
                 context == Binding::Sign
             }

@@ -10,14 +10,15 @@ use crate::parse::depth::{too_deep, with_stack};
 use crate::types::numeric::Numeric;
 use crate::types::registry::EvalContext;
 
-/// The steps, operators and levels of the document that can be in progress at once.
+/// The maximum recursion depth. Each step, operator and level of the document in progress counts as one.
 const DEPTH_MAX: usize = 10_000;
 
 /// Why an evaluation ends early.
 pub(super) enum Halt {
     /// There is a result, and [`Sink::Probe`] needs no more.
     Found,
-    /// The document does not fit the path. A predicate is then unknown, and `silent` hides the error.
+    /// The document does not fit the path. A predicate is then unknown; the SQL argument `silent` hides
+    /// the error.
     Mismatch(SqlError),
     /// An error that nothing hides.
     Error(SqlError),
@@ -38,7 +39,7 @@ pub(super) fn mismatch<T>(state: SqlState, message: impl Into<String>) -> Evalua
 /// The receiver of results.
 pub(super) enum Sink<'a> {
     All(&'a mut Vec<Item>),
-    /// Ends the evaluation at the first.
+    /// Ends the evaluation at the first result, with `Halt::Found`.
     Probe,
 }
 
@@ -64,6 +65,7 @@ impl PathScope<'_> {
         )
     }
 
+    /// Reports an item that does not fit a step: a mismatch, or no result if the scope `is_lenient`.
     pub(super) fn misfit(self, state: SqlState, message: impl Into<String>) -> Evaluated {
         match self.is_lenient {
             true => Ok(()),
@@ -81,9 +83,11 @@ pub(super) struct PathEvaluator<'a> {
     pub(super) is_lax: bool,
     /// Whether comparisons may depend on the session's time zone.
     pub(super) uses_zone: bool,
-    /// The documents so far: the root, the variables, and the results of `.keyvalue()`.
+    /// The number of documents so far: the root, the variables, and each result of `.keyvalue()`. A document's
+    /// number sets the base of the object ids that `.keyvalue()` reports.
     pub(super) documents: i64,
     pub(super) depth: usize,
+    /// Counts units of work between checks for cancellation; unrelated to the steps of a path.
     pub(super) steps: InterruptCounter,
 }
 

@@ -7,7 +7,7 @@ use crate::parse::depth::with_stack;
 use crate::types::json::{Json, key_order};
 use crate::types::numeric::Numeric;
 
-/// The distance between the ids of two documents.
+/// The distance between the bases of the object ids of two consecutive documents.
 const IDS_PER_DOCUMENT: i64 = 10_000_000_000;
 
 #[derive(Clone)]
@@ -16,6 +16,7 @@ pub(super) enum Item {
     Bool(bool),
     Number(Numeric),
     String(Rc<str>),
+    /// A date, time or timestamp: the result of `.datetime()`.
     Moment(Moment),
     Array(Rc<[Item]>),
     /// The members in the order of jsonb, and the id that `.keyvalue()` reports.
@@ -66,7 +67,8 @@ impl IdCounter {
     }
 }
 
-/// A length word, a header that is shorter for a small weight and scale, and the digits of the binary format.
+/// The size of a number in PostgreSQL's stored jsonb: a length word, a header that is shorter for a small
+/// weight and scale, and the digits of the binary format.
 fn stored_bytes(number: &Numeric) -> usize {
     let mut sent = Vec::new();
     number.send(&mut sent);
@@ -78,7 +80,8 @@ fn stored_bytes(number: &Numeric) -> usize {
 }
 
 impl Item {
-    /// The item of the document with this number. The ids of its objects are valid only `with_ids`.
+    /// Converts a document. `number` tells the documents of one evaluation apart and selects the base of the
+    /// object ids, which are valid only if `with_ids` is set.
     pub(super) fn of(document: Json, number: i64, with_ids: bool) -> Self {
         let mut ids = IdCounter {
             offset: number.saturating_mul(IDS_PER_DOCUMENT).min(i64::MAX / 2),

@@ -36,7 +36,7 @@ fn is_word_char(c: char) -> bool {
     !is_blank(c) && !"?%$.[]{}()|&!=<>@#,*:-+/\\\"".contains(c)
 }
 
-/// The bytes of the longest prefix whose characters all pass `test`.
+/// The length in bytes of the longest prefix whose characters all pass `test`.
 fn run(text: &str, test: impl Fn(char) -> bool) -> usize {
     text.len() - text.trim_start_matches(test).len()
 }
@@ -45,7 +45,7 @@ fn after(text: &str, bytes: usize) -> &str {
     text.get(bytes..).unwrap_or_default()
 }
 
-/// The bytes of the digits and the decimal point at the start of a text; 0 if it starts with no number.
+/// The length of the digits and the decimal point at the start of a text; 0 if it starts with no number.
 fn mantissa_bytes(text: &str) -> usize {
     let digits = |from| run(after(text, from), |c| c.is_ascii_digit());
     let whole = if text.starts_with('0') { 1 } else { digits(0) };

@@ -104,8 +104,8 @@ impl Moment {
         }
     }
 
-    /// `None` if only one has a date. If only one has a zone, the other is taken to be in the session's,
-    /// which is an error unless `uses_zone`.
+    /// The order of two moments; `None` if only one of them has a date. If only one has a zone, the other is
+    /// taken to be in the session's zone, which is an error unless `uses_zone`.
     pub(super) fn compare(
         self,
         other: Self,

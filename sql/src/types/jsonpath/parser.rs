@@ -17,9 +17,10 @@ use crate::types::io::parse_integer;
 use crate::types::numeric::Numeric;
 use crate::types::text::regex_matches;
 
-/// The levels of a tree.
+/// The maximum height of a syntax tree.
 const HEIGHT_MAX: usize = 1_000;
-/// Open parentheses, brackets and signs. The canonical text has at most three for each level of the tree.
+/// The maximum nesting of parentheses, brackets and signs. The canonical text, in which a path is stored, has
+/// at most three for each level of the tree, so it always parses again.
 const NESTING_MAX: usize = 4 * HEIGHT_MAX;
 
 type Parsed<T = PathExpr> = Result<T, SqlError>;
@@ -52,18 +53,19 @@ struct PathParser<'a> {
     lexer: PathLexer<'a>,
     /// The next token.
     token: PathToken<'a>,
+    /// The number of tokens so far, from which `growth` checks the tree's size against the memory limit.
     tokens: usize,
     growth: GrowthCheck,
     nesting: usize,
-    /// The filters around the next token.
+    /// The number of filters that enclose the next token; `@` needs one.
     filters: usize,
-    /// The subscripts around the next token.
+    /// The number of subscripts that enclose the next token; `last` needs one.
     subscripts: usize,
     /// The error for the first `@` or `last` that refers to nothing. Syntax errors take precedence.
     misplaced: Option<&'static str>,
 }
 
-/// An expression above operands of this height.
+/// A new expression whose highest operand has this `height`; fails if the tree gets too high.
 fn above(height: usize, source: Source) -> Parsed {
     if height >= HEIGHT_MAX {
         return Err(too_deep());

@@ -1,4 +1,5 @@
-//! The syntax tree of a path. The parser bounds its height, so that it can be dropped recursively.
+//! The syntax tree of a path. The parser bounds the tree's height, so that a recursive drop cannot overflow
+//! the stack.
 
 use super::item::Item;
 use crate::types::registry::Comparison;

@@ -221,6 +221,7 @@ impl Numeric {
         self.cut(digits, false)
     }
 
+    /// Keeps `digits` after the point: rounds if `round` is set, and else truncates.
     fn cut(&self, digits: i32, round: bool) -> Self {
         if !self.is_finite() {
             return self.clone();

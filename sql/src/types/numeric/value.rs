@@ -379,6 +379,7 @@ impl Numeric {
         }
     }
 
+    /// Orders the classes of values: -Infinity, finite numbers, Infinity, NaN.
     fn rank(&self) -> i8 {
         match self {
             Self::NegInfinity => -1,

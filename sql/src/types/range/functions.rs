@@ -1,6 +1,6 @@
 //! The functions, operators and aggregates of ranges and multiranges. One implementation (*body*) serves all
-//! combinations of range, multirange and element arguments. Each is read as a set of *segments*: contiguous
-//! intervals, whose bounds are *cuts* (positions between values).
+//! combinations of range, multirange and element arguments. It reads each argument as a set of *segments*:
+//! contiguous intervals, whose bounds are *cuts* (positions between values).
 
 use super::set::{Cut, RangeSet, RangeType, Segment, segment};
 use crate::error::{SqlError, SqlState};
@@ -12,6 +12,7 @@ use crate::types::io::type_of;
 use crate::types::registry::{AggregateImpl, AggregateState, EvalContext, ScalarFn};
 use crate::types::{Datum, Oid, compare};
 
+/// Argument `i` as a set of values.
 fn set(a: &[Datum], i: usize) -> Result<RangeSet, SqlError> {
     RangeSet::of(a.datum(i))
 }
@@ -53,6 +54,8 @@ fn construct<const TYPE: u32>(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(RangeSet::from_iter([segment(lower, upper)?]).datum(ty))
 }
 
+/// The constructor whose result type is `result`. Any type that is not listed selects the polymorphic
+/// `multirange(anyrange)`.
 fn constructor(result: Oid) -> ScalarFn {
     macro_rules! for_types {
         ($($oid:literal)*) => {
@@ -65,6 +68,7 @@ fn constructor(result: Oid) -> ScalarFn {
     for_types!(3904 3906 3908 3910 3912 3926 4451 4532 4533 4534 4535 4536)
 }
 
+/// The value of the outer bound that `side` selects; NULL if the argument is empty or unbounded there.
 fn bound(a: &[Datum], side: fn(Segment) -> Cut) -> DatumResult {
     let cut = set(a, 0)?.hull().map(side);
     Ok(cut.and_then(|cut| cut.value().cloned()).unwrap_or_default())
@@ -83,6 +87,8 @@ fn test_hulls(a: &[Datum], test: fn(Segment, Segment) -> bool) -> DatumResult {
     ))
 }
 
+/// Applies a set operation to both arguments. A result of a range type must be contiguous; `name` names the
+/// operation in that error.
 fn combine(a: &[Datum], name: &str, operation: fn(RangeSet, RangeSet) -> RangeSet) -> DatumResult {
     let (result, ty) = (operation(set(a, 0)?, set(a, 1)?), type_of(a.datum(0)));
     if result.0.len() > 1 && range_type(a.datum(0))?.range == ty {
@@ -92,6 +98,7 @@ fn combine(a: &[Datum], name: &str, operation: fn(RangeSet, RangeSet) -> RangeSe
     Ok(result.datum(ty))
 }
 
+/// `range_merge`: the smallest range that contains all arguments.
 fn merge(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(RangeSet::from_iter(union_of(a)?.hull()).datum(range_type(a.datum(0))?.range))
 }
@@ -149,7 +156,7 @@ pub(in crate::types) const SET_FUNCTIONS: &[SetReturning] = &[("multirange_unnes
 struct RangeAggregate<const INTERSECTS: bool> {
     /// `None` before the first row.
     result_type: Option<Oid>,
-    /// Of a union: unsorted, and perhaps overlapping.
+    /// The result so far. For `range_agg` the segments are unsorted and may overlap.
     segments: Vec<Segment>,
 }
 

@@ -104,7 +104,7 @@ impl Cut {
         }
     }
 
-    /// In a discrete type, after a value is before the next.
+    /// In a discrete type, replaces the cut after a value by the equivalent cut before the next value.
     fn canonical(self) -> Result<Self, SqlError> {
         let (next, type_name) = match self {
             Self::After(Datum::Date(DATE_INFINITY | DATE_NEG_INFINITY)) => return Ok(self),

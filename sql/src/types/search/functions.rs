@@ -85,6 +85,7 @@ fn to_tsquery(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     parse_query(a.text(0)?, Some(configuration))
 }
 
+/// `phraseto_tsquery` if `IS_PHRASE`, else `plainto_tsquery`.
 fn words_to_tsquery<const IS_PHRASE: bool>(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (configuration, a) = configured(cx, a)?;
     Ok(TextQuery::of(a.text(0)?, configuration, &Term::default(), IS_PHRASE)?.value())

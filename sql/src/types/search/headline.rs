@@ -24,8 +24,10 @@ const COVER_TOKENS_MIN: i64 = 100;
 struct HeadlineToken<'a> {
     text: &'a str,
     kind: TokenKind,
+    /// A term of the query matches its lexeme.
     is_named: bool,
     is_copy: bool,
+    /// It is part of the headline.
     is_shown: bool,
 }
 
@@ -94,6 +96,7 @@ pub(super) fn headline(
 }
 
 impl Highlighter<'_> {
+    /// Whether a token exists at `index` and passes `test`.
     fn is(&self, index: usize, test: impl Fn(&HeadlineToken<'_>) -> bool) -> bool {
         self.tokens.get(index).is_some_and(test)
     }

@@ -89,7 +89,8 @@ impl QueryTree {
         })
     }
 
-    /// `None` if that depends on positions that are not known.
+    /// The positions at which the query matches as a part of a phrase; `None` if the answer depends on a
+    /// lexeme whose positions are not known.
     fn locate(&self, document: &impl Document) -> Result<Option<PhraseMatches>, SqlError> {
         interrupt::check()?;
         let (connective, left, right) = match self {
@@ -185,7 +186,7 @@ impl Document for Vector {
 /// identified by its address, so that a query can have equal ones.
 pub(super) type TermHits = HashMap<*const Term, Vec<(usize, usize)>>;
 
-/// A range of that sequence of words, by index.
+/// A part of a document: the words whose index in `hits` lies within `items`.
 pub(super) struct Excerpt<'a> {
     pub(super) hits: &'a TermHits,
     pub(super) items: RangeInclusive<usize>,

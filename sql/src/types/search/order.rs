@@ -1,5 +1,5 @@
 //! The order of `tsvector` and of `tsquery`, as sort keys. It has no meaning, but it is PostgreSQL's: values
-//! compare by the size that they have there, then part by part.
+//! compare by their size in PostgreSQL's storage format, then part by part.
 //!
 //! These keys are stored in indexes, so their layout is part of the data format.
 
@@ -59,7 +59,7 @@ fn checksum(lexeme: &str) -> i32 {
     }) as i32
 }
 
-/// The first byte of the key of a node.
+/// The first byte of the key of an operator node; `None` stands for NOT.
 pub(super) fn operator_tag(connective: Option<Connective>) -> u8 {
     match connective {
         Some(Connective::Phrase(_)) => 0,

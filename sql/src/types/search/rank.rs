@@ -76,6 +76,7 @@ struct RankCall {
 /// The positions of a lexeme with the values of their weights. `None` is a position that is not known.
 type Occurrences = Vec<(Option<u16>, f32)>;
 
+/// The factor by which `ts_rank` weighs two occurrences that are `distance` positions apart.
 fn closeness(distance: u16) -> f32 {
     match distance {
         ..=RELATED_DISTANCE_MAX => {
@@ -221,7 +222,8 @@ impl RankCall {
         Ok(self.normalize(rank.into(), log_length, 1.0, |rank| f64::from(rank as f32)))
     }
 
-    /// The position and weight of each word that a term accepts, in order, and the hits among them.
+    /// The position and weight of each word that a term accepts, in order. The second result has, for
+    /// each term, the indexes in that list and the positions of the words that it accepts.
     fn words(&self) -> Result<(Vec<(u16, u8)>, TermHits), SqlError> {
         let accepted = |term| {
             let lexemes = self.vector.lexemes_matching(term);

@@ -102,6 +102,7 @@ impl<'a> FlatQuery<'a> {
         has_all
     }
 
+    /// Replaces each occurrence of `target` by `substitute`, or removes it if there is no substitute. Returns
     /// `None` if nothing remains.
     fn replace(
         mut self,

@@ -43,6 +43,7 @@ impl TokenKind {
         matches!(self, Self::Compound | Self::LiteralCompound)
     }
 
+    /// Whether the token counts towards the length of a headline. A compound does not, since its parts do.
     pub(super) fn counts_as_word(self) -> bool {
         matches!(
             self,

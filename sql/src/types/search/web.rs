@@ -1,5 +1,5 @@
 //! `websearch_to_tsquery`: the syntax of web search engines. Words must all occur, `or` separates alternatives,
-//! `-` negates, and quotes make a phrase. No text is a syntax error.
+//! `-` negates, and quotes make a phrase. The parser never reports a syntax error.
 
 use super::configuration::Configuration;
 use super::query::{Connective, Term, TextQuery};

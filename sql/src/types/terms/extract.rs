@@ -68,7 +68,8 @@ pub(crate) fn value_term(value: &Datum) -> Term {
     term
 }
 
-/// The digits of a cut's value. Those of greater cuts are not less.
+/// The leading hexadecimal digits of the sort key of a cut's value, one in each byte. The digits of a greater
+/// cut never sort lower.
 pub(super) fn digits(cut: &Cut) -> Term {
     let mut key = Vec::new();
     match cut {

@@ -90,6 +90,7 @@ fn has_any(kind: TermKind, operand: &Datum) -> QueryResult {
     ))
 }
 
+/// Also admits empty arrays and ranges, which every operand contains.
 fn or_empty(query: TermQuery) -> TermQuery {
     TermQuery::any([query, TermQuery::term([EMPTY])])
 }
@@ -122,7 +123,8 @@ fn like(pattern: &Datum, _: &dyn EvalContext) -> QueryResult {
     ))
 }
 
-/// A similarity is at most the share of the operand's trigrams that the key has.
+/// The query for a similarity operator of pg_trgm. A similarity is at most the share of the operand's trigrams
+/// that the key has, so that share must reach the operator's threshold.
 fn similar(extent: Extent, operand: &Datum, cx: &dyn EvalContext) -> QueryResult {
     let trigrams = TermKind::Trigrams.terms(operand)?;
     // A similarity is rounded to `real` before it is compared.

@@ -43,6 +43,7 @@ fn bit_length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     }))
 }
 
+/// `||` of two texts.
 fn concat2(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (x, y) = (a.text(0)?, a.text(1)?);
     let mut out = Buffer::with_capacity(x.len() + y.len())?;

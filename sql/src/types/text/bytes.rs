@@ -265,7 +265,8 @@ fn bit_count(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     ))
 }
 
-/// The encoding that argument `at` names. `role` is "source" or "destination".
+/// The encoding that argument `at` names. `role` is "source" or "destination", for the error message.
+/// `None` is an encoding that needs no conversion, such as UTF-8.
 fn encoding(a: &[Datum], at: usize, role: &str) -> Result<Option<Encoding>, SqlError> {
     let name = a.text(at)?;
     Encoding::named(name, || format!("invalid {role} encoding name \"{name}\""))

@@ -100,6 +100,7 @@ fn like(
     }
 }
 
+/// LIKE on two texts or on two bytea values.
 fn text_like(a: &[Datum]) -> Result<bool, SqlError> {
     match (a.datum(0), a.datum(1)) {
         (Datum::Bytea(t), Datum::Bytea(p)) => like(t, p, |_, at| at + 1),

@@ -1,4 +1,6 @@
 //! Window functions: sorts each partition, computes each row's frame, and evaluates the function over it.
+//!
+//! `ranking` has all functions that are not aggregates, including `lag`, `lead` and `nth_value`.
 
 mod frame;
 mod ranking;
@@ -137,6 +139,7 @@ impl Executor {
         Ok(out)
     }
 
+    /// The indexes of `rows`, sorted by the call's PARTITION BY and ORDER BY keys.
     async fn window_order(
         &self,
         rows: &[Values],

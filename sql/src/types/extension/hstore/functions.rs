@@ -29,6 +29,7 @@ fn lookups(a: &[Datum]) -> Result<impl Iterator<Item = Option<Pair<'_>>>, SqlErr
     Ok(keys(a).map(move |key| value.pair(key)))
 }
 
+/// `hstore -> key`: the value of the key; `None` if the key is missing or its value is NULL.
 fn fetch(a: &[Datum]) -> Result<Option<&str>, SqlError> {
     Ok(argument(a, 0)?
         .pair(a.text(1)?)
@@ -125,6 +126,7 @@ fn to_matrix(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Array(Arc::new(array)))
 }
 
+/// With `IS_LOOSE`, the values `t`, `f` and numbers become JSON booleans and numbers instead of strings.
 fn to_json<const IS_LOOSE: bool>(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Json(argument(a, 0)?.json(IS_LOOSE).into()))
 }

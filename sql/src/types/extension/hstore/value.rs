@@ -3,7 +3,7 @@
 //! The stored bytes sort as PostgreSQL sorts the values:
 //!
 //! ```text
-//! all keys and values ‖ 0 ‖ number of pairs (4) ‖ for each key and value: length (4) ‖ is NULL (1)
+//! all keys and values ‖ 0 ‖ number of pairs (4 bytes) ‖ for each key and value: length (4) ‖ is NULL (1)
 //! ```
 
 use crate::error::{SqlError, SqlState};

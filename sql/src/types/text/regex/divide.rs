@@ -154,6 +154,7 @@ fn suffix_starts(
     Ok(suffix_starts)
 }
 
+/// Divides a text among the pieces of a concatenation; false if no division satisfies the back references.
 fn sequence(
     scanner: &mut Scanner<'_>,
     pieces: &[Piece],

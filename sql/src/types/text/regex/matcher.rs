@@ -33,6 +33,7 @@ const QUICK_SEARCHES_MAX: u32 = 4;
 pub(in crate::types::text) struct Regex {
     pattern: Pattern,
     program: Program,
+    /// The tree of subexpressions among which a match is divided to find the captures.
     root: Piece,
     /// DFA cache from earlier searches; the running search takes it.
     cache: Cell<Cache>,

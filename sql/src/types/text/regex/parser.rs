@@ -22,7 +22,7 @@ pub(super) enum Condition {
     WordEnd,
     WordEdge,
     NotWordEdge,
-    /// The look-around constraint of that index.
+    /// The look-around constraint at this index of `Pattern::lookarounds`.
     Lookaround(usize),
 }
 

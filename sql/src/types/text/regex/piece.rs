@@ -56,6 +56,7 @@ impl Traits {
 #[derive(Debug)]
 pub(super) struct Piece {
     pub(super) kind: Kind,
+    /// The part of the NFA, between an entry and an exit state, that matches the subexpression.
     pub(super) fragment: Fragment,
     /// It is non-greedy.
     pub(super) shortest: bool,
