@@ -80,7 +80,7 @@ impl Watcher {
     pub(super) async fn final_check(mut self, deadline: Instant) -> Result<usize, String> {
         while !(self.poll(Duration::ZERO).await && self.all_nodes_agree()) {
             if Instant::now() > deadline {
-                return Err("the healed cluster cannot be watched, or does not itself".into());
+                return Err("the healed cluster cannot be watched, or its nodes disagree".into());
             }
             self.node = (self.node + 1) % self.cluster.nodes();
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -85,7 +85,10 @@ impl Store {
             return Err(refuse("the range cannot be merged"));
         }
         // Reported sizes may be stale, and are zero after a restart.
-        let bytes = self.bytes_of(left).await? + self.bytes_of(&right_replica).await?;
+        let bytes = self
+            .bytes_of(left)
+            .await?
+            .saturating_add(self.bytes_of(&right_replica).await?);
         if bytes > self.router.config.split_bytes / 2 {
             return Err(refuse(format!("{bytes} bytes exceed the range size limit")));
         }

@@ -63,7 +63,7 @@ pub enum ParentLookup {
 }
 
 /// Spans that have no version above the read timestamp when the guard is created.
-#[must_use = "only `keep` has the commit validate the spans"]
+#[must_use = "only `validate_at_commit` has the commit validate the spans"]
 pub struct SpanGuard {
     txn: Txn,
     spans: Vec<ReadEntry>,

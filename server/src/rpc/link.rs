@@ -111,7 +111,10 @@ enum Stage {
     Idle,
     Live(Arc<Exchange>),
     /// The stream has failed: calls fail with `reason` until the backoff ends at `until`.
-    Down { until: Instant, reason: Arc<str> },
+    Down {
+        until: Instant,
+        reason: Arc<str>,
+    },
 }
 
 /// How an exchange has ended.

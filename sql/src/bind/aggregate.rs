@@ -120,7 +120,7 @@ impl Binder<'_> {
             outer @ (Clause::Plain(_) | Clause::Grouped(_)) => outer,
             _ => Clause::Aggregate,
         };
-        let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
+        let (call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
         let owner = level.owning_level(&columns);
         let clause = owner.clause.get();
         let refuse =
@@ -157,7 +157,6 @@ impl Binder<'_> {
         }
         let column = self.new_column(parts.name.as_str(), ty);
         let out = Expr::Column(column.id, ty);
-        call.ty = ty;
         owner.collected.borrow_mut().aggregates.push((call, column));
         Ok(out)
     }

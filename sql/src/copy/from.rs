@@ -1,5 +1,6 @@
 //! COPY ... FROM STDIN.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -11,11 +12,11 @@ use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, Binder};
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
-use crate::catalog::rows::RowKind;
+
 use crate::ddl::column_default;
 use crate::engine::cancel::Interrupts;
 use crate::engine::node::virtual_table;
-use crate::engine::run::Runner;
+use crate::engine::run::{Runner, dependency_rows};
 use crate::error::{SqlError, SqlState};
 use crate::eval;
 use crate::exec::vector::batch_size::BATCH_BYTES;
@@ -537,10 +538,8 @@ pub(crate) fn copy_in(
     let mut context = runner.context(catalog, Arc::from([]));
     context.collect_events(&table);
     runner.shared.catalog.require_unchanged(&context.txn);
-    let related = catalog.tables_of_write(&table).into_iter();
-    let descriptor_keys: Vec<_> = related
-        .map(|oid| RowKind::Table.key(catalog.database, oid))
-        .collect();
+    let related = catalog.tables_of_write(&table);
+    let descriptor_keys = Vec::from_iter(dependency_rows(catalog, &related, BTreeSet::new()));
     context.txn.narrow_catalog_dependencies(&descriptor_keys);
     Ok(Outcome::CopyIn(Box::new(CopyIn {
         columns: positions,

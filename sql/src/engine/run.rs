@@ -42,7 +42,7 @@ pub(crate) struct Runner {
 /// The keys of the catalog rows that a statement depends on: those of `tables`, of `types` (and extensions),
 /// and of the user-defined types of the tables' columns. The last are included because a table row could
 /// otherwise hold an enum value that was added after the statement's catalog snapshot.
-fn dependency_rows(
+pub(crate) fn dependency_rows(
     catalog: &CatalogSnapshot,
     tables: &BTreeSet<Oid>,
     mut types: BTreeSet<Oid>,

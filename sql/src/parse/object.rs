@@ -281,7 +281,7 @@ fn schema_element(p: &mut Parser<'_>) -> Parse<SchemaChange> {
     let position = p.position();
     match p
         .at(&["create"])
-        .then(|| super::command::create(p))
+        .then(|| p.nested(super::command::create))
         .transpose()?
     {
         Some(Statement::Ddl(

@@ -342,7 +342,10 @@ pub(super) fn referenced_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
             '\'' => while chars.next_if(|(_, c)| *c != '\'').is_some() {},
             '"' => {
                 let mut name = String::new();
-                while let Some((_, c)) = chars.next_if(|(_, c)| *c != '"') {
+                let is_doubled =
+                    |at: usize| expr.get(at..).is_some_and(|rest| rest.starts_with("\"\""));
+                while let Some((_, c)) = chars.next_if(|(at, c)| *c != '"' || is_doubled(*at)) {
+                    chars.next_if(|_| c == '"');
                     name.push(c);
                 }
                 names.push(name);

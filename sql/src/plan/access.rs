@@ -256,7 +256,7 @@ fn candidate(
             if index.is_none() && matches!(term, KeyTerm::IsNull) {
                 break;
             }
-            alternatives *= match term {
+            let values = match term {
                 KeyTerm::AnyOf(items) => items.len() as f64,
                 KeyTerm::AnyElement(_) => 5.0,
                 KeyTerm::IsNull => {
@@ -265,9 +265,10 @@ fn candidate(
                 }
                 KeyTerm::Equal(_) => 1.0,
             };
-            if alternatives > COMBINATIONS_MAX as f64 {
+            if alternatives * values > COMBINATIONS_MAX as f64 {
                 break;
             }
+            alternatives *= values;
             rows /= 50.0;
             equal.push(term.clone());
             consumed.insert(i);

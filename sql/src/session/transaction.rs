@@ -216,9 +216,9 @@ impl Session {
             if tx.isolation == IsolationLevel::Serializable && advisory.take_snapshot_stale() {
                 txn.catch_up().boxed().await?;
             }
-            if advisory.holds_table() {
-                txn.validate_reads(true);
-            }
+        }
+        if advisory.holds_table() {
+            txn.validate_reads(true);
         }
         // Except at REPEATABLE READ, the read timestamp can advance past schema changes: reload the catalog.
         let snapshot_may_advance = tx.isolation != IsolationLevel::RepeatableRead;

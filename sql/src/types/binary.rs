@@ -199,7 +199,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
             let (time, zone) = bytes.split_at_checked(8).ok_or_else(incorrect)?;
             Datum::TimeTz(
                 time_of_day(i64::from_be_bytes(fixed(time)?))?,
-                -i32::from_be_bytes(fixed(zone)?),
+                zone_offset(i32::from_be_bytes(fixed(zone)?))?,
             )
         }
         Oid::TIMESTAMP => Datum::Timestamp(since_1970(i64::from_be_bytes(fixed(bytes)?))?),
@@ -233,6 +233,18 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
             }
         },
     })
+}
+
+/// Converts seconds west of Greenwich, which are less than 16 hours, to seconds east.
+fn zone_offset(west: i32) -> Result<i32, SqlError> {
+    if west.unsigned_abs() < 16 * 3_600 {
+        return Ok(-west);
+    }
+    let message = "time zone displacement out of range";
+    Err(SqlError::new(
+        SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+        message,
+    ))
 }
 
 fn time_of_day(micros: i64) -> Result<i64, SqlError> {
@@ -283,6 +295,7 @@ fn array(bytes: &[u8], element: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlE
         count = count.saturating_mul(i64::from(length));
         shape.push((length, lower));
     }
+    super::array::check_bounds(&shape)?;
     let count = if dims == 0 { 0 } else { count };
     let mut items = Vec::new();
     for _ in 0..count {

@@ -24,7 +24,7 @@ static SUPPORT: LazyLock<Vec<(Oid, &str)>> = LazyLock::new(|| {
 
 /// Splits "schema.name" with quoted parts, folding what is not quoted.
 pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
-    let bad = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid name syntax");
+    let bad = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
     let mut parts = Vec::new();
     let mut chars = text.trim().chars().peekable();
     loop {

@@ -208,9 +208,9 @@ fn errors_are_postgresqls() {
             43,
         ),
         (
-            "insert into v values (1)",
+            "merge into v using u on true when matched then delete",
             "0A000",
-            "INSERT into view \"v\" is not supported",
+            "cannot execute MERGE on relation \"v\"",
             0,
         ),
         (

@@ -161,6 +161,7 @@ impl Executor {
             return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
         }
         let mut rows = Vec::new();
+        let mut compared = 0_u64;
         loop {
             for side in [&mut old, &mut new].into_iter().flatten() {
                 side.fill().await?;
@@ -204,7 +205,8 @@ impl Executor {
             {
                 new.row += 1;
             }
-            if rows.len() % 1_024 == 0 {
+            compared += 1;
+            if compared.is_multiple_of(1_024) {
                 self.pause().await?;
             }
         }

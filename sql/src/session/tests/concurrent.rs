@@ -5,7 +5,7 @@ use super::{connect, engine};
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
 /// Runs two overlapping transactions after `schema`, at each level and in both orders of their commits. Checks
-/// whether the later commit succeeds.
+/// whether the later commit succeeds. The data of a COPY is one 0.
 pub(super) async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
     for (level, statements) in LEVELS
         .iter()
@@ -18,7 +18,7 @@ pub(super) async fn check_both_commit(schema: &str, [one, other]: [&str; 2], exp
             client
                 .check(&format!("BEGIN ISOLATION LEVEL {level}"), "BEGIN")
                 .await;
-            client.try_sql(statement, "").await.unwrap();
+            client.try_sql(statement, "0\n").await.unwrap();
         }
         clients[0].check("COMMIT", "COMMIT").await;
         let later = clients[1].sql("COMMIT").await;
@@ -52,15 +52,14 @@ async fn only_one_of_two_overlapping_rows_commits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_never_bypasses_a_new_constraint_of_a_domain() {
     let schema = "CREATE DOMAIN d int; CREATE DOMAIN e d; CREATE TABLE t (v e)";
-    check_both_commit(
-        schema,
-        [
-            "INSERT INTO t VALUES (0)",
-            "ALTER DOMAIN d ADD CHECK (VALUE > 0)",
-        ],
-        false,
-    )
-    .await;
+    for write in ["INSERT INTO t VALUES (0)", "COPY t FROM STDIN"] {
+        check_both_commit(
+            schema,
+            [write, "ALTER DOMAIN d ADD CHECK (VALUE > 0)"],
+            false,
+        )
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

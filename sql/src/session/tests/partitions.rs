@@ -43,7 +43,8 @@ async fn a_plan_scans_only_the_partitions_that_can_match() {
 async fn no_row_commits_outside_the_bounds_of_its_partition() {
     for statements in [
         [
-            "INSERT INTO p VALUES (25)",
+            // Without a result that names the partition, a replay would move the row to the new one.
+            "INSERT INTO p VALUES (25) RETURNING tableoid",
             "CREATE TABLE new PARTITION OF p FOR VALUES FROM (20) TO (30)",
         ],
         [
