@@ -12,10 +12,10 @@ use crate::keys::space::USER_MIN;
 
 /// Maximum key length of the engine, in bytes.
 pub const ENGINE_KEY_BYTES_MAX: usize = 65_535;
-/// Maximum bytes that a derived key adds to a system key. The longest is the record of a range
-/// merge: a prefix byte, a terminator, a range id and a generation.
+/// Maximum bytes that a derived key adds to a system key, one below `USER_MIN`. The longest is the record of
+/// a range merge: a prefix byte, a terminator, a range id and a generation.
 const SYSTEM_KEY_HEADROOM: usize = 32;
-/// The same for user keys, which can also be embedded in keys of the system range.
+/// The same for user keys. It is twice that, since the address of a range embeds a user key in a system key.
 const USER_KEY_HEADROOM: usize = 64;
 
 /// Length of a key with its zeros escaped.

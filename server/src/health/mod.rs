@@ -6,7 +6,8 @@
 //! monitor's diagnosis. It has no influence on leases or replica placement. [`logged`] debounces the log
 //! lines.
 //!
-//! `EngineSlot` holds the SQL engine once it is open, which requires a quorum.
+//! The monitor starts before the SQL engine, which needs a quorum to open. It gets the engine later through
+//! `EngineSlot`, and uses it only to name the tables of unavailable ranges.
 
 mod logged;
 mod monitor;

@@ -332,7 +332,7 @@ impl Binder<'_> {
         Ok(out)
     }
 
-    /// Records the expansion of `*`, if the query text is to be stored.
+    /// In the query of a new view, replaces `*` by its columns, so that columns added later do not change the view.
     fn note_star(&mut self, star: &TokenWithSpan, columns: &[NamedColumn], level: &Level<'_>) {
         if let Some(edits) = &mut self.view_edits {
             edits.expand_star(star, columns, level);
@@ -499,7 +499,8 @@ impl Binder<'_> {
         self.resolve_unknown(bound)
     }
 
-    /// Coerces an unknown-typed sort or grouping key to text, along with the select-list items equal to it.
+    /// Coerces an unknown-typed key that ORDER BY, GROUP BY or DISTINCT ON lists to text,
+    /// along with the select-list items equal to it.
     pub(crate) fn resolve_listed_key(
         &mut self,
         key: Expr,

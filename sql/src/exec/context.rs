@@ -56,13 +56,15 @@ pub struct ExecContext {
     /// Row changes that foreign keys, deferrable unique keys and exclusion constraints check at the end of
     /// the statement; `None` if there are no such checks.
     pub changes_to_check: Option<Arc<Events>>,
-    /// Set while a statement runs as several queries and writes (*steps*), as MERGE does.
+    /// Set while a statement runs as several queries and writes (*steps*), as MERGE does: the state that they
+    /// share, such as the rows that earlier steps have written.
     pub step: Option<super::steps::CurrentStep>,
 }
 
 impl ExecContext {
     /// Enables `changes_to_check` for a statement that writes `table`, if it has constraints to check
-    /// afterwards; `session_replication_role = replica` leaves only exclusion constraints. The statement must
+    /// afterwards; `session_replication_role = replica` leaves only exclusion constraints. In an inheritance tree
+    /// it is always enabled, since the rows may go to a child with such constraints. The statement must
     /// end with [`super::integrity::run_actions_and_checks`].
     pub(crate) fn collect_events(&mut self, table: &TableDesc) {
         let is_checked = table.has_checks_after_write() && !self.eval.is_replica()

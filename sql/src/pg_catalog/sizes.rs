@@ -14,7 +14,8 @@ use crate::types::registry::EvalContext;
 use crate::types::stored::StoredObject;
 use crate::types::{Datum, Oid};
 
-/// The view: `c` (pontoon_internal), name, OID, relkind; a tab; `name:type` of each column. `kind` is `table`,
+/// The view's definition: the code of its schema (`c` for pontoon_internal), name, OID, relkind; a tab;
+/// `name:type` of each column. `kind` is `table`,
 /// `index` or `dropped`; `row_bytes` counts the newest versions, `history_bytes` the replaced and deleted ones.
 pub(super) const COLUMNS: &str = "c sizes 15006 v\tkind:text schema_name:name table_name:name \
 index_name:name row_bytes:int8 history_bytes:int8";

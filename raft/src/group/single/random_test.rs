@@ -165,6 +165,7 @@ fn propose(single: &Arc<SingleReplica>, acked: &Acked, name: u64, waits_for_appl
     let (single, acked) = (Arc::clone(single), Arc::clone(acked));
     tokio::spawn(async move {
         let name = Bytes::from(name.to_string());
+        // In this term the command is acknowledged at its commit, before it is applied. 0 matches no term.
         let early_ack_term = if waits_for_apply { 0 } else { single.term() };
         if single.submit(name.clone(), early_ack_term).await.is_ok() {
             acked.lock().insert(name);
