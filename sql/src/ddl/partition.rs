@@ -26,7 +26,7 @@ fn not_supported(message: String) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// Fails unless each partition can enforce an index by itself.
+/// Fails unless each partition can enforce an index on its own rows alone.
 pub(super) fn check_partitioned_index(
     table: &TableDesc,
     index: &IndexDesc,
