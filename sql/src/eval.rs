@@ -19,8 +19,8 @@ use crate::interrupt::{InterruptCounter, catch_interrupt};
 use crate::memory_limit;
 use crate::types::array::check_items;
 use crate::types::elements::{ElementSet, ElementSetCache, are_hash_compatible, is_worth_hashing};
+use crate::types::record;
 use crate::types::registry::{Comparison, EvalContext, Function, registry};
-use crate::types::wire::with_blanks;
 use crate::types::{
     ArrayValue, Datum, Oid, OtherValue, PgType, RecordValue, TypeOps, call, io, typmod,
 };
@@ -108,6 +108,13 @@ pub fn cast(
             io::input(&text, ty, cx)
         }
         CastKind::Typmod => typmod::apply(value, ty, explicit),
+        CastKind::Row => match value {
+            Datum::Record(row) => Ok(Datum::Record(Arc::new(RecordValue::of_type(
+                row.to_vec(),
+                ty.oid,
+            )))),
+            _ => Err(SqlError::internal("row cast of a value that is no record")),
+        },
         CastKind::Array(inner) => {
             let Datum::Array(array) = &value else {
                 return Err(SqlError::internal("array cast of a non-array value"));
@@ -347,15 +354,7 @@ impl Interpreter<'_> {
             Expr::Row(items, names) => {
                 let fields = items
                     .iter()
-                    .map(|e| {
-                        let (ty, value) = (e.ty(), self.eval(e)?);
-                        // A record field has no typmod, so the value carries its blank padding.
-                        let value = match ty.padded_width() {
-                            Some(width) => with_blanks(&value, width),
-                            None => value,
-                        };
-                        Ok((ty.oid, value))
-                    })
+                    .map(|e| Ok(record::field(e.ty(), self.eval(e)?)))
                     .collect::<Result<Vec<_>, SqlError>>()?;
                 check_items(fields.iter().map(|(_, value)| value))?;
                 Ok(match names {
@@ -365,10 +364,16 @@ impl Interpreter<'_> {
                     None => Datum::record(fields),
                 })
             }
-            Expr::Field { record, index, .. } => Ok(match self.eval(record)? {
-                Datum::Record(fields) => fields.get(*index).map_or(Datum::Null, |(_, v)| v.clone()),
-                _ => Datum::Null,
-            }),
+            Expr::Field { record, index, ty } => match &self.eval(record)? {
+                Datum::Record(fields) if let Some((_, value)) = fields.get(*index) => {
+                    match ty.padded_width() {
+                        // Removes the padding that the field carries.
+                        Some(_) => typmod::apply(value.clone(), ty.declared(), true),
+                        None => Ok(value.clone()),
+                    }
+                }
+                _ => Ok(Datum::Null),
+            },
             Expr::Subquery(query) => {
                 let rows = self
                     .row

@@ -218,7 +218,8 @@ fn leftovers(client: &mut Client) -> Result<Vec<(&'static str, String)>, WireErr
             }
         }
     }
-    let types = "SELECT oid::regtype FROM pg_catalog.pg_type WHERE typtype IN ('d', 'e')";
+    let types = "SELECT oid::regtype FROM pg_catalog.pg_type \
+                 WHERE typtype IN ('d', 'e') OR typrelid IN (SELECT oid FROM pg_catalog.pg_class WHERE relkind = 'c')";
     let extensions = "SELECT quote_ident(extname) FROM pg_catalog.pg_extension WHERE oid >= 16384";
     for (kind, sql) in [("TYPE", types), ("EXTENSION", extensions)] {
         let names = client.query(sql)?.rows.into_iter().flatten().flatten();

@@ -236,6 +236,7 @@ async fn open(
     if let Some(network) = network {
         engine.set_peers(Arc::new(network));
     }
+    engine.start_resuming_index_builds();
     slot.get_or_init(|| Arc::downgrade(&engine));
     Ok((monitor, engine))
 }

@@ -72,7 +72,7 @@ impl Binder<'_> {
         match self.expr(expr, level)? {
             Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {
                 let value = catalog_text::parse_value(&text, target, self.cx.eval)?;
-                catalog_text::check_value(&value, self.cx.eval)?;
+                catalog_text::check_value(&value, target.oid, self.cx.eval)?;
                 Ok(Expr::Const(value, target))
             }
             inner => self.coerce(inner, target, Context::Explicit, position_of(expr)),
@@ -150,7 +150,7 @@ impl Binder<'_> {
         if let Some(desc) = ty
             .oid
             .underlying_user_type()
-            .and_then(|oid| self.cx.catalog.types.get(&oid))
+            .and_then(|oid| self.cx.catalog.type_desc(oid))
             && let Some((_, span)) = self
                 .strings
                 .iter()

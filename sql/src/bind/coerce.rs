@@ -120,9 +120,17 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
             CastMethod::InOut => CastKind::InOut,
         });
     }
+    // The fields of a record are known only at run time.
+    if from == Oid::RECORD && to.is_composite() {
+        return Some(CastKind::InOut);
+    }
+    if from.is_composite() && to == Oid::RECORD {
+        return Some(CastKind::Binary);
+    }
     // Never to oidvector and int2vector, though they have elements too.
-    if category(from) == 'A'
-        && category(to) == 'A'
+    let is_array = |ty| category(ty) == 'A' || ty == Oid::RECORD_ARRAY;
+    if is_array(from)
+        && is_array(to)
         && !matches!(to, Oid::OIDVECTOR | Oid::INT2VECTOR)
         && let (Some(f), Some(t)) = (element_of(from), element_of(to))
     {
@@ -197,6 +205,9 @@ impl Binder<'_> {
                 }
             }
             Expr::Row(items, names) if target.oid == Oid::RECORD => Expr::Row(items, names),
+            Expr::Row(items, _) if target.oid.is_composite() => {
+                return self.cast_row(items, target.oid, context, position);
+            }
             e if from.oid == Oid::UNKNOWN => self.cast(e, CastKind::InOut, target.oid, explicit),
             e => {
                 let Some(kind) = pathway(from.oid, target.oid, context) else {

@@ -78,6 +78,12 @@ pub struct Binder<'a> {
     pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
     pub(crate) records: HashMap<ColId, RecordFields>,
+    /// The address of the SELECT that is the recursive term of a query with SEARCH or CYCLE, while that is bound.
+    pub(super) carrying_select: Option<usize>,
+    /// The columns that this SELECT outputs in addition to its own.
+    pub(super) carried: Vec<Column>,
+    /// The items of row constructors that had no type: each as text, and as it was written.
+    pub(super) untyped_fields: Vec<(Expr, Expr)>,
     /// A `tableoid` column for each scan; only those that the statement references are added to the tree.
     pub(crate) table_oids: TableOids,
     /// Marker columns that show whether an outer join matched a row.
@@ -120,6 +126,9 @@ impl<'a> Binder<'a> {
             named_types: BTreeSet::new(),
             domains: BTreeMap::new(),
             strings: Vec::new(),
+            untyped_fields: Vec::new(),
+            carrying_select: None,
+            carried: Vec::new(),
             member_uses: RefCell::default(),
             is_in_stored_sql: false,
             params: cx.params.iter().map(known).collect(),

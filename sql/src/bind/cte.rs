@@ -15,6 +15,7 @@ use super::tree::{Column, Expr, OutputColumn, Rel};
 use super::walk::{every_rel_mut, is_volatile_rel};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
+use crate::parse::traversal::Traversal;
 use crate::types::{Oid, PgType, format_type};
 
 /// A common table expression in scope.
@@ -32,6 +33,8 @@ pub(crate) struct CteEntry {
     query_columns: Vec<Column>,
     /// The recursive term, and whether it follows UNION ALL; `query` is then the non-recursive term.
     recursive: Option<(Rel, bool)>,
+    /// While the recursive term is bound: how many of the last `columns` SEARCH and CYCLE have added.
+    hidden: usize,
     /// The CTE is declared AS MATERIALIZED, so it is never inlined.
     materialized: bool,
     /// It is a data-modifying statement, which has no `query`, and `columns` only with RETURNING.
@@ -80,7 +83,7 @@ impl Binder<'_> {
             return Ok(None);
         };
         entry.uses += 1;
-        let id = entry.id;
+        let (id, hidden) = (entry.id, entry.hidden);
         let Some(columns) = entry.columns.clone() else {
             if entry.is_write {
                 let message = format!("WITH query \"{name}\" does not have a RETURNING clause");
@@ -99,7 +102,11 @@ impl Binder<'_> {
             .into_iter()
             .map(|(n, t)| self.new_column(n, t))
             .collect();
-        let named = columns
+        let (visible, carried) = columns.split_at(columns.len().saturating_sub(hidden));
+        if hidden > 0 {
+            self.carried = carried.to_vec();
+        }
+        let named = visible
             .iter()
             .map(|c| NamedColumn {
                 name: Arc::clone(&c.name),
@@ -198,8 +205,10 @@ impl Binder<'_> {
         };
         if recursive && let Some((left, right, all)) = recursive_parts(query) {
             self.ctes.push(entry);
-            self.bind_union(alias, [left, right], all, parent)?;
-            return Ok(());
+            return self.bind_union((alias, Traversal::of(query)), [left, right], all, parent);
+        }
+        if Traversal::of(query).is_some() {
+            return Err(not_recursive(alias));
         }
         if recursive {
             // A self-reference without UNION is an error, not a table of that name.
@@ -227,7 +236,7 @@ impl Binder<'_> {
     /// Binds both sides of the UNION of the last entry of `ctes`; `right` may refer to that CTE.
     fn bind_union(
         &mut self,
-        alias: &TableAlias,
+        (alias, traversal): (&TableAlias, Option<Traversal<'_>>),
         [left, right]: [&SetExpr; 2],
         all: bool,
         parent: Option<&Level<'_>>,
@@ -239,11 +248,11 @@ impl Binder<'_> {
             *ty = PgType::new(Oid::TEXT);
         }
         let slot = self.ctes.len() - 1;
+        let added = self.added_columns(&traversal.unwrap_or_default(), &mut columns)?;
         if let Some(e) = self.ctes.get_mut(slot) {
-            e.columns = Some(columns.clone());
-            e.uses = 0;
+            (e.columns, e.uses, e.hidden) = (Some(columns.clone()), 0, added.len());
         }
-        let mut second = self.bind_set_operand(right, parent)?;
+        let (mut second, carried) = self.carrying_term(right, added.len(), parent)?;
         if second.columns.len() != first.columns.len() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
@@ -251,21 +260,18 @@ impl Binder<'_> {
             ));
         }
         let is_recursive = self.ctes.get(slot).is_some_and(|e| e.uses > 0);
-        let pairs = first.columns.iter().zip(&second.columns);
-        let types: Vec<_> = pairs.map(|(a, b)| [a.ty, b.ty]).collect();
-        for (i, ((_, ty), terms)) in columns.iter_mut().zip(types).enumerate() {
-            let common = PgType::new(self.common_type(&terms.map(|term| term.oid), "UNION", 0)?);
-            if is_recursive && common.oid != ty.oid {
-                return Err(self.recursive_type_mismatch(alias, i, *ty, common));
+        let own = first.columns.len();
+        // A coercion may give all columns of a term new ids.
+        second.columns.extend(carried);
+        self.unify_terms(alias, [&mut first, &mut second], &mut columns, is_recursive)?;
+        let carried = second.columns.split_off(own);
+        if !added.is_empty() {
+            if !is_recursive {
+                return Err(not_recursive(alias));
             }
-            if is_recursive && terms.iter().all(|term| term.oid == ty.oid) {
-                continue;
-            }
-            if !is_recursive && terms != [*ty; 2] {
-                *ty = common;
-            }
-            self.coerce_output(&mut first, i, *ty, 0)?;
-            self.coerce_output(&mut second, i, *ty, 0)?;
+            let described = (added.as_slice(), columns.get(own..).unwrap_or_default());
+            self.with_added_columns(&mut first, described, &[])?;
+            self.with_added_columns(&mut second, described, &carried)?;
         }
         let (query, query_columns) = (with_exact_columns(first.rel, &first.columns), first.columns);
         let second = with_exact_columns(second.rel, &second.columns);
@@ -274,7 +280,7 @@ impl Binder<'_> {
             .map(|(n, t)| self.new_column(Arc::clone(n), *t))
             .collect();
         if let Some(e) = self.ctes.get_mut(slot) {
-            (e.uses, e.columns) = (0, Some(columns));
+            (e.uses, e.hidden, e.columns) = (0, 0, Some(columns));
             if is_recursive {
                 e.recursive = Some((second, all));
                 e.query = Some(query);
@@ -289,6 +295,33 @@ impl Binder<'_> {
                 });
                 e.query_columns = fresh;
             }
+        }
+        Ok(())
+    }
+
+    /// Coerces both terms of a UNION to common types, which `columns` then has.
+    fn unify_terms(
+        &mut self,
+        alias: &TableAlias,
+        [first, second]: [&mut BoundSubquery; 2],
+        columns: &mut [(Arc<str>, PgType)],
+        is_recursive: bool,
+    ) -> Result<(), SqlError> {
+        let pairs = first.columns.iter().zip(&second.columns);
+        let types: Vec<_> = pairs.map(|(a, b)| [a.ty, b.ty]).collect();
+        for (i, ((_, ty), terms)) in columns.iter_mut().zip(types).enumerate() {
+            let common = PgType::new(self.common_type(&terms.map(|term| term.oid), "UNION", 0)?);
+            if is_recursive && common.oid != ty.oid {
+                return Err(self.recursive_type_mismatch(alias, i, *ty, common));
+            }
+            if is_recursive && terms.iter().all(|term| term.oid == ty.oid) {
+                continue;
+            }
+            if !is_recursive && terms != [*ty; 2] {
+                *ty = common;
+            }
+            self.coerce_output(first, i, *ty, 0)?;
+            self.coerce_output(second, i, *ty, 0)?;
         }
         Ok(())
     }
@@ -436,6 +469,12 @@ impl Binder<'_> {
         bound.columns = columns;
         Ok(())
     }
+}
+
+/// The error for SEARCH or CYCLE of a query that does not refer to itself.
+fn not_recursive(alias: &TableAlias) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive")
+        .at(char_position(alias.name.span.start))
 }
 
 pub(super) fn check_distinct_names<'a>(

@@ -7,6 +7,7 @@
 use super::tree::{CastKind, ColId, Expr};
 use crate::error::SqlError;
 use crate::parse::keywords;
+use crate::types::composite::attributes;
 use crate::types::registry::{EvalContext, Function, registry};
 use crate::types::{Datum, Oid, PgType, catalog_text, io};
 
@@ -197,7 +198,14 @@ impl Printer<'_> {
             }
             Expr::Row(items, _) => format!("ROW({})", self.list(items, ", ")?),
             Expr::Field { record, index, .. } => {
-                format!("({}).f{}", self.print(record)?, index + 1)
+                let attribute =
+                    attributes(record.ty().oid, self.cx.types()).and_then(|all| all.get(*index));
+                let name =
+                    attribute.map_or_else(|| format!("f{}", index + 1), |a| identifier(&a.name));
+                match **record {
+                    Expr::Field { .. } => format!("{}.{name}", self.print(record)?),
+                    _ => format!("({}).{name}", self.print(record)?),
+                }
             }
             Expr::Subquery(_) => return Err(SqlError::unsupported("the text of a subquery")),
         })
@@ -282,6 +290,7 @@ impl Printer<'_> {
                 format!("{}::{ty}", literal(s))
             }
             Expr::Const(Datum::Null, _) => format!("NULL::{ty}"),
+            Expr::Row(..) if matches!(kind, CastKind::Row) => format!("{text}::{ty}"),
             _ => format!("({text})::{ty}"),
         })
     }

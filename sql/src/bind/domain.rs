@@ -8,11 +8,12 @@ use super::tree::{CastKind, Expr};
 use crate::error::SqlError;
 use crate::parse::depth::with_stack;
 use crate::types::Oid;
+use crate::types::composite::has_domain;
 
 /// The name of the tested value in a domain's checks.
 pub(crate) const VALUE: &str = "value";
 
-/// The constraints of a domain, or of an array of one.
+/// The constraints of a domain, or of an array or a composite type that holds one.
 #[derive(Debug, Default)]
 pub struct BoundDomain {
     pub(crate) oid: Oid,
@@ -23,6 +24,8 @@ pub struct BoundDomain {
     pub(crate) parent: Option<Arc<BoundDomain>>,
     /// For an array, the domain of its elements.
     pub(crate) element: Option<Arc<BoundDomain>>,
+    /// For a composite type, the position and domain of each attribute that has one.
+    pub(crate) attributes: Vec<(usize, Arc<BoundDomain>)>,
 }
 
 impl Binder<'_> {
@@ -64,6 +67,13 @@ impl Binder<'_> {
             }
         } else if let Some(element) = oid.underlying_user_type().filter(|element| *element != oid) {
             bound.element = Some(self.domain(element)?);
+        }
+        for (at, attribute) in self.attributes_of(oid).into_iter().flatten().enumerate() {
+            if has_domain(attribute.declared, self) {
+                bound
+                    .attributes
+                    .push((at, self.domain(attribute.declared)?));
+            }
         }
         Ok(Arc::clone(
             self.domains.entry(oid).or_insert(Arc::new(bound)),

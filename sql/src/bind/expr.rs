@@ -143,14 +143,7 @@ impl Binder<'_> {
             | Ast::Struct {
                 values: items,
                 fields: _,
-            } => {
-                let mut out = Vec::with_capacity(items.len());
-                for i in items {
-                    let bound = self.expr(i, level)?;
-                    out.push(self.resolve_unknown(bound)?);
-                }
-                Ok(Expr::Row(out, None))
-            }
+            } => self.row(items, level),
             Ast::Array(a) => self.array(&a.elem, None, position(), level),
             Ast::CompoundFieldAccess { root, access_chain } => {
                 self.access(root, access_chain, level)
@@ -333,7 +326,7 @@ impl Binder<'_> {
         // Against NULL it is a null test.
         for (null, other) in [(&left, &right), (&right, &left)] {
             if matches!(null, Expr::Const(Datum::Null, t) if t.oid == Oid::UNKNOWN) {
-                if other.ty().oid == Oid::RECORD {
+                if other.ty().oid.is_record() {
                     // IS NULL would test the fields of the record.
                     break;
                 }
@@ -578,6 +571,9 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
         let at = char_position(name.span.start);
+        if value.ty().oid.is_composite() {
+            return self.attribute(value, name, position_of(root));
+        }
         // `(alias).column`. The whole row is a `Row`, wrapped in a `Case` if an outer join can null it.
         let table = match root {
             Ast::Nested(inner) => match &**inner {

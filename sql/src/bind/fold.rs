@@ -146,7 +146,7 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
         Expr::IsNull { arg, negated } => match &**arg {
             Expr::Const(Datum::Null, _) => Some(boolean(Some(!*negated))),
             // A row that is not NULL may consist of NULLs.
-            Expr::Const(_, ty) if ty.oid != Oid::RECORD => Some(boolean(Some(*negated))),
+            Expr::Const(_, ty) if !ty.oid.is_record() => Some(boolean(Some(*negated))),
             _ => None,
         },
         Expr::IsBool {

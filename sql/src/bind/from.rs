@@ -427,6 +427,12 @@ impl Binder<'_> {
             let schema_oid = catalog.schema_named(schema)?;
             let oid = catalog.relation_in(schema_oid, &table.value)?;
             if let Some(t) = catalog.tables.get(&oid) {
+                if t.is_composite() {
+                    let message = format!("\"{}\" is a composite type", t.name);
+                    return Some(Err(
+                        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(first_at)
+                    ));
+                }
                 if let Some(named) = self.referenced_tables.borrow_mut().as_mut() {
                     named.insert(oid);
                 }

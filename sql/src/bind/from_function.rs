@@ -74,14 +74,11 @@ impl Binder<'_> {
             });
             exprs.push((Expr::Const(Datum::Int8(1), ty), c));
         }
-        let ns = aliased_namespace(function.to_owned(), None, columns, alias, !ordinality)?;
-        Ok((
-            Rel::Project {
-                input: Box::new(Rel::Unit),
-                exprs,
-            },
-            ns,
-        ))
+        let input = Box::new(Rel::Unit);
+        let mut rel = Rel::Project { input, exprs };
+        let is_scalar = !self.expand_composite(&mut rel, &mut columns) && !ordinality;
+        let ns = aliased_namespace(function.to_owned(), None, columns, alias, is_scalar)?;
+        Ok((rel, ns))
     }
 
     pub(super) fn function_item(
@@ -124,7 +121,7 @@ impl Binder<'_> {
             return self.scalar_item(bound, &label, ordinality, alias);
         }
         let positions: Vec<usize> = asts.iter().map(|e| position_of(e)).collect();
-        let bound = self.bind_all(&asts, outer)?;
+        let bound = self.bind_arguments(&function_name, &asts, outer)?;
         let (rel, columns, scalar) = self.function_scan(
             &function_name,
             bound,
@@ -177,7 +174,7 @@ impl Binder<'_> {
                 .collect()
         };
         let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
-        let visible = columns
+        let mut visible = columns
             .iter()
             .chain(&ordinality)
             .map(|c| NamedColumn {
@@ -186,13 +183,14 @@ impl Binder<'_> {
                 origin: None,
             })
             .collect();
-        let rel = Rel::FunctionScan {
+        let mut rel = Rel::FunctionScan {
             function: found.function,
             args,
             columns,
             ordinality,
         };
-        Ok((rel, visible, scalar))
+        let is_scalar = scalar && !self.expand_composite(&mut rel, &mut visible);
+        Ok((rel, visible, is_scalar))
     }
 
     /// `unnest(a, b, ...)`: zips the arrays, padding the shorter ones with NULL.

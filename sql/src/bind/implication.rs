@@ -79,7 +79,7 @@ fn truth_test(test: &Expr) -> (&Expr, bool) {
 /// Whether `expr` is NULL whenever `operand` is.
 fn rejects_null(expr: &Expr, operand: &Expr) -> bool {
     // IS NOT NULL of a row also tests its fields.
-    if operand.ty().oid == Oid::RECORD {
+    if operand.ty().oid.is_record() {
         return false;
     }
     same(expr, operand)
@@ -139,7 +139,7 @@ impl<'a> ConstantTest<'a> {
             _ => return None,
         };
         let is_usable = share_sort_keys(operand.ty().oid, ty)
-            && ty != Oid::RECORD
+            && !ty.is_record()
             && (1..=LIST_ITEMS_MAX).contains(&values.len())
             && values.iter().all(|value| !value.is_null());
         is_usable.then_some(Self {

@@ -4,57 +4,61 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use sqlparser::ast::{Expr as Ast, Ident, Query, SetExpr};
+use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
 use super::coerce::Assignee;
 use super::context::Binder;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
+use super::subscript::Source;
 use super::table_oid::TableOid;
-use super::tree::{BoundInsert, Column, Expr, Rel};
+use super::tree::{BoundInsert, CastKind, Column, Expr, Rel};
 use super::view_write::{Destination, Write};
-use super::write::{column, column_position, is_default};
+use super::write::{column, column_position};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::parse::statement::{Insert, Overriding};
+use crate::parse::statement::{Insert, InsertTarget, Overriding};
 use crate::types::{Datum, Oid, PgType};
 
 /// The columns that an INSERT supplies values for.
-pub(super) struct Targets {
-    /// Their positions in the table.
+pub(super) struct Targets<'a> {
+    /// Their positions in the table. A column occurs once for each of its parts that is listed.
     positions: Vec<usize>,
-    /// The statement lists them.
-    are_listed: bool,
+    /// The statement's column list; empty if it has none.
+    listed: &'a [InsertTarget],
     overriding: Option<Overriding>,
     /// For a view without a column list: `positions` ends before the first column that cannot be assigned, such
     /// as a computed one. This is the error if a row has a value for that column.
     beyond: Option<SqlError>,
 }
 
-impl Targets {
-    /// The targets of an INSERT into the table or view `to`, with the column list `names` (empty if there is
-    /// none).
+impl<'a> Targets<'a> {
+    /// The targets of an INSERT into the table or view `to`.
     fn of(
         to: &Destination,
-        names: &[Ident],
+        listed: &'a [InsertTarget],
         overriding: Option<Overriding>,
     ) -> Result<Self, SqlError> {
         if !to.is_view() {
-            return Self::new(&to.table, names, overriding);
+            return Self::new(&to.table, listed, overriding);
         }
-        let (are_listed, all) = (!names.is_empty(), to.view_columns());
+        let are_listed = !listed.is_empty();
+        let names = match are_listed {
+            true => listed.iter().map(|target| target.name.clone()).collect(),
+            false => to.view_columns(),
+        };
         let mut out = Self {
             positions: Vec::new(),
-            are_listed,
+            listed,
             overriding,
             beyond: None,
         };
-        for name in if are_listed { names } else { &all } {
+        for name in &names {
             let position = to.column(name).and_then(|name| {
                 let position = column_position(&to.table, &name)?;
                 let message = format!("multiple assignments to same column \"{}\"", name.value);
-                match out.positions.contains(&position) {
+                match out.is_repeated(position) {
                     true => Err(SqlError::new(SqlState::SYNTAX_ERROR, message)),
                     false => Ok(position),
                 }
@@ -75,37 +79,46 @@ impl Targets {
 
     pub(super) fn new(
         table: &TableDesc,
-        names: &[Ident],
+        listed: &'a [InsertTarget],
         overriding: Option<Overriding>,
     ) -> Result<Self, SqlError> {
-        let mut positions = Vec::with_capacity(names.len());
-        for name in names {
+        let mut out = Self {
+            positions: Vec::with_capacity(listed.len()),
+            listed,
+            overriding,
+            beyond: None,
+        };
+        for InsertTarget { name, .. } in listed {
             let position = column_position(table, name)?;
-            if positions.contains(&position) {
+            if out.is_repeated(position) {
                 let message = format!("column \"{}\" specified more than once", name.value);
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message)
                     .at(char_position(name.span.start)));
             }
-            positions.push(position);
+            out.positions.push(position);
         }
-        if names.is_empty() {
-            positions.extend(table.live_columns().map(|(position, _)| position));
+        if listed.is_empty() {
+            out.positions
+                .extend(table.live_columns().map(|(position, _)| position));
         }
-        Ok(Self {
-            positions,
-            are_listed: !names.is_empty(),
-            overriding,
-            beyond: None,
-        })
+        Ok(out)
     }
 
-    /// The one of `values` that is meant for a column of the table.
-    fn value_for<'v, T>(&self, position: usize, values: &'v [T]) -> Option<&'v T> {
-        values.get(
-            self.positions
-                .iter()
-                .position(|target| *target == position)?,
-        )
+    /// The target with this number, if it is a part of a column.
+    fn part(&self, number: usize) -> Option<&InsertTarget> {
+        self.listed
+            .get(number)
+            .filter(|target| !target.path.is_empty())
+    }
+
+    /// Whether the next target, which is in the column at `position`, overlaps with an earlier one.
+    fn is_repeated(&self, position: usize) -> bool {
+        let earlier = self.positions.iter().position(|other| *other == position);
+        earlier.is_some_and(|earlier| {
+            self.part(earlier)
+                .and(self.part(self.positions.len()))
+                .is_none()
+        })
     }
 
     fn check_width(&self, values: usize, at: usize) -> Result<(), SqlError> {
@@ -118,10 +131,27 @@ impl Targets {
         }
         let message = match values.cmp(&self.positions.len()) {
             Ordering::Greater => "INSERT has more expressions than target columns",
-            Ordering::Less if self.are_listed => "INSERT has more target columns than expressions",
+            Ordering::Less if !self.listed.is_empty() => {
+                "INSERT has more target columns than expressions"
+            }
             _ => return Ok(()),
         };
         Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at))
+    }
+}
+
+/// Fails for a constant that does not fit its column. As in PostgreSQL, no default draws a sequence value then.
+fn check_constant(value: &Expr) -> Result<(), SqlError> {
+    match value {
+        Expr::Cast {
+            arg,
+            kind: CastKind::Typmod,
+            ty,
+            explicit,
+        } if let Expr::Const(constant, _) = &**arg => {
+            crate::types::typmod::apply(constant.clone(), *ty, *explicit).map(drop)
+        }
+        _ => Ok(()),
     }
 }
 
@@ -168,7 +198,7 @@ impl Binder<'_> {
     pub(super) fn insert_for_each(
         &mut self,
         table: Arc<TableDesc>,
-        targets: &Targets,
+        targets: &Targets<'_>,
         values: &[Ast],
         input: Rel,
         level: &Level<'_>,
@@ -232,7 +262,7 @@ impl Binder<'_> {
         &mut self,
         t: &TableDesc,
         rows: &[&[Ast]],
-        targets: &Targets,
+        targets: &Targets<'_>,
     ) -> Result<Rel, SqlError> {
         let (columns, level) = (self.new_row(t), Level::new(Namespace::default(), None));
         let mut bound = Vec::with_capacity(rows.len());
@@ -242,7 +272,9 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
                     .at(row.first().map_or(0, position_of)));
             }
-            bound.push(self.insert_row(t, row, targets, &level)?);
+            let values = self.insert_row(t, row, targets, &level)?;
+            values.iter().try_for_each(check_constant)?;
+            bound.push(values);
         }
         Ok(Rel::Values {
             rows: bound,
@@ -255,7 +287,7 @@ impl Binder<'_> {
         &mut self,
         t: &TableDesc,
         row: &[Ast],
-        targets: &Targets,
+        targets: &Targets<'_>,
         level: &Level<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
         targets.check_width(
@@ -265,10 +297,12 @@ impl Binder<'_> {
         level.clause.set(Clause::Plain("VALUES"));
         let mut values = Vec::with_capacity(t.columns.len());
         for (position, _) in t.live_columns() {
-            let given = match targets.value_for(position, row).filter(|e| !is_default(e)) {
-                Some(e) => Some((self.expr(e, level)?, position_of(e))),
-                None => None,
-            };
+            let given = self.given_value(
+                (t, position),
+                targets,
+                row.iter().map(Source::Written),
+                level,
+            )?;
             values.push(self.inserted_value(t, position, given, targets)?);
         }
         Ok(values)
@@ -279,31 +313,68 @@ impl Binder<'_> {
         &mut self,
         t: &TableDesc,
         query: &Query,
-        targets: &Targets,
+        targets: &Targets<'_>,
     ) -> Result<Rel, SqlError> {
         let row = self.new_row(t);
         let mut bound = self.bind_query(query, None, false)?;
         targets.check_width(bound.columns.len(), 0)?;
         for (n, target) in t.columns_at(&targets.positions).enumerate() {
-            if bound
-                .columns
-                .get(n)
-                .is_some_and(|c| c.ty.oid == Oid::UNKNOWN)
+            if targets.part(n).is_none()
+                && bound
+                    .columns
+                    .get(n)
+                    .is_some_and(|c| c.ty.oid == Oid::UNKNOWN)
             {
                 self.coerce_output(&mut bound, n, PgType::new(target.ty.oid), 0)?;
             }
         }
-        let mut exprs = Vec::with_capacity(row.len());
+        let (mut exprs, level) = (
+            Vec::with_capacity(row.len()),
+            Level::new(Namespace::default(), None),
+        );
+        level.clause.set(Clause::Plain("INSERT"));
         for ((position, _), new) in t.live_columns().zip(row) {
-            let given = targets
-                .value_for(position, &bound.columns)
-                .map(|c| (Expr::Column(c.id, c.ty), 0));
+            let outputs = bound.columns.iter().map(Source::Output);
+            let given = self.given_value((t, position), targets, outputs, &level)?;
             exprs.push((self.inserted_value(t, position, given, targets)?, new));
         }
         Ok(Rel::Project {
             input: Box::new(bound.rel),
             exprs,
         })
+    }
+
+    /// The value that `sources`, one for each target, give to a column, and its position in the text. Parts are
+    /// assigned to NULL, not to the default.
+    fn given_value<'s>(
+        &mut self,
+        (t, position): (&TableDesc, usize),
+        targets: &Targets<'_>,
+        sources: impl Iterator<Item = Source<'s>>,
+        level: &Level<'_>,
+    ) -> Result<Option<(Expr, usize)>, SqlError> {
+        let (ty, mut value) = (column(t, position)?.ty, None);
+        let all = targets.positions.iter().zip(sources).enumerate();
+        for (number, (_, source)) in all.filter(|(_, (own, _))| **own == position) {
+            match targets.part(number) {
+                None if source.is_default() => return Ok(None),
+                None => return self.source_value(source, level).map(Some),
+                Some(InsertTarget { name, path }) => {
+                    if value.is_none() {
+                        self.count_chain(
+                            targets
+                                .positions
+                                .iter()
+                                .filter(|own| **own == position)
+                                .count(),
+                        )?;
+                    }
+                    let before = value.unwrap_or(Expr::Const(Datum::Null, ty));
+                    value = Some(self.with_path((name, before), path, source, level)?);
+                }
+            }
+        }
+        Ok(value.map(|value| (value, 0)))
     }
 
     /// The value of a column: the `given` one, which comes with its position in the text, or the default. A
@@ -313,7 +384,7 @@ impl Binder<'_> {
         t: &TableDesc,
         position: usize,
         given: Option<(Expr, usize)>,
-        targets: &Targets,
+        targets: &Targets<'_>,
     ) -> Result<Expr, SqlError> {
         let c = column(t, position)?;
         match (given, c.identity, targets.overriding) {

@@ -41,6 +41,11 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Vec<Expr>, SqlError> {
         let mut bound = self.bind_all(args, level)?;
+        if let (Some(first), Some(written)) = (bound.first_mut(), args.first())
+            && (name.contains("populate_record") || name == "pg_typeof")
+        {
+            *first = self.with_row_type(written, first.clone(), level)?;
+        }
         if !makes_json(name) || (name == "row_to_json" && args.len() != 1) {
             return Ok(bound);
         }

@@ -424,7 +424,7 @@ impl Binder<'_> {
         let mut out = Vec::with_capacity(args.len());
         for (i, (arg, target)) in args.into_iter().zip(&targets).enumerate() {
             let at = positions.get(i).copied().unwrap_or(position);
-            let keep = *target == Oid::ANY || (*target == Oid::RECORD && arg.ty().oid == *target);
+            let keep = *target == Oid::ANY || (*target == Oid::RECORD && arg.ty().oid.is_record());
             let passed_as_text = *target == arg.ty().oid && found.function.wants_text_of(arg.ty());
             let arg = if keep || passed_as_text {
                 self.resolve_unknown(arg)?

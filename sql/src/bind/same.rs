@@ -138,6 +138,7 @@ fn same_cast(a: &CastKind, b: &CastKind) -> bool {
         (CastKind::Array(x), CastKind::Array(y)) => same_cast(x, y),
         (CastKind::Binary, CastKind::Binary)
         | (CastKind::InOut, CastKind::InOut)
+        | (CastKind::Row, CastKind::Row)
         | (CastKind::Typmod, CastKind::Typmod) => true,
         _ => false,
     }

@@ -174,6 +174,7 @@ impl Binder<'_> {
         let level = level;
         // The clauses are bound in the order in which PostgreSQL reports errors.
         let mut items = self.targets(&s.projection, &level, resolves_unknown)?;
+        items.extend(self.carried_items(s, &rel)?);
         if let Some(w) = &s.selection {
             let bound = level.within(Clause::Plain("WHERE"), || self.expr(w, &level))?;
             let predicate = self.coerce_to_bool(bound, "WHERE", position_of(w))?;
@@ -374,7 +375,7 @@ impl Binder<'_> {
                 .ns
                 .columns
                 .iter()
-                .any(|c| *c.name == i.value && c.expr.ty().oid == Oid::RECORD)
+                .any(|c| *c.name == i.value && c.expr.ty().oid.is_record())
             && let Ok(columns) = level.star(None, i)
         {
             self.note_star(star, &columns, level);
@@ -402,10 +403,13 @@ impl Binder<'_> {
             return Ok(());
         }
         let fields: Vec<(Arc<str>, PgType)> = match &value {
+            _ if let Some(all) = self.attributes_of(value.ty().oid) => {
+                all.into_iter().map(|a| (a.name, a.ty)).collect()
+            }
             Expr::Column(id, _) => self.records.get(id).map_or(Vec::new(), |f| f.to_vec()),
             _ => Vec::new(),
         };
-        if fields.is_empty() && value.ty().oid != Oid::RECORD {
+        if !value.ty().oid.is_record() {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!(
@@ -415,7 +419,7 @@ impl Binder<'_> {
             )
             .at(position));
         }
-        if fields.is_empty() {
+        if fields.is_empty() && value.ty().oid == Oid::RECORD {
             return Err(SqlError::unsupported("the expansion of this row").at(position));
         }
         for (index, (name, ty)) in fields.into_iter().enumerate() {

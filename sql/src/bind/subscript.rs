@@ -1,12 +1,12 @@
 //! Binds subscripts: of arrays, and of `jsonb`, `hstore`, `name` and the geometric types of a fixed size.
 
-use sqlparser::ast::{Expr as Ast, Ident, Subscript};
+use sqlparser::ast::{AccessExpr, Expr as Ast, Ident, Subscript};
 
 use super::coerce::{Context, element_of};
 use super::context::Binder;
 use super::names::Level;
 use super::position_of;
-use super::tree::Expr;
+use super::tree::{Column, Expr};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::types::geometry::is_geometric;
@@ -30,7 +30,34 @@ fn part_type(ty: Oid) -> Option<Oid> {
     }
 }
 
+/// A value that is assigned to a column or to a part of one.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// An expression of SET or VALUES, or DEFAULT.
+    Written(&'a Ast),
+    /// An output of the query of INSERT.
+    Output(&'a Column),
+}
+
+impl Source<'_> {
+    pub(super) fn is_default(self) -> bool {
+        matches!(self, Self::Written(value) if super::write::is_default(value))
+    }
+}
+
 impl Binder<'_> {
+    /// The bound value, and its position in the text.
+    pub(super) fn source_value(
+        &mut self,
+        source: Source<'_>,
+        level: &Level<'_>,
+    ) -> Result<(Expr, usize), SqlError> {
+        Ok(match source {
+            Source::Written(value) => (self.expr(value, level)?, position_of(value)),
+            Source::Output(column) => (Expr::Column(column.id, column.ty), 0),
+        })
+    }
+
     pub(super) fn subscripts(
         &mut self,
         array: Expr,
@@ -82,19 +109,20 @@ impl Binder<'_> {
     }
 
     /// Binds `SET name[subscripts] = value`: returns the column's value `old` with that element, slice or
-    /// member replaced.
+    /// member replaced. Further steps of the `path` address a part of that element.
     pub(super) fn with_part(
         &mut self,
         (name, old): (&Ident, Expr),
-        subscripts: &[Subscript],
-        value: &Ast,
+        path: &[AccessExpr],
+        value: Source<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let (ty, at, subscripts) = (
-            old.ty(),
-            char_position(name.span.start),
-            Vec::from_iter(subscripts),
-        );
+        let (ty, at) = (old.ty(), char_position(name.span.start));
+        let subscripts = Vec::from_iter(path.iter().map_while(|step| match step {
+            AccessExpr::Subscript(subscript) => Some(subscript),
+            AccessExpr::Dot(_) => None,
+        }));
+        let rest = path.get(subscripts.len()..).unwrap_or_default();
         let constant = |value| Expr::Const(value, ty);
         let (function, empty, path, part) =
             match self.subscripts(constant(Datum::Null), &subscripts, at, level)? {
@@ -131,14 +159,34 @@ impl Binder<'_> {
                     .at(at));
                 }
             };
-        if super::write::is_default(value) {
+        let part = if rest.is_empty() {
+            self.part_value(name, part, value, level)?
+        } else {
+            let copy = self.clone_within_limit(&old)?;
+            let element = self.subscripts(copy, &subscripts, at, level)?;
+            self.with_path((name, element), rest, value, level)?
+        };
+        let old = Expr::Coalesce(vec![old, constant(empty)], ty);
+        self.internal_call(function, vec![old, part, Expr::Row(path, None)], ty)
+    }
+
+    /// Binds the value that is assigned to a part, of the type `part`, of the column `name`.
+    fn part_value(
+        &mut self,
+        name: &Ident,
+        part: PgType,
+        value: Source<'_>,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let at = char_position(name.span.start);
+        if value.is_default() {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "cannot set an array element to DEFAULT",
             )
             .at(at));
         }
-        let bound = self.expr(value, level)?;
+        let (bound, position) = self.source_value(value, level)?;
         if !self.can_coerce(bound.ty().oid, part.oid, Context::Assignment) {
             let [wanted, found] =
                 [part, bound.ty()].map(|ty| format_type(PgType::new(ty.oid), self));
@@ -150,9 +198,7 @@ impl Binder<'_> {
                 .with_hint("You will need to rewrite or cast the expression.")
                 .at(at));
         }
-        let part = self.coerce(bound, part, Context::Assignment, position_of(value))?;
-        let old = Expr::Coalesce(vec![old, constant(empty)], ty);
-        self.internal_call(function, vec![old, part, Expr::Row(path, None)], ty)
+        self.coerce(bound, part, Context::Assignment, position)
     }
 
     fn subscript_bounds(

@@ -56,6 +56,9 @@ pub enum CastKind {
     /// Tests the constraints of a domain. Unlike other casts, it can fail for NULL.
     #[serde(skip)]
     Domain(Arc<super::domain::BoundDomain>),
+    /// Gives a composite type to a row whose fields have the types of its attributes.
+    #[serde(skip)]
+    Row,
 }
 
 /// A scalar expression. All variants but `Subquery` can be serialized for other nodes of the cluster.

@@ -7,6 +7,7 @@ use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::types::UserTypes;
 use crate::types::catalog_text;
+use crate::types::composite::has_domain;
 use crate::types::domain::base_of;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType};
@@ -30,7 +31,7 @@ pub fn resolve_type(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlE
     Ok(resolve_with_domain(ty, scope)?.0)
 }
 
-/// [`resolve_type`], and the named type itself if it is a domain or an array of one.
+/// [`resolve_type`], and the named type itself if it is a domain, or an array or composite type that holds one.
 pub(crate) fn resolve_with_domain(
     ty: &DataType,
     scope: &dyn UserTypes,
@@ -41,7 +42,7 @@ pub(crate) fn resolve_with_domain(
         .and_then(|oid| scope.user_type(oid)?.as_domain())
         .is_none()
     {
-        return Ok((named, None));
+        return Ok((named, has_domain(named.oid, scope).then_some(named.oid)));
     }
     let base = base_of(named.oid, scope)
         .ok_or_else(|| SqlError::unsupported("an array of a domain over an array"))?;

@@ -11,6 +11,7 @@ use super::expr::row_items;
 use super::names::{Clause, Level, Namespace};
 use super::position::strip_parens;
 use super::position_of;
+use super::subscript::Source;
 use super::table_tree::TableTree;
 use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel, Returning};
 use super::view_write::Write;
@@ -62,11 +63,11 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Vec<(usize, Expr)>, SqlError> {
         let mut out: Vec<(usize, Expr)> = Vec::new();
-        // The columns that are assigned by subscript, as in `SET a[1] = ...`, with their values so far.
+        // The columns that are assigned in parts, as in `SET a[1] = ...`, with their values so far.
         let mut in_parts: BTreeMap<usize, (Expr, &Ident)> = BTreeMap::new();
         for clause in clauses {
             match clause {
-                SetClause::Part(name, subscripts, e) => {
+                SetClause::Part(name, path, e) => {
                     let position = column_position(t, name)?;
                     check_assignable(column(t, position)?, name)?;
                     let stored = old
@@ -80,7 +81,10 @@ impl Binder<'_> {
                     let before = before.ok_or_else(|| SqlError::internal("column position"))?;
                     in_parts.insert(
                         position,
-                        (self.with_part((name, before), subscripts, e, level)?, name),
+                        (
+                            self.with_path((name, before), path, Source::Written(e), level)?,
+                            name,
+                        ),
                     );
                 }
                 SetClause::One(name, e) => {

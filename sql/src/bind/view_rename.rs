@@ -134,7 +134,10 @@ impl ViewEdits {
                 continue;
             };
             let schema = match &table {
-                Relation::Table(t) | Relation::View(t) | Relation::Index(t, _) => &t.schema_name,
+                Relation::Table(t)
+                | Relation::View(t)
+                | Relation::Composite(t)
+                | Relation::Index(t, _) => &t.schema_name,
                 Relation::Sequence(sequence) => &sequence.schema_name,
             };
             let mut text = format!("{}.{}", identifier(schema), identifier(table.name()));

@@ -162,6 +162,10 @@ pub struct IndexDesc {
     /// Storage parameters as pg_class shows them, `fillfactor=70`.
     #[serde(default, with = "super::stored_only")]
     pub options: Vec<String>,
+    /// CREATE INDEX CONCURRENTLY has not finished: writes maintain the index, but older rows may lack their
+    /// entries, so nothing reads it.
+    #[serde(default, with = "super::stored_only")]
+    pub is_building: bool,
     /// Its expressions, once they are bound.
     #[serde(skip)]
     pub bound: BoundCache,
@@ -171,6 +175,11 @@ impl IndexDesc {
     /// Whether uniqueness is enforced on every write. A deferrable index is encoded as a non-unique one.
     pub fn is_unique_not_deferrable(&self) -> bool {
         self.is_unique() && !self.deferral.is_deferrable()
+    }
+
+    /// Whether it is unique, but older rows may still have duplicates.
+    pub fn is_unverified(&self) -> bool {
+        self.is_building && self.is_unique()
     }
 
     /// Positions of its key columns. It must have no expression as a key.
@@ -192,9 +201,11 @@ pub enum RelationKind {
     Table,
     /// A view.
     View,
+    /// The relation of a composite type: it has columns, and nothing else.
+    Composite,
 }
 
-/// A table or view.
+/// A table, a view or the relation of a composite type.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TableDesc {
     /// OID in pg_class. Keys use `storage` as the table id.
@@ -205,7 +216,7 @@ pub struct TableDesc {
     pub schema: Oid,
     /// Name of its schema.
     pub schema_name: String,
-    /// Table or view.
+    /// Its kind.
     pub kind: RelationKind,
     /// Incremented by every change; the executor's caches compare it.
     pub version: u32,
@@ -260,6 +271,9 @@ pub struct TableDesc {
     /// Its parents, children and partitioning.
     #[serde(default, with = "super::stored_only")]
     pub inheritance: Inheritance,
+    /// Its row type, once that is derived.
+    #[serde(skip)]
+    pub derived_type: BoundCache,
 }
 
 impl TableDesc {
@@ -435,8 +449,10 @@ pub struct CatalogSnapshot {
     pub extensions: SharedMap<Oid, Arc<ExtensionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
-    /// OID of the table of each index.
-    pub indexed_tables: SharedMap<Oid, Oid>,
+    /// OID of the table of each index and constraint.
+    pub owning_tables: SharedMap<Oid, Oid>,
+    /// Pairs of an object and a relation that may use it, and of a table and a sequence that it owns.
+    pub users: SharedMap<(Oid, Oid), ()>,
     /// The binder's cache of `TableTree`s (a table with its partitions or inheriting tables), by the OID of the
     /// root.
     pub trees: BoundCache,
@@ -449,6 +465,8 @@ pub enum Relation {
     Table(Arc<TableDesc>),
     /// A view.
     View(Arc<TableDesc>),
+    /// A composite type.
+    Composite(Arc<TableDesc>),
     /// A sequence.
     Sequence(Arc<SequenceDesc>),
     /// An index, with its table.
@@ -459,7 +477,7 @@ impl Relation {
     /// Its OID in pg_class.
     pub fn oid(&self) -> Oid {
         match self {
-            Self::Table(t) | Self::View(t) => t.oid,
+            Self::Table(t) | Self::View(t) | Self::Composite(t) => t.oid,
             Self::Sequence(s) => s.oid,
             Self::Index(_, i) => i.oid,
         }
@@ -468,7 +486,7 @@ impl Relation {
     /// Its name.
     pub fn name(&self) -> &str {
         match self {
-            Self::Table(t) | Self::View(t) => &t.name,
+            Self::Table(t) | Self::View(t) | Self::Composite(t) => &t.name,
             Self::Sequence(s) => &s.name,
             Self::Index(_, i) => &i.name,
         }
@@ -477,7 +495,7 @@ impl Relation {
     /// Its schema.
     pub fn schema(&self) -> Oid {
         match self {
-            Self::Table(t) | Self::View(t) | Self::Index(t, _) => t.schema,
+            Self::Table(t) | Self::View(t) | Self::Composite(t) | Self::Index(t, _) => t.schema,
             Self::Sequence(s) => s.schema,
         }
     }
@@ -488,6 +506,7 @@ impl Relation {
             Self::Table(t) | Self::View(t) if t.is_materialized() => "materialized view",
             Self::Table(_) => "table",
             Self::View(_) => "view",
+            Self::Composite(_) => "type",
             Self::Sequence(_) => "sequence",
             Self::Index(..) => "index",
         }
@@ -514,7 +533,8 @@ impl CatalogSnapshot {
             types: SharedMap::default(),
             extensions: SharedMap::default(),
             names: SharedMap::default(),
-            indexed_tables: SharedMap::default(),
+            owning_tables: SharedMap::default(),
+            users: SharedMap::default(),
             trees: BoundCache::default(),
         }
     }
@@ -527,7 +547,13 @@ impl CatalogSnapshot {
         for index in &table.indexes {
             self.names
                 .insert((table.schema, index.name.clone()), index.oid);
-            self.indexed_tables.insert(index.oid, table.oid);
+            self.owning_tables.insert(index.oid, table.oid);
+        }
+        for (constraint, ..) in table.constraints() {
+            self.owning_tables.insert(constraint, table.oid);
+        }
+        for used in table.used_objects() {
+            self.users.insert((used, table.oid), ());
         }
         self.tables.insert(table.oid, table);
     }
@@ -537,6 +563,9 @@ impl CatalogSnapshot {
         self.remove_relation(sequence.oid);
         self.names
             .insert((sequence.schema, sequence.name.clone()), sequence.oid);
+        if let Some((table, _)) = sequence.owned_by {
+            self.users.insert((table, sequence.oid), ());
+        }
         self.sequences.insert(sequence.oid, sequence);
     }
 
@@ -546,10 +575,19 @@ impl CatalogSnapshot {
             self.names.remove(&(table.schema, table.name.clone()));
             for index in &table.indexes {
                 self.names.remove(&(table.schema, index.name.clone()));
-                self.indexed_tables.remove(&index.oid);
+                self.owning_tables.remove(&index.oid);
+            }
+            for (constraint, ..) in table.constraints() {
+                self.owning_tables.remove(&constraint);
+            }
+            for used in table.used_objects() {
+                self.users.remove(&(used, oid));
             }
         } else if let Some(sequence) = self.sequences.remove(&oid) {
             self.names.remove(&(sequence.schema, sequence.name.clone()));
+            if let Some((table, _)) = sequence.owned_by {
+                self.users.remove(&(table, oid));
+            }
         }
     }
 
@@ -588,14 +626,20 @@ impl CatalogSnapshot {
             return Some(match table.kind {
                 RelationKind::Table => Relation::Table(Arc::clone(table)),
                 RelationKind::View => Relation::View(Arc::clone(table)),
+                RelationKind::Composite => Relation::Composite(Arc::clone(table)),
             });
         }
         if let Some(sequence) = self.sequences.get(&oid) {
             return Some(Relation::Sequence(Arc::clone(sequence)));
         }
-        let table = self.tables.get(self.indexed_tables.get(&oid)?)?;
+        let table = self.owning_table(oid)?;
         let index = table.indexes.iter().find(|index| index.oid == oid)?;
         Some(Relation::Index(Arc::clone(table), Arc::clone(index)))
+    }
+
+    /// The table of an index or a constraint.
+    pub fn owning_table(&self, oid: Oid) -> Option<&Arc<TableDesc>> {
+        self.tables.get(self.owning_tables.get(&oid)?)
     }
 
     /// Looks up the OID of a schema by name.

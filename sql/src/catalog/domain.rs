@@ -59,7 +59,7 @@ impl CatalogSnapshot {
         column.default.as_ref().or_else(of_domain)
     }
 
-    /// Adds the types and extensions that the domains among `types` use, directly or not.
+    /// Adds the types and extensions that the domains and composite types among `types` use, directly or not.
     pub(crate) fn with_used_types(&self, mut types: BTreeSet<Oid>) -> BTreeSet<Oid> {
         let mut pending: Vec<Oid> = types.iter().copied().collect();
         while let Some(oid) = pending.pop() {
@@ -67,6 +67,10 @@ impl CatalogSnapshot {
                 .domain(oid)
                 .into_iter()
                 .flat_map(DomainDesc::used_types);
+            let relation = oid
+                .relation_of_row_type()
+                .and_then(|oid| self.tables.get(&oid));
+            let used = used.chain(relation.into_iter().flat_map(|table| table.column_types()));
             pending.extend(used.filter(|used| types.insert(*used)));
         }
         types

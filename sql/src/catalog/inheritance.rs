@@ -191,9 +191,9 @@ impl TableDesc {
         self.is_partitioned() || self.has_children() || !self.inheritance.parents.is_empty()
     }
 
-    /// False for an index of a partitioned table that some partition still lacks.
+    /// False for an index that is building, and for one of a partitioned table that some partition still lacks.
     pub(crate) fn is_valid_index(&self, index: &IndexDesc) -> bool {
-        !self.inheritance.invalid_indexes.contains(&index.oid)
+        !index.is_building && !self.inheritance.invalid_indexes.contains(&index.oid)
     }
 
     /// The position of the column of that name, unless it is dropped.

@@ -106,11 +106,7 @@ pub(crate) fn uses_sequence(
     sequence: &SequenceDesc,
     catalog: &CatalogSnapshot,
 ) -> bool {
-    // DROP TABLE calls this for every column, so rule most out without a catalog lookup.
-    // Quotes are doubled in the text, so only the part of the name before the first one appears verbatim.
-    let start = sequence.name.split(['\'', '"']).next().unwrap_or_default();
-    let names_it =
-        |text: &String| text.contains(start) && named_in(text, catalog).contains(&sequence.oid);
+    let names_it = |text: &String| named_in(text, catalog).contains(&sequence.oid);
     column.sequence == Some(sequence.oid) || column.default.as_ref().is_some_and(names_it)
 }
 

@@ -15,6 +15,7 @@
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
 //! state   ‖ 'u' ‖ oid (4)       name of a dropped table, for UNDROP TABLE; committed with the drop
 //! jobs    ‖ 'h' ‖ storage (4) [‖ index (4)]   history marker of a dropped table or index
+//! jobs    ‖ 'i' ‖ database (4) ‖ oid (4)      job that builds an index
 //! ```
 //!
 //! `catalog`, `state` and `jobs` are key prefixes. `storage` is the id under which a table's rows or a
@@ -200,6 +201,24 @@ pub(crate) fn history_key(storage: u32, index: Option<u32>) -> Key {
 /// Span of all history markers.
 pub(crate) fn history_span() -> Span {
     Span::prefix(&history_prefix())
+}
+
+fn index_job_prefix() -> Vec<u8> {
+    let mut prefix = keys::jobs_prefix();
+    prefix.push(b'i');
+    prefix
+}
+
+/// Key of the job that builds an index.
+pub(crate) fn index_job_key(database: Oid, index: Oid) -> Key {
+    let mut key = index_job_prefix();
+    key.extend([database.0, index.0].into_iter().flat_map(u32::to_be_bytes));
+    key.into()
+}
+
+/// Span of all jobs that build indexes.
+pub(crate) fn index_job_span() -> Span {
+    Span::prefix(&index_job_prefix())
 }
 
 /// Decodes the storage and index id from the key of a removal or history marker.

@@ -81,6 +81,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.iter().map(|(key, _)| key)
     }
 
+    /// The keys from `first` on, in order.
+    pub fn keys_from<'a>(&'a self, first: &K) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
+        let (chunks, first) = (self.0.get(self.chunk_of(first)..), first.clone());
+        let chunks = chunks.unwrap_or_default().iter();
+        chunks.flat_map(move |chunk| chunk.range(first.clone()..).map(|(key, _)| key))
+    }
+
     /// The values in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + Clone {
         self.iter().map(|(_, value)| value)
@@ -120,6 +127,7 @@ mod tests {
             }
             for (map, model) in copies {
                 prop_assert!(map.iter().eq(&model));
+                prop_assert!(map.keys_from(&350).eq(model.range(350..).map(|(key, _)| key)));
                 prop_assert!((0..700).all(|key| map.get(&key) == model.get(&key)));
             }
         }

@@ -21,7 +21,7 @@ pub(crate) trait TypeScope {
 
 impl<T: TypeScope> UserTypes for T {
     fn user_type(&self, oid: Oid) -> Option<&TypeDesc> {
-        self.scope().0.types.get(&oid).map(AsRef::as_ref)
+        self.scope().0.type_desc(oid)
     }
 
     fn user_type_named(&self, schema: Option<&str>, name: &str) -> Option<Oid> {
@@ -36,7 +36,9 @@ impl<T: TypeScope> UserTypes for T {
                     .find(|ty| catalog.array_name(ty) == name)
                     .map(|ty| ty.oid.user_array())
             };
-            catalog.type_in(schema, name).or_else(array)
+            (catalog.type_in(schema, name))
+                .or_else(|| catalog.row_type_in(schema, name))
+                .or_else(array)
         };
         match schema {
             Some(schema) => catalog.schema_named(schema).and_then(find),
@@ -97,6 +99,10 @@ impl CatalogSnapshot {
 
     /// The name of a type's array type: the type's name, prefixed with enough underscores to make it unique.
     pub(crate) fn array_name(&self, ty: &TypeDesc) -> String {
+        // Relations can be too many to compare their names with each other.
+        if ty.oid.is_composite() {
+            return format!("_{}", ty.name);
+        }
         let stem = ty.name.trim_start_matches('_');
         let same_stem = self.types.values().filter(|other| {
             other.schema == ty.schema && other.name.trim_start_matches('_') == stem
@@ -225,6 +231,18 @@ pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
         .chain(extensions)
 }
 
+/// Whether stored SQL has a constant of one of `types`, or casts anything but NULL to one.
+pub(crate) fn builds_value_of(sql: &str, types: &BTreeSet<Oid>) -> bool {
+    references(sql).iter().any(|found| {
+        let before = sql
+            .get(..found.bytes.start)
+            .unwrap_or_default()
+            .to_ascii_lowercase();
+        (found.ty.underlying_user_type()).is_some_and(|ty| types.contains(&ty))
+            && !before.ends_with("null::")
+    })
+}
+
 /// Stored SQL with the current names of its types, enum labels and extensions' schemas.
 pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     let mut shown = sql.to_owned();
@@ -273,16 +291,26 @@ impl IndexDesc {
 }
 
 impl TableDesc {
+    /// The SQL of its defaults, generated columns, checks, indexes and view query.
+    pub(crate) fn stored_sql(&self) -> impl Iterator<Item = &String> {
+        let of_columns = self
+            .live_columns()
+            .flat_map(|(_, c)| c.default.iter().chain(&c.generated));
+        let of_indexes = self.indexes.iter().flat_map(|index| index.all_sql());
+        of_columns
+            .chain(self.checks.iter().map(|check| &check.expr))
+            .chain(of_indexes.map(|sql| &sql.text))
+            .chain(&self.view)
+    }
+
     /// The user-defined types and extensions of its columns, defaults, checks, indexes and view query.
     pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
-        let columns = || self.live_columns().map(|(_, column)| column);
-        let defaults = columns().flat_map(|column| &column.default);
-        let texts = defaults
-            .chain(self.checks.iter().map(|check| &check.expr))
-            .chain(&self.view);
-        texts
+        self.stored_sql()
             .flat_map(|sql| types_in(sql))
-            .chain(columns().flat_map(ColumnDesc::required_types))
+            .chain(
+                self.live_columns()
+                    .flat_map(|(_, column)| column.required_types()),
+            )
             .chain(self.indexes.iter().flat_map(|index| index.required_types()))
             .collect()
     }

@@ -9,10 +9,18 @@ use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
 use super::desc::CatalogSnapshot;
+use super::listing::{KeyKind, Listing};
 
 /// Computes rows from the catalog snapshot of the transaction.
 pub type CatalogRowsFn =
     fn(&CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+/// Computes the rows of the listed objects of the catalog snapshot.
+pub type ListedRowsFn =
+    fn(&CatalogSnapshot, &Listing, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
+
+/// The names and kinds of a table's key columns.
+pub type KeyColumns = &'static [(&'static str, KeyKind)];
+
 /// Computes rows from the cluster as the coordinator, the node that collects heartbeats, sees it.
 pub type ClusterRowsFn =
     fn(&Overview, &CatalogSnapshot, &dyn EvalContext) -> Result<Vec<Vec<Datum>>, SqlError>;
@@ -26,6 +34,8 @@ pub type LockRowsFn =
 pub enum VirtualRowSource {
     /// The catalog and the evaluation context.
     Catalog(CatalogRowsFn),
+    /// The same for a table with key columns.
+    Listed(ListedRowsFn, KeyColumns),
     /// Also the cluster state, fetched from the coordinator when the table is read.
     Cluster(ClusterRowsFn),
     /// The locks, fetched from all nodes when the table is read.
@@ -46,6 +56,20 @@ pub struct VirtualTable {
     pub columns: &'static [(&'static str, Oid)],
     /// Computes its rows.
     pub rows: VirtualRowSource,
+}
+
+impl VirtualTable {
+    /// The kind of the column at `position`, if it is a key column.
+    pub(crate) fn key_kind(&self, position: usize) -> Option<KeyKind> {
+        let (VirtualRowSource::Listed(_, keys), (name, _)) =
+            (self.rows, self.columns.get(position)?)
+        else {
+            return None;
+        };
+        keys.iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, kind)| *kind)
+    }
 }
 
 impl std::fmt::Debug for VirtualTable {

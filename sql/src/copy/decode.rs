@@ -1,6 +1,8 @@
 //! Parses COPY FROM input into records and fields. A decoder does no IO: it accepts chunks split at any byte
 //! and returns complete records.
 
+use std::ops::Range;
+
 use super::options::{CopyFormat, CopyOptions, Header};
 use crate::error::{SqlError, SqlState};
 use crate::types::encoding::{Encoding, TextDecoder};
@@ -13,17 +15,67 @@ const UTF16_MARKS: [[u8; 2]; 2] = [[0xff, 0xfe], [0xfe, 0xff]];
 /// Longest record in bytes.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
-/// A record: the field values, `None` for NULL.
+/// A field of a [`Record`].
+#[derive(Debug, PartialEq, Eq)]
+struct Field {
+    /// Where its value is in [`Record::values`]; `None` for NULL.
+    value: Option<Range<usize>>,
+    is_quoted: bool,
+}
+
+/// The fields of a record while it is split. All values share one buffer, to save allocations.
+struct Fields {
+    values: Vec<u8>,
+    ended: Vec<Field>,
+    /// Where the value of the current field starts.
+    start: usize,
+}
+
+impl Fields {
+    fn current(&self) -> &[u8] {
+        self.values.get(self.start..).unwrap_or_default()
+    }
+
+    fn end_field(&mut self, is_null: bool, is_quoted: bool) {
+        if is_null {
+            self.values.truncate(self.start);
+        }
+        let value = (!is_null).then_some(self.start..self.values.len());
+        self.ended.push(Field { value, is_quoted });
+        // Escapes in two fields must not form one character.
+        self.values.push(b' ');
+        self.start = self.values.len();
+    }
+}
+
+/// A line of text or CSV data, split into fields.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     /// Number of its (first) line, from 1.
     pub(crate) line: u64,
     /// Its text, for messages.
     pub(crate) raw: String,
-    /// Its fields.
-    pub(crate) fields: Vec<Option<String>>,
-    /// Whether each field was quoted.
-    pub(crate) quoted: Vec<bool>,
+    /// The values of all fields, without quotes and escapes.
+    values: String,
+    fields: Vec<Field>,
+}
+
+impl Record {
+    /// The number of fields.
+    pub(crate) fn width(&self) -> usize {
+        self.fields.len()
+    }
+
+    /// The value of each field, `None` for NULL.
+    pub(crate) fn values(&self) -> impl Iterator<Item = Option<&str>> {
+        self.fields
+            .iter()
+            .map(|field| self.values.get(field.value.clone()?))
+    }
+
+    pub(crate) fn is_quoted(&self, index: usize) -> bool {
+        self.fields.get(index).is_some_and(|field| field.is_quoted)
+    }
 }
 
 fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
@@ -68,6 +120,8 @@ pub(crate) struct Decoder {
     more_lines: u64,
     /// The line `\.` was read; later input is ignored.
     end_marker_seen: bool,
+    /// The number of fields in the previous record.
+    width: usize,
 }
 
 impl Decoder {
@@ -90,6 +144,7 @@ impl Decoder {
             line: 1,
             more_lines: 0,
             end_marker_seen: false,
+            width: 0,
         }
     }
 
@@ -223,68 +278,59 @@ impl Decoder {
             invalid_utf8(e.as_bytes().get(e.utf8_error().valid_up_to()))
                 .with_hint("If the data is in another encoding, name it, as in ENCODING 'WIN1252'.")
         })?;
-        let (fields, quoted) = if self.csv {
-            self.csv_fields(&raw)?
-        } else {
-            self.text_fields(&raw)?
+        let mut fields = Fields {
+            values: Vec::with_capacity(raw.len() + 1),
+            ended: Vec::with_capacity(self.width),
+            start: 0,
         };
+        match self.csv {
+            true => self.split_csv(raw.as_bytes(), &mut fields)?,
+            false => self.split_text(raw.as_bytes(), &mut fields)?,
+        }
+        let values = utf8(fields.values)?;
+        self.width = fields.ended.len();
         let line = self.line;
         self.line += 1 + std::mem::take(&mut self.more_lines);
         out.push(Record {
             line,
             raw,
-            fields,
-            quoted,
+            values,
+            fields: fields.ended,
         });
         Ok(())
     }
 
-    /// Splits a record into [`Record::fields`] and [`Record::quoted`], which is all false in this format.
-    fn text_fields(&self, raw: &str) -> Result<(Vec<Option<String>>, Vec<bool>), SqlError> {
-        let bytes = raw.as_bytes();
-        let mut fields = Vec::new();
-        let mut field: Vec<u8> = Vec::new();
+    fn split_text(&self, bytes: &[u8], fields: &mut Fields) -> Result<(), SqlError> {
         let mut start = 0;
         let mut i = 0;
         loop {
             match bytes.get(i) {
                 Some(b'\\') => {
                     i += 1;
-                    i += unescape(bytes.get(i..).unwrap_or_default(), &mut field);
+                    i += unescape(bytes.get(i..).unwrap_or_default(), &mut fields.values);
                 }
                 Some(b'\r') => {
                     return Err(format_error("literal carriage return found in data")
                         .with_hint("Use \"\\r\" to represent carriage return."));
                 }
                 Some(&b) if b != self.delimiter => {
-                    field.push(b);
+                    fields.values.push(b);
                     i += 1;
                 }
                 end => {
                     let source = bytes.get(start..i).unwrap_or_default();
-                    let value = std::mem::take(&mut field);
-                    fields.push(if source == self.null {
-                        None
-                    } else {
-                        Some(utf8(value)?)
-                    });
+                    fields.end_field(source == self.null, false);
                     i += 1;
                     start = i;
                     if end.is_none() {
-                        break;
+                        return Ok(());
                     }
                 }
             }
         }
-        let quoted = vec![false; fields.len()];
-        Ok((fields, quoted))
     }
 
-    /// Splits a record into [`Record::fields`] and [`Record::quoted`].
-    fn csv_fields(&self, raw: &str) -> Result<(Vec<Option<String>>, Vec<bool>), SqlError> {
-        let bytes = raw.as_bytes();
-        let (mut fields, mut quoted) = (Vec::new(), Vec::new());
-        let mut field: Vec<u8> = Vec::new();
+    fn split_csv(&self, bytes: &[u8], fields: &mut Fields) -> Result<(), SqlError> {
         let (mut was_quoted, mut in_quote) = (false, false);
         let mut i = 0;
         loop {
@@ -294,12 +340,12 @@ impl Decoder {
                     let next = bytes.get(i + 1).copied();
                     if b == self.escape && next.is_some_and(|n| n == self.quote || n == self.escape)
                     {
-                        field.extend(next);
+                        fields.values.extend(next);
                         i += 1;
                     } else if b == self.quote {
                         in_quote = false;
                     } else {
-                        field.push(b);
+                        fields.values.push(b);
                     }
                 }
                 Some(b) if b == self.quote => {
@@ -310,12 +356,10 @@ impl Decoder {
                     return Err(format_error("unquoted carriage return found in data")
                         .with_hint("Use quoted CSV field to represent carriage return."));
                 }
-                Some(b) if b != self.delimiter => field.push(b),
+                Some(b) if b != self.delimiter => fields.values.push(b),
                 end => {
-                    let value = std::mem::take(&mut field);
-                    let is_null = !was_quoted && value == self.null;
-                    fields.push(if is_null { None } else { Some(utf8(value)?) });
-                    quoted.push(std::mem::take(&mut was_quoted));
+                    let is_null = !was_quoted && fields.current() == self.null;
+                    fields.end_field(is_null, std::mem::take(&mut was_quoted));
                     if end.is_none() {
                         break;
                     }
@@ -326,7 +370,7 @@ impl Decoder {
         if in_quote {
             return Err(format_error("unterminated CSV quoted field"));
         }
-        Ok((fields, quoted))
+        Ok(())
     }
 }
 
@@ -532,6 +576,7 @@ mod tests {
         let options = CopyOptions::read(
             &[("format".to_owned(), CopyOption::Text(format.to_owned()))],
             true,
+            None,
         )?;
         let mut decoder = Decoder::new(&options);
         let mut out = Vec::new();
@@ -543,10 +588,7 @@ mod tests {
     }
 
     fn fields(records: &[Record]) -> Vec<Vec<Option<&str>>> {
-        records
-            .iter()
-            .map(|r| r.fields.iter().map(|f| f.as_deref()).collect())
-            .collect()
+        records.iter().map(|r| r.values().collect()).collect()
     }
 
     #[test]
@@ -564,6 +606,16 @@ mod tests {
             );
             assert_eq!(records[2].line, 3);
         }
+    }
+
+    #[test]
+    fn escapes_of_two_fields_are_no_character() {
+        assert_eq!(
+            fields(&decode("text", "\\303\\251\n", 9).unwrap()),
+            [[Some("é")]]
+        );
+        let error = decode("text", "\\303\t\\251\n", 9).unwrap_err();
+        assert_eq!(error.state, SqlState::CHARACTER_NOT_IN_REPERTOIRE);
     }
 
     #[test]

@@ -62,6 +62,7 @@ mod tests {
         let csv = CopyOptions::read(
             &[("format".to_owned(), CopyOption::Text("csv".to_owned()))],
             false,
+            None,
         )
         .unwrap();
         let shown = |value: &str, force_quote: bool| {
@@ -73,7 +74,7 @@ mod tests {
         assert_eq!(shown("a,\"b\"", false), "\"a,\"\"b\"\"\"");
         assert_eq!(shown("", false), "\"\"");
         assert_eq!(shown("a", true), "\"a\"");
-        let text = CopyOptions::read(&[], false).unwrap();
+        let text = CopyOptions::read(&[], false, None).unwrap();
         let mut out = Vec::new();
         text_field("a\tb\\\n", &text, &mut out);
         assert_eq!(out, b"a\\tb\\\\\\n");

@@ -98,15 +98,13 @@ impl CopyIn {
     fn with_cause(&self, error: SqlError, record: &Record) -> SqlError {
         let (raw, columns) = (&record.raw, self.columns.len());
         let fits = |delimiter: char| {
-            record.fields.len() != columns && raw.split(delimiter).count() == columns && columns > 1
+            record.width() != columns && raw.split(delimiter).count() == columns && columns > 1
         };
         let delimiter = [(';', "';'"), (',', "','"), ('\t', "E'\\t'"), ('|', "'|'")]
             .into_iter()
             .find(|(c, _)| fits(*c));
-        let is_name = |(field, position): (&Option<String>, &usize)| {
-            field
-                .as_ref()
-                .is_some_and(|text| text.eq_ignore_ascii_case(self.name(*position)))
+        let is_name = |(field, position): (Option<&str>, &usize)| {
+            field.is_some_and(|text| text.eq_ignore_ascii_case(self.name(*position)))
         };
         match delimiter {
             _ if error.hint.is_some() => error,
@@ -118,7 +116,7 @@ impl CopyIn {
                 .with_hint("The line starts with a byte-order mark. Save the data without one."),
             None if !self.header_seen
                 && record.line == 1
-                && record.fields.iter().zip(&self.columns).any(is_name) =>
+                && record.values().zip(&self.columns).any(is_name) =>
             {
                 error.with_hint("The line holds column names. Skip it with the option HEADER.")
             }
@@ -138,16 +136,16 @@ impl CopyIn {
                 shown(&record.raw)
             ))
         };
-        if record.fields.len() != self.columns.len() {
+        if record.width() != self.columns.len() {
             return Err(context(format_error(format!(
                 "wrong number of fields in header line: got {}, expected {}",
-                record.fields.len(),
+                record.width(),
                 self.columns.len()
             ))));
         }
-        for (i, (field, position)) in record.fields.iter().zip(&self.columns).enumerate() {
+        for (i, (field, position)) in record.values().zip(&self.columns).enumerate() {
             let expected = self.name(*position);
-            if field.as_deref() != Some(expected) {
+            if field != Some(expected) {
                 let got = match field {
                     Some(text) => format!("\"{text}\""),
                     None => format!("null value (\"{}\")", self.options.null),
@@ -175,33 +173,32 @@ impl CopyIn {
                 shown(&record.raw)
             ))
         };
-        if record.fields.len() > self.columns.len() {
+        if record.width() > self.columns.len() {
             return Err(at_line(format_error(
                 "extra data after last expected column",
             )));
         }
-        if let Some(position) = self.columns.get(record.fields.len()) {
+        if let Some(position) = self.columns.get(record.width()) {
             let message = format!("missing data for column \"{}\"", self.name(*position));
             return Err(at_line(format_error(message)));
         }
         let mut row = vec![Datum::Null; self.table.columns.len()];
-        for (i, (field, position)) in record.fields.iter().zip(&self.columns).enumerate() {
+        for (i, (field, position)) in record.values().zip(&self.columns).enumerate() {
             let Some(column) = self.table.columns.get(*position) else {
                 continue;
             };
-            let quoted = record.quoted.get(i).copied().unwrap_or(false);
             let text = match field {
                 None if self.options.force_not_null.has(&column.name) => {
                     Some(self.options.null.as_str())
                 }
                 Some(text)
-                    if quoted
-                        && *text == self.options.null
+                    if record.is_quoted(i)
+                        && text == self.options.null
                         && self.options.force_null.has(&column.name) =>
                 {
                     None
                 }
-                other => other.as_deref(),
+                other => other,
             };
             let Some(text) = text else { continue };
             let value = io::input(text, column.ty, self.context.eval.as_ref())
@@ -281,7 +278,7 @@ impl CopyIn {
         let live = self
             .table
             .live_columns()
-            .map(|(p, _)| row.get(p).cloned().unwrap_or_default());
+            .map(|(p, _)| row.get_mut(p).map(std::mem::take).unwrap_or_default());
         let live: Vec<Datum> = live.collect();
         self.rows_bytes += live.iter().map(Datum::memory).sum::<usize>();
         self.rows.push(live);
@@ -289,9 +286,9 @@ impl CopyIn {
         Ok(())
     }
 
-    async fn insert(&mut self, rows: Vec<Vec<Datum>>) -> Result<u64, SqlError> {
+    async fn insert(&mut self, rows: &[Vec<Datum>]) -> Result<u64, SqlError> {
         loop {
-            let attempt = exec::insert_rows(&self.table, rows.clone(), &self.context);
+            let attempt = exec::insert_rows(&self.table, rows.to_vec(), &self.context);
             match self.interrupts.run(Box::pin(attempt)).await {
                 // The read timestamp advanced and nothing was written: retry with the same rows.
                 Err(error) if exec::is_rerun(&error) => {}
@@ -311,7 +308,7 @@ impl CopyIn {
         let rows = std::mem::take(&mut self.rows);
         self.rows_bytes = 0;
         let lines = std::mem::take(&mut self.lines);
-        match self.insert(rows.clone()).await {
+        match self.insert(&rows).await {
             Ok(count) => {
                 self.count += count;
                 Ok(())
@@ -325,7 +322,7 @@ impl CopyIn {
             Err(error) => {
                 // The transaction fails in any case; find the row for the message.
                 for (row, (line, raw)) in rows.into_iter().zip(lines) {
-                    if let Err(found) = self.insert(vec![row]).await {
+                    if let Err(found) = self.insert(&[row]).await {
                         let name = &self.table.name;
                         return Err(found.with_context(if raw.is_empty() {
                             format!("COPY {name}, line {line}")

@@ -125,7 +125,8 @@ struct GivenOptions {
     force_quote: Columns,
     force_not_null: Columns,
     force_null: Columns,
-    encoding: Option<Encoding>,
+    /// The option ENCODING, if it is given; the inner `None` is UTF-8.
+    encoding: Option<Option<Encoding>>,
 }
 
 impl GivenOptions {
@@ -171,7 +172,7 @@ impl GivenOptions {
                     let word = text(name, value)?;
                     let invalid =
                         || format!("argument to option \"{name}\" must be a valid encoding name");
-                    options.encoding = Encoding::named(&word, invalid)?;
+                    options.encoding = Some(Encoding::named(&word, invalid)?);
                 }
                 other => {
                     return Err(SqlError::new(
@@ -234,10 +235,11 @@ impl GivenOptions {
 }
 
 impl CopyOptions {
-    /// Parses the options of a statement.
+    /// Parses the options of a statement. `client` is the session's encoding, the default of the option ENCODING.
     pub(crate) fn read(
         given: &[(String, CopyOption)],
         is_copy_from: bool,
+        client: Option<Encoding>,
     ) -> Result<Self, SqlError> {
         let given = GivenOptions::read(given, is_copy_from)?;
         given.check_combination(is_copy_from)?;
@@ -295,7 +297,15 @@ impl CopyOptions {
             force_quote: given.force_quote,
             force_not_null: given.force_not_null,
             force_null: given.force_null,
-            encoding: given.encoding.filter(|_| format != CopyFormat::Binary),
+            encoding: match (format, client) {
+                (CopyFormat::Binary, Some(_)) => {
+                    return Err(SqlError::unsupported(
+                        "binary COPY with a client encoding other than UTF8",
+                    ));
+                }
+                (CopyFormat::Binary, None) => None,
+                _ => given.encoding.unwrap_or(client),
+            },
         })
     }
 }

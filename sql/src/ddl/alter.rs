@@ -62,6 +62,11 @@ impl Ddl {
             }
             return Err(error);
         };
+        if let Relation::Composite(composite) = &relation {
+            let message = format!("\"{}\" is a composite type", composite.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("Use ALTER TYPE instead."));
+        }
         let expected = match alter.kind {
             ObjectKind::Table
             | ObjectKind::Schema
@@ -315,7 +320,7 @@ impl Ddl {
             "SELECT 1 FROM ONLY {} LIMIT 1",
             names::quote_qualified(&table.schema_name, &table.name)
         );
-        if self.any_row(&sql).await? {
+        if self.any_row(table.oid, &sql).await? {
             let mut error = SqlError::new(
                 SqlState::NOT_NULL_VIOLATION,
                 format!(

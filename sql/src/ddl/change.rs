@@ -9,7 +9,7 @@
 //! when the data is replaced, as by TRUNCATE. Ids from `FIRST_PRIVATE_TABLE_ID` on belong to temporary objects, whose
 //! keys exist only in their session.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,6 +23,7 @@ use crate::catalog::desc::{
     SchemaDesc, SequenceDesc, TableDesc,
 };
 use crate::catalog::descriptor::Descriptor;
+use crate::catalog::index::BoundCache;
 use crate::catalog::names;
 use crate::catalog::placement::rule_of;
 use crate::catalog::recent::RecentChanges;
@@ -49,6 +50,8 @@ pub(crate) struct CatalogChange {
     /// `None` once the statement has changed another kind of object, and in a change of temporary objects or of
     /// another database.
     recent: Option<RecentChanges>,
+    /// The relations that are new or dropped, or whose columns have changed, each with its descriptor before.
+    changed_row_types: BTreeMap<Oid, Option<Arc<TableDesc>>>,
 }
 
 impl CatalogChange {
@@ -91,6 +94,7 @@ impl CatalogChange {
             snapshot: base.clone(),
             next_version: (base.version < UNCOMMITTED_VERSIONS).then_some(stored + 1),
             recent: Some(RecentChanges::read(txn, stored).await?),
+            changed_row_types: BTreeMap::new(),
             dirty: false,
         })
     }
@@ -102,6 +106,7 @@ impl CatalogChange {
             snapshot: base.clone(),
             next_version: (base.version < UNCOMMITTED_VERSIONS).then(|| base.version + 1),
             recent: None,
+            changed_row_types: BTreeMap::new(),
             dirty: false,
         }
     }
@@ -150,6 +155,7 @@ impl CatalogChange {
             snapshot,
             next_version: None,
             recent: None,
+            changed_row_types: BTreeMap::new(),
             dirty: true,
         })
     }
@@ -236,7 +242,9 @@ impl CatalogChange {
     /// Writes a new or changed table or view and increments its version.
     pub(crate) fn put_table(&mut self, mut table: TableDesc) -> Result<Arc<TableDesc>, SqlError> {
         self.check_no_type(table.schema, &table.name)?;
+        self.check_not_own_member(&table)?;
         table.version += 1;
+        table.derived_type = BoundCache::default();
         table.trim_inheritance();
         table.referencing_tables = self.referencing_tables(&table, table.oid);
         let constraints: Vec<Oid> = table.constraints().map(|(oid, ..)| oid).collect();
@@ -245,11 +253,38 @@ impl CatalogChange {
             .retain(|(oid, _)| constraints.contains(oid));
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.sync_placement_rule(old.as_deref(), Some(&table))?;
+        if old.as_ref().is_none_or(|old| old.columns != table.columns) {
+            self.changed_row_types
+                .entry(table.oid)
+                .or_insert_with(|| old.clone());
+        }
         let table = self.put(table)?;
         for version in old.iter().chain([&table]) {
             self.update_referenced_tables(version)?;
         }
         Ok(table)
+    }
+
+    /// Fails if a column of `table` holds values of the table's own row type.
+    fn check_not_own_member(&self, table: &TableDesc) -> Result<(), SqlError> {
+        let holds = |own: Oid| {
+            table
+                .column_types()
+                .any(|ty| self.snapshot.types_holding(own).contains(&ty))
+        };
+        if !table.oid.row_type().is_some_and(holds) {
+            return Ok(());
+        }
+        let message = format!(
+            "composite type {} cannot be made a member of itself",
+            table.name
+        );
+        Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+    }
+
+    /// Takes one of the relations whose row types the statement has changed: its OID and its earlier descriptor.
+    pub(crate) fn take_changed_row_type(&mut self) -> Option<(Oid, Option<Arc<TableDesc>>)> {
+        self.changed_row_types.pop_first()
     }
 
     /// The tables with a foreign key to `table`, among those known to have had one, and `candidate`. For a
@@ -335,12 +370,14 @@ impl CatalogChange {
 
     /// Removes a table or view, and records a permanent table's name so that UNDROP TABLE can restore it.
     pub(crate) fn remove_table(&mut self, table: &TableDesc) -> Result<(), SqlError> {
+        let old = self.snapshot.tables.get(&table.oid).cloned();
+        self.changed_row_types.insert(table.oid, old);
         self.erase_table(table)?;
         self.update_referenced_tables(table)?;
         for parent in &table.inheritance.parents {
             self.remove_child(*parent, table.oid)?;
         }
-        if table.view.is_none() && table.schema != TEMPORARY {
+        if table.view.is_none() && !table.is_composite() && table.schema != TEMPORARY {
             let database = self.snapshot.database;
             let dropped_name = DroppedName {
                 database: Some(database),
@@ -362,7 +399,7 @@ impl CatalogChange {
 
         match table.kind {
             RelationKind::Table => self.drop_storage(table.storage),
-            RelationKind::View => Ok(()),
+            RelationKind::View | RelationKind::Composite => Ok(()),
         }
     }
 

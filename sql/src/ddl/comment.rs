@@ -25,6 +25,19 @@ impl Ddl {
                 new.comment = text;
                 self.change.put(new)?;
             }
+            CommentTarget::Object(ObjectKind::Type, name)
+                if let Some(relation) = self.relation_of_type(name) =>
+            {
+                if !relation.is_composite() {
+                    return Err(SqlError::unsupported(
+                        "a comment on the row type of a table",
+                    ));
+                }
+                self.change.put_table(TableDesc {
+                    comment: text,
+                    ..TableDesc::clone(&relation)
+                })?;
+            }
             CommentTarget::Object(ObjectKind::Type, name) => {
                 let mut new = self.named_type(name)?;
                 new.comment = text;
@@ -70,7 +83,7 @@ impl Ddl {
             ));
         };
         let table = match self.find(&table)? {
-            Some(Relation::Table(t) | Relation::View(t)) => t,
+            Some(Relation::Table(t) | Relation::View(t) | Relation::Composite(t)) => t,
             Some(other) => return Err(super::alter::not_a_table(&other)),
             None => return Err(self.missing("relation", &table)),
         };
@@ -110,7 +123,7 @@ impl Ddl {
             ));
         }
         match relation {
-            Relation::Table(table) | Relation::View(table) => {
+            Relation::Table(table) | Relation::View(table) | Relation::Composite(table) => {
                 let mut new = TableDesc::clone(&table);
                 new.comment = text;
                 self.change.put_table(new)?;

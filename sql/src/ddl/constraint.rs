@@ -348,7 +348,7 @@ impl Ddl {
             names::quote_qualified(&table.schema_name, &table.name),
             check.expr
         );
-        if self.any_row(&sql).await? {
+        if self.any_row(table.oid, &sql).await? {
             let message = format!(
                 "check constraint \"{}\" of relation \"{}\" is violated by some row",
                 check.name, table.name
@@ -399,6 +399,7 @@ impl Ddl {
         table: &TableDesc,
         index: &IndexDesc,
     ) -> Result<(), SqlError> {
+        self.lock_out_writers(table.oid).await?;
         let context = self
             .runner
             .context(&self.change.snapshot_so_far(), Arc::from([]));
@@ -516,7 +517,7 @@ impl Ddl {
             names::quote_qualified(&table.schema_name, &table.name),
             names::always_quoted(&column.name)
         );
-        if self.any_row(&sql).await? {
+        if self.any_row(table.oid, &sql).await? {
             let mut error = SqlError::new(
                 SqlState::NOT_NULL_VIOLATION,
                 format!(
@@ -605,6 +606,13 @@ impl Ddl {
 /// Fails unless ADD CONSTRAINT ... USING INDEX can take this index.
 fn check_adoptable(index: &IndexDesc) -> Result<(), SqlError> {
     let name = &index.name;
+    if index.is_building {
+        let message = format!("index \"{name}\" is not valid");
+        return Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            message,
+        ));
+    }
     let message = if index.kind != IndexKind::Unique {
         format!("\"{name}\" is not a unique index")
     } else if index.columns.iter().any(|key| key.expression.is_some()) {

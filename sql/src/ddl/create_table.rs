@@ -45,7 +45,7 @@ pub(crate) struct WantedSequence {
     pub(crate) identity: Option<Identity>,
 }
 
-fn duplicate_column(name: &str) -> SqlError {
+pub(super) fn duplicate_column(name: &str) -> SqlError {
     SqlError::new(
         SqlState::DUPLICATE_COLUMN,
         format!("column \"{name}\" specified more than once"),
@@ -178,7 +178,7 @@ pub(crate) fn query_columns(
         }
         let attnum = i16::try_from(i + 1).map_err(|_| {
             let what = match kind {
-                RelationKind::Table => "tables",
+                RelationKind::Table | RelationKind::Composite => "tables",
                 RelationKind::View => "views",
             };
             SqlError::new(
@@ -481,7 +481,7 @@ impl Ddl {
 
     pub(super) fn like_source(&self, like: &LikeClause) -> Result<Arc<TableDesc>, SqlError> {
         match self.find(&like.source)? {
-            Some(Relation::View(view)) => Ok(view),
+            Some(Relation::View(source) | Relation::Composite(source)) => Ok(source),
             _ => self.table(&like.source),
         }
     }

@@ -1,7 +1,7 @@
 //! Drops user-defined types and extensions with the parts of relations that use them: columns, defaults, checks,
 //! indexes and views. A parameter `types` holds the OIDs of extensions as well as of types.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sqlparser::ast::Ident;
@@ -110,17 +110,20 @@ impl Ddl {
                 );
             }
         }
-        for table in self
-            .catalog()
-            .tables
-            .values()
-            .filter(|table| Some(table.schema) != except)
-        {
+        let is_named =
+            |table: &TableDesc| table.oid.row_type().is_some_and(|ty| named.contains(&ty));
+        for table in &self.users_of_types(types) {
+            if Some(table.schema) == except || is_named(table) {
+                continue;
+            }
             for (part, ty) in uses(table, types) {
                 let relation = Relation::View(Arc::clone(table));
                 let shown = self.display_name(&relation);
                 let what = match part {
                     TypeUse::View => format!("{} {shown}", relation.kind_name()),
+                    TypeUse::Column(name) if table.is_composite() => {
+                        format!("column {name} of composite type {shown}")
+                    }
                     TypeUse::Column(name) => format!("column {name} of table {shown}"),
                     TypeUse::Default(name) => {
                         format!("default value for column {name} of table {shown}")
@@ -132,6 +135,13 @@ impl Ddl {
             }
         }
         lines
+    }
+
+    /// The relations that may use one of `types`, in OID order.
+    fn users_of_types(&self, types: &BTreeSet<Oid>) -> Vec<Arc<TableDesc>> {
+        let users = types.iter().flat_map(|ty| self.catalog().users_of(*ty));
+        let users = BTreeMap::from_iter(users.map(|table| (table.oid, Arc::clone(table))));
+        users.into_values().collect()
     }
 
     /// Removes types with all that uses them.
@@ -150,7 +160,7 @@ impl Ddl {
             ty.definition = TypeDefinition::Domain(domain);
             self.change.put(ty)?;
         }
-        let mut tables: Vec<_> = self.catalog().tables.values().cloned().collect();
+        let mut tables = self.users_of_types(types);
         // The loop runs in reverse: views first, the newest first. No drop then cascades to a view that the
         // caller has already reported.
         tables.sort_by_key(|table| table.view.is_some());
@@ -166,6 +176,12 @@ impl Ddl {
             if let Some(ty) = self.catalog().types.get(oid).cloned() {
                 self.change.remove(&*ty)?;
             }
+            let relation = oid
+                .relation_of_row_type()
+                .and_then(|oid| self.catalog().tables.get(&oid));
+            if let Some(relation) = relation.cloned() {
+                self.change.remove_table(&relation)?;
+            }
         }
         Ok(())
     }
@@ -177,6 +193,11 @@ impl Ddl {
         let mut new = TableDesc::clone(&table);
         match part {
             TypeUse::View => return self.drop_relations(&[Relation::View(table)], true),
+            TypeUse::Column(name) if table.is_composite() => {
+                for column in new.columns.iter_mut().filter(|column| column.name == name) {
+                    column.dropped = true;
+                }
+            }
             TypeUse::Column(name) => {
                 self.check_nothing_deferred(&table, "ALTER TABLE")?;
                 return Box::pin(self.drop_column(&table, &Ident::new(name), false, true)).await;

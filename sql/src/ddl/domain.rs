@@ -4,6 +4,8 @@
 //! with one to the table itself. So it commits either before the scan that validates a new constraint, or with
 //! that constraint in force.
 
+use std::collections::BTreeSet;
+
 use sqlparser::ast::Expr;
 
 use super::change::creation_target;
@@ -12,7 +14,7 @@ use crate::bind::domain::VALUE;
 use crate::bind::tree::{ColId, Column};
 use crate::bind::{StoredKind, check_collation, resolve_with_domain, type_named};
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::{CheckDesc, RelationKind};
+use crate::catalog::desc::{CheckDesc, RelationKind, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::domain::AlterDomain;
@@ -265,16 +267,17 @@ impl Ddl {
                 "null values",
             ),
         };
-        for [schema, table, column] in self.columns_of(domain)? {
+        for (oid, [schema, table, column]) in self.columns_of(domain)? {
             let (value, from) = (
                 names::always_quoted(&column),
                 names::quote_qualified(&schema, &table),
             );
             let values = format!("SELECT {value} AS {VALUE} FROM ONLY {from}");
             if self
-                .any_row(&format!(
-                    "SELECT 1 FROM ({values}) v WHERE NOT ({condition}) LIMIT 1"
-                ))
+                .any_row(
+                    oid,
+                    &format!("SELECT 1 FROM ({values}) v WHERE NOT ({condition}) LIMIT 1"),
+                )
                 .await?
             {
                 let message = format!("column \"{column}\" of table \"{table}\" contains {found}");
@@ -287,10 +290,24 @@ impl Ddl {
         Ok(())
     }
 
-    /// The schema, table and name of each stored column of a domain, or of one declared over it. Fails for
-    /// arrays, as PostgreSQL does.
-    fn columns_of(&self, domain: &TypeDesc) -> Result<Vec<[String; 3]>, SqlError> {
+    /// Each stored column of a domain, or of one declared over it: the table's OID, and the names of schema,
+    /// table and column. Fails for arrays and composite types, as PostgreSQL does.
+    fn columns_of(&self, domain: &TypeDesc) -> Result<Vec<(Oid, [String; 3])>, SqlError> {
         let (catalog, mut found) = (self.catalog(), Vec::new());
+        let is_used = |table: &TableDesc, column: &str| {
+            let message = format!(
+                "cannot alter type \"{}\" because column \"{}.{column}\" uses it",
+                domain.name, table.name
+            );
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        };
+        let mut composites = catalog.types_holding(domain.oid);
+        composites.retain(|ty| ty.is_composite());
+        let holders =
+            BTreeSet::from_iter(composites.iter().flat_map(|ty| catalog.types_holding(*ty)));
+        if let Some((table, position)) = catalog.stored_columns_of(&holders).first() {
+            return is_used(table, table.columns.get(*position).map_or("", |c| &c.name));
+        }
         for table in catalog
             .tables
             .values()
@@ -301,16 +318,11 @@ impl Ddl {
                 while let Some(element) = next.and_then(Oid::underlying_user_type) {
                     is_in_array |= next != Some(element);
                     if element == domain.oid && is_in_array {
-                        let message = format!(
-                            "cannot alter type \"{}\" because column \"{}.{}\" uses it",
-                            domain.name, table.name, column.name
-                        );
-                        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                        return is_used(table, &column.name);
                     }
                     if element == domain.oid {
-                        found.push(
-                            [&table.schema_name, &table.name, &column.name].map(String::clone),
-                        );
+                        let names = [&table.schema_name, &table.name, &column.name];
+                        found.push((table.oid, names.map(String::clone)));
                     }
                     next = catalog.domain(element).and_then(|domain| domain.parent);
                 }

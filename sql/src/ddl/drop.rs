@@ -106,20 +106,15 @@ impl Ddl {
         match self.find(name)? {
             Some(relation) if relation.kind_name() == word => Ok(Some(relation)),
             Some(other) => {
-                let article = if word == "index" { "an" } else { "a" };
+                let (article, kind) = (if word == "index" { "an" } else { "a" }, other.kind_name());
                 Err(SqlError::new(
                     SqlState::WRONG_OBJECT_TYPE,
                     format!("\"{}\" is not {article} {word}", other.name()),
                 )
                 .with_hint(format!(
-                    "Use DROP {} to remove {} {}.",
-                    other.kind_name().to_uppercase(),
-                    if other.kind_name() == "index" {
-                        "an"
-                    } else {
-                        "a"
-                    },
-                    other.kind_name()
+                    "Use DROP {} to remove {} {kind}.",
+                    kind.to_uppercase(),
+                    if kind == "index" { "an" } else { "a" },
                 )))
             }
             None => {
@@ -154,8 +149,7 @@ impl Ddl {
     /// GROUP BY omit the table's other columns.
     pub(crate) fn dependent_views(&self, oid: Oid) -> Vec<Arc<TableDesc>> {
         self.catalog()
-            .tables
-            .values()
+            .users_of(oid)
             .filter(|t| t.depends.contains(&oid) && t.oid != oid)
             .map(Arc::clone)
             .collect()
@@ -186,7 +180,7 @@ impl Ddl {
             i += 1;
             let on = format!("{} {}", relation.kind_name(), self.display_name(&relation));
             if let Relation::Sequence(sequence) = &relation {
-                for table in self.catalog().tables.values() {
+                for table in self.catalog().users_of_sequence(sequence) {
                     for (_, column) in table.live_columns() {
                         if !dropped_oids.contains(&table.oid)
                             && uses_sequence(column, sequence, self.catalog())
@@ -228,6 +222,10 @@ impl Ddl {
                     queue.push(view);
                 }
             }
+        }
+        let row_types = BTreeSet::from_iter(queue.iter().filter_map(|r| r.oid().row_type()));
+        if row_types.iter().any(|ty| self.is_type_used(*ty)) {
+            lines.extend(self.type_dependents(&row_types, None));
         }
         (lines, views)
     }
@@ -431,7 +429,7 @@ impl Ddl {
     /// sequence with the defaults that use it.
     fn remove_relation(&mut self, oid: Oid) -> Result<(), SqlError> {
         match self.catalog().relation(oid) {
-            Some(Relation::Table(table) | Relation::View(table)) => {
+            Some(Relation::Table(table) | Relation::View(table) | Relation::Composite(table)) => {
                 self.check_nothing_deferred(&table, "DROP TABLE")?;
                 let references = self.catalog().references_to_rows(&table);
                 let references: Vec<_> = references
@@ -459,9 +457,7 @@ impl Ddl {
 
     /// The sequences that the columns of a table own.
     pub(super) fn owned_sequences(&self, table: Oid) -> Vec<Arc<SequenceDesc>> {
-        let sequences = self.catalog().sequences.values();
-        let owned = sequences.filter(|s| s.owned_by.is_some_and(|(owner, _)| owner == table));
-        owned.map(Arc::clone).collect()
+        self.catalog().sequences_owned_by(table).cloned().collect()
     }
 
     async fn drop_schema(

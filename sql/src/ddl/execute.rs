@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use super::change::CatalogChange;
+use super::index_build::IndexBuild;
 use super::temporary::changes_only_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
+use crate::engine::table_lock::Queueing;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{Name, SchemaChange};
 use crate::types::Oid;
@@ -20,6 +22,8 @@ pub(crate) struct DdlResult {
     /// The catalog as the transaction sees it from now on, if a permanent object changed.
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     pub(crate) notices: Vec<SqlError>,
+    /// The job to run after the commit.
+    pub(crate) index_build: Option<IndexBuild>,
 }
 
 /// The state of a running DDL statement.
@@ -28,6 +32,9 @@ pub(crate) struct Ddl {
     pub(crate) runner: Runner,
     pub(crate) change: CatalogChange,
     pub(crate) notices: Vec<SqlError>,
+    /// The statement is the whole transaction, which commits as soon as it returns.
+    pub(super) is_whole_txn: bool,
+    pub(super) index_build: Option<IndexBuild>,
 }
 
 /// Takes the lock that serializes schema changes, unless the statement changes only temporary objects.
@@ -48,6 +55,7 @@ pub(crate) async fn execute(
     statement: &SchemaChange,
     runner: Runner,
     catalog: Arc<CatalogSnapshot>,
+    is_whole_txn: bool,
 ) -> Result<DdlResult, SqlError> {
     let change = match changes_only_temporary(statement, &catalog, &runner.values.search_path) {
         true => CatalogChange::begin_temporary(&runner.txn, &catalog),
@@ -57,6 +65,8 @@ pub(crate) async fn execute(
         runner,
         change,
         notices: Vec::new(),
+        is_whole_txn,
+        index_build: None,
     };
     let own_name = |()| statement.name().to_owned();
     let tag = match statement {
@@ -70,6 +80,9 @@ pub(crate) async fn execute(
         SchemaChange::AlterSequence(s) => ddl.alter_sequence(s).await?.to_owned(),
         SchemaChange::CreateView(s) => ddl.create_view(s).await?.to_owned(),
         SchemaChange::CreateEnum(name, labels) => ddl.create_enum(name, labels).await?.to_owned(),
+        SchemaChange::CreateComposite(name, defs) => {
+            ddl.create_composite(name, defs).await.map(own_name)?
+        }
         SchemaChange::CreateDomain(name, def) => ddl.create_domain(name, def).await?.to_owned(),
         SchemaChange::AlterDomain(name, action) => ddl.alter_domain(name, action).await?.to_owned(),
         SchemaChange::AlterType(name, action) => ddl.alter_type(name, action).await?.to_owned(),
@@ -92,10 +105,12 @@ pub(crate) async fn execute(
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),
         SchemaChange::Comment(s) => ddl.comment(s)?.to_owned(),
     };
+    ddl.follow_row_types().await?;
     Ok(DdlResult {
         tag,
         catalog: ddl.change.finish(),
         notices: ddl.notices,
+        index_build: ddl.index_build,
     })
 }
 
@@ -186,8 +201,14 @@ impl Ddl {
         )
     }
 
-    /// Whether an internal query against the modified catalog returns a row.
-    pub(crate) async fn any_row(&mut self, sql: &str) -> Result<bool, SqlError> {
+    /// Keeps writers out of a table whose rows the statement is about to read, until the transaction ends.
+    pub(super) async fn lock_out_writers(&self, table: Oid) -> Result<(), SqlError> {
+        Box::pin(self.runner.lock_out_writers(table, Queueing::Blocking)).await
+    }
+
+    /// Whether an internal query of `table`, against the modified catalog, returns a row.
+    pub(crate) async fn any_row(&mut self, table: Oid, sql: &str) -> Result<bool, SqlError> {
+        self.lock_out_writers(table).await?;
         let catalog = self.change.snapshot_so_far();
         Ok(!self.runner.query(&catalog, sql).await?.is_empty())
     }

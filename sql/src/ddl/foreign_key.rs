@@ -235,10 +235,16 @@ impl Ddl {
         check_columns(&child, &*self.table_now(key.parent)?, &key, self)?;
         let existing = child.foreign_keys.iter_mut().find(|k| k.oid == key.oid);
         if !key.not_valid {
+            let is_enforced = existing.as_ref().is_some_and(|existing| existing.not_valid);
+            for scanned in [table, key.parent].into_iter().filter(|_| !is_enforced) {
+                for member in self.with_descendants(scanned)? {
+                    self.lock_out_writers(member.oid).await?;
+                }
+            }
             let mut cx = self
                 .runner
                 .context(&self.change.snapshot_so_far(), Arc::from([]));
-            if existing.as_ref().is_some_and(|existing| existing.not_valid) {
+            if is_enforced {
                 // VALIDATE CONSTRAINT: concurrent writers already enforce the NOT VALID key, so this scan
                 // need not be checked for conflicts with them at commit.
                 cx.txn = cx.txn.unvalidated();

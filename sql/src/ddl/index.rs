@@ -16,6 +16,7 @@ use crate::bind::tree::Expr as BoundExpr;
 use crate::catalog::desc::{IndexColumn, IndexDesc, IndexKind, TableDesc};
 use crate::catalog::index::{IndexSql, KeyExpression};
 use crate::catalog::names;
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Constraint, CreateIndex, Deferral, IndexDefinition, TableElement};
 use crate::types::opclass::IndexMethod;
@@ -255,6 +256,9 @@ impl Ddl {
         }
         let mut new = TableDesc::clone(&table);
         index.id = new.take_index_id();
+        if create.concurrently && self.is_whole_txn && table.schema != TEMPORARY {
+            return self.begin_build(new, index).await.map(|()| TAG);
+        }
         self.publish_index(&table, new, index).await?;
         Box::pin(self.propagate(
             table,
@@ -333,6 +337,7 @@ impl Ddl {
             copy.constraint = Some(self.new_oid().await?);
         }
         (copy.oid, copy.id) = (self.new_oid().await?, table.take_index_id());
+        copy.is_building = false;
         copy.comment = copy.comment.filter(|_| with_comment);
         Ok(copy)
     }

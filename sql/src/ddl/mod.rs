@@ -8,11 +8,12 @@
 //! * `inherit`, `partition`: link a table to a parent. `alter_tree`: carries a change down to its children.
 //! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
 //! * `dependents`: drops types and extensions with the columns, indexes and other objects that use them.
+//! * `composite`: composite types, and the stored values of any row type that changes.
 //! * `expression`: defaults, checks and generated columns, which descriptors hold as text.
 //! * `template_name`: the name of the database that CREATE DATABASE copies.
 //! * `apply_on_commit`: empties or drops temporary tables according to their ON COMMIT clause.
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
-//! * `rewrite`: copies all rows of a table to new storage.
+//! * `rewrite`: copies all rows of a table to new storage. `index_build`: CREATE INDEX CONCURRENTLY.
 //! * `view_use`: keeps views valid when the relations that they use change.
 
 pub(crate) mod alter;
@@ -20,6 +21,7 @@ mod alter_column;
 mod alter_tree;
 mod change;
 mod comment;
+mod composite;
 mod constraint;
 mod create_as;
 mod create_table;
@@ -32,6 +34,7 @@ mod expression;
 mod extension;
 mod foreign_key;
 mod index;
+mod index_build;
 mod index_method;
 mod inherit;
 mod options;

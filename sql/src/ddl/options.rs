@@ -305,7 +305,9 @@ impl Ddl {
                 self.put_index_options(table, index, changed(&index.options, options))
             }
             Relation::View(view) => self.put_view(TableDesc::clone(view), options),
-            other @ Relation::Sequence(_) => Err(optionless(other, "SET")),
+            other @ (Relation::Sequence(_) | Relation::Composite(_)) => {
+                Err(optionless(other, "SET"))
+            }
         }
     }
 
@@ -367,7 +369,9 @@ impl Ddl {
                     &[],
                 )
             }
-            other @ Relation::Sequence(_) => Err(optionless(other, "RESET")),
+            other @ (Relation::Sequence(_) | Relation::Composite(_)) => {
+                Err(optionless(other, "RESET"))
+            }
         }
     }
 

@@ -276,6 +276,7 @@ impl Ddl {
     async fn table_out_of_bounds(&mut self, partition: Oid) -> Result<Option<String>, SqlError> {
         let mut tables = Vec::new();
         for table in self.with_descendants(partition)? {
+            self.lock_out_writers(table.oid).await?;
             tables.push(self.change.put_table(TableDesc::clone(&table))?);
         }
         let context = self

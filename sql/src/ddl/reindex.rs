@@ -22,6 +22,7 @@ impl Ddl {
                 let mut new = TableDesc::clone(&table);
                 let index = IndexDesc {
                     id: new.take_index_id(),
+                    is_building: false,
                     ..IndexDesc::clone(&old)
                 };
                 self.backfill(&table, &index).await?;

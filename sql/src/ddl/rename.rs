@@ -28,7 +28,7 @@ impl Ddl {
 
     fn put_renamed(&mut self, relation: &Relation, to: &Ident) -> Result<(), SqlError> {
         match relation {
-            Relation::Table(table) | Relation::View(table) => {
+            Relation::Table(table) | Relation::View(table) | Relation::Composite(table) => {
                 let mut new = TableDesc::clone(table);
                 new.name.clone_from(&to.value);
                 self.change.put_table(new)?;
@@ -227,7 +227,7 @@ impl Ddl {
 
     fn put_moved(&mut self, relation: &Relation, schema: Oid, to: &Ident) -> Result<(), SqlError> {
         match relation {
-            Relation::Table(table) | Relation::View(table) => {
+            Relation::Table(table) | Relation::View(table) | Relation::Composite(table) => {
                 for index in &table.indexes {
                     self.change.check_free(schema, &index.name)?;
                 }

@@ -9,7 +9,7 @@ use crate::catalog::temporary::storage_id;
 use crate::engine::run::rows_of;
 use crate::error::SqlError;
 use crate::exec;
-use crate::types::{PgType, typmod};
+use crate::types::{Datum, PgType, typmod};
 
 /// `table` without the constraints that copied rows need not satisfy: the domains of the columns that are not
 /// `changed`, NOT VALID checks, and its partition bound.
@@ -31,9 +31,21 @@ impl Ddl {
     pub(crate) async fn rewrite(
         &mut self,
         old: &Arc<TableDesc>,
-        mut new: TableDesc,
+        new: TableDesc,
         changed: &[(usize, String)],
     ) -> Result<(), SqlError> {
+        self.rewrite_with(old, new, changed, None).await
+    }
+
+    /// [`Self::rewrite`] that also passes every value through `convert`.
+    pub(super) async fn rewrite_with(
+        &mut self,
+        old: &Arc<TableDesc>,
+        mut new: TableDesc,
+        changed: &[(usize, String)],
+        convert: Option<&(dyn Fn(&Datum) -> Datum + Sync)>,
+    ) -> Result<(), SqlError> {
+        self.lock_out_writers(old.oid).await?;
         let before = self.change.snapshot_so_far();
         let exprs: Vec<String> = new
             .live_columns()
@@ -69,6 +81,11 @@ impl Ddl {
                 for value in rows.iter_mut().filter_map(|row| row.get_mut(*at)) {
                     *value = typmod::apply(std::mem::take(value), *ty, false)?;
                 }
+            }
+            if let Some(convert) = convert {
+                rows.iter_mut()
+                    .flatten()
+                    .for_each(|value| *value = convert(value));
             }
             exec::insert_in_batches(&new, rows, &context).await?;
         }

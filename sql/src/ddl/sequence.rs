@@ -212,8 +212,8 @@ impl Ddl {
         let uses_this_sequence = |column: &ColumnDesc| uses_sequence(column, sequence, catalog);
         let mut changed = Vec::new();
         for table in catalog
-            .tables
-            .values()
+            .users_of_sequence(sequence)
+            .into_iter()
             .filter(|t| t.columns.iter().any(uses_this_sequence))
         {
             let mut new = TableDesc::clone(table);

@@ -51,6 +51,7 @@ pub(super) fn changes_only_temporary(
         SchemaChange::Cluster(table, _) => table.as_ref().is_some_and(is_temporary),
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
+        | SchemaChange::CreateComposite(..)
         | SchemaChange::AlterType(..)
         | SchemaChange::CreateDomain(..)
         | SchemaChange::AlterDomain(..)
@@ -114,6 +115,8 @@ pub(crate) fn apply_on_commit(runner: Runner, catalog: &CatalogSnapshot) -> Resu
         runner,
         change,
         notices: Vec::new(),
+        is_whole_txn: false,
+        index_build: None,
     };
     ddl.drop_relations(&dropped, true)
 }

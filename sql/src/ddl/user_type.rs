@@ -1,13 +1,14 @@
 //! CREATE, ALTER and DROP TYPE.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::alter::check_owner;
 use super::change::{check_user_schema, creation_target};
 use super::execute::Ddl;
 use crate::bind::type_named;
 use crate::catalog::cache::POSTGRES_ROLE;
-use crate::catalog::desc::Relation;
+use crate::catalog::desc::{Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -19,11 +20,21 @@ use crate::types::{Oid, PgType, TypeDefinition, TypeDesc, format_type};
 fn enum_values(ty: &mut TypeDesc) -> Result<&mut EnumValues, SqlError> {
     match &mut ty.definition {
         TypeDefinition::Enum(values) => Ok(values),
-        TypeDefinition::Domain(_) => Err(SqlError::new(
+        TypeDefinition::Domain(_) | TypeDefinition::Composite(_) => Err(SqlError::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("{} is not an enum", ty.name),
         )),
     }
+}
+
+/// The error for dropping the row type of a table or view.
+fn required_by_relation(relation: Option<Relation>) -> SqlError {
+    let (kind, name) = relation
+        .as_ref()
+        .map_or(("", ""), |r| (r.kind_name(), r.name()));
+    let message = format!("cannot drop type {name} because {kind} {name} requires it");
+    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_hint(format!("You can drop {kind} {name} instead."))
 }
 
 impl Ddl {
@@ -40,6 +51,12 @@ impl Ddl {
         })
     }
 
+    /// The relation whose row type has that name, if it is one.
+    pub(super) fn relation_of_type(&self, name: &Name) -> Option<Arc<TableDesc>> {
+        let relation = type_named(name, self).ok()?.relation_of_row_type()?;
+        self.catalog().tables.get(&relation).cloned()
+    }
+
     /// Fails unless a type can take this name in `schema`. The row types of tables and views occupy names
     /// too.
     pub(super) fn check_free_type(&self, schema: Oid, name: &str) -> Result<(), SqlError> {
@@ -48,7 +65,7 @@ impl Ddl {
         }
         let has_row_type = matches!(
             self.change.relation_in(schema, name),
-            Some(Relation::Table(_) | Relation::View(_))
+            Some(Relation::Table(_) | Relation::View(_) | Relation::Composite(_))
         );
         if has_row_type || self.catalog().type_in(schema, name).is_some() {
             let message = format!("type \"{name}\" already exists");
@@ -106,8 +123,15 @@ impl Ddl {
         name: &Name,
         action: &AlterType,
     ) -> Result<&'static str, SqlError> {
+        if let Some(relation) = self.relation_of_type(name) {
+            return self
+                .alter_composite(relation, action)
+                .await
+                .map(|()| "ALTER TYPE");
+        }
         let mut ty = self.named_type(name)?;
         match action {
+            AlterType::Attributes(_) => return Err(self.missing("relation", name)),
             AlterType::AddValue(new) => self.add_label(enum_values(&mut ty)?, new).await?,
             AlterType::RenameValue(old, new) => enum_values(&mut ty)?.rename(old, new)?,
             AlterType::Rename(new) => {
@@ -149,6 +173,13 @@ impl Ddl {
         for name in &drop.names {
             if drop.kind == ObjectKind::Domain && type_named(name, self).is_ok() {
                 self.named_domain(name)?;
+            }
+            if let Some(relation) = self.relation_of_type(name) {
+                if !relation.is_composite() {
+                    return Err(required_by_relation(self.catalog().relation(relation.oid)));
+                }
+                types.extend(relation.oid.row_type());
+                continue;
             }
             match self.named_type(name) {
                 Ok(ty) => {

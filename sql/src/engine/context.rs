@@ -16,6 +16,7 @@ use rand::{RngCore, SeedableRng};
 use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
 use super::sequences::{Position, Sequences};
+use super::table_lock::MarkedTables;
 use super::termination::Termination;
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
@@ -26,6 +27,7 @@ use crate::engine::temporary::TemporaryObjects;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
+use crate::exec::write::table_lock::WrittenTables;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
@@ -33,6 +35,7 @@ use crate::types::UserTypes;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Progress, Signal};
 use crate::types::datetime::Zone;
+use crate::types::encoding::Encoding;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 use crate::types::stored::StoredObject;
@@ -57,6 +60,10 @@ pub(crate) struct SharedSession {
     pub(crate) advisory: AdvisoryLocks,
     /// Constraint checks deferred to the end of the transaction.
     pub(crate) deferred: Arc<Deferred>,
+    /// The tables that the open transaction has written.
+    pub(crate) written_tables: Arc<WrittenTables>,
+    /// The tables from which its schema changes keep writers out.
+    pub(crate) marked_tables: MarkedTables,
     pub(crate) temporary: TemporaryObjects,
     /// Notices queued for the client.
     messages: Mutex<Vec<SideMessage>>,
@@ -115,6 +122,8 @@ impl SharedSession {
             cancel: CancelHandle::default(),
             advisory: AdvisoryLocks::default(),
             deferred: Arc::default(),
+            written_tables: Arc::default(),
+            marked_tables: MarkedTables::default(),
             temporary: TemporaryObjects::default(),
             messages: Mutex::default(),
             sequences: Mutex::default(),
@@ -184,18 +193,19 @@ impl SharedSession {
     /// Clears per-transaction state after a commit.
     pub(crate) fn end_transaction(&self) {
         self.settings.lock().end_transaction();
-        self.deferred.clear();
-        self.clear_sequence_replay();
+        self.clear_transaction_state();
     }
 
     /// Restores the variables and clears per-transaction state after a rollback.
     pub(crate) fn end_rolled_back_transaction(&self, settings: &SavedSettings) {
         self.settings.lock().restore(settings);
-        self.deferred.clear();
-        self.clear_sequence_replay();
+        self.clear_transaction_state();
     }
 
-    fn clear_sequence_replay(&self) {
+    fn clear_transaction_state(&self) {
+        self.deferred.clear();
+        self.written_tables.clear();
+        self.marked_tables.clear();
         let mut sequence_values = self.sequences.lock();
         sequence_values.in_transaction.clear();
         sequence_values.replay_values.clear();
@@ -250,6 +260,8 @@ pub(crate) struct StatementContext {
     pub(crate) read_only: bool,
     /// The read timestamp.
     pub(crate) read_at: Timestamp,
+    /// The start timestamp of the transaction.
+    pub(crate) started_at: Timestamp,
 }
 
 impl StatementContext {
@@ -441,6 +453,13 @@ impl EvalContext for StatementContext {
         wait_blocking(self.interrupts.run(all.map(Ok)))
     }
 
+    fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError> {
+        wait_blocking(
+            self.interrupts
+                .run(self.shared.backends_with_progress().map(Ok)),
+        )
+    }
+
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
         let all = self.shared.statistics(StatisticsRequest::default());
         wait_blocking(self.interrupts.run(all.map(Ok)))
@@ -465,6 +484,14 @@ impl EvalContext for StatementContext {
         let is_done = wait_blocking(self.interrupts.run(signalled.map(Ok)))?;
         // The session may have signalled itself.
         self.interrupts.check().map(|()| is_done)
+    }
+
+    fn transaction_id(&self) -> Result<i64, SqlError> {
+        i64::try_from(self.started_at.0).map_err(SqlError::internal)
+    }
+
+    fn client_encoding(&self) -> Option<Encoding> {
+        self.values.client_encoding
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use pontoon_kv::NodeId;
+use pontoon_kv::{NodeId, Txn};
 
 use super::cancel::Interrupts;
 use super::run::Runner;
@@ -18,6 +18,7 @@ use crate::error::SqlError;
 use crate::exec::ExecContext;
 use crate::exec::remote::{PlanFragment, SqlPeers, SqlTransport};
 use crate::settings::values::Settings;
+use crate::types::Oid;
 
 impl Engine {
     /// Registers the transport to the SQL layers of peer nodes.
@@ -46,10 +47,24 @@ impl Engine {
         self: &Arc<Self>,
         fragment: &PlanFragment,
     ) -> Result<(ExecContext, Interrupts), SqlError> {
+        let txn = self
+            .db
+            .fragment_reader(fragment.read_at, fragment.returns_read_set);
+        let runner = self.internal_runner(TEMPLATE0, txn)?;
+        let context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));
+        Ok((context, runner.interrupts))
+    }
+
+    /// A runner with default settings, for work that no client of this node has asked for.
+    pub(crate) fn internal_runner(
+        self: &Arc<Self>,
+        database: Oid,
+        txn: Txn,
+    ) -> Result<Runner, SqlError> {
         let settings = Settings::new(&[])?;
         let shared = SharedSession::new(
             Arc::clone(self),
-            TEMPLATE0,
+            database,
             DATABASE_OWNER.to_owned(),
             0,
             settings,
@@ -58,22 +73,17 @@ impl Engine {
             cancel: shared.cancel.clone(),
             deadline: None,
         };
-        let txn = self
-            .db
-            .fragment_reader(fragment.read_at, fragment.returns_read_set);
-        let runner = Runner {
+        Ok(Runner {
             values: shared.values(),
             shared: Arc::new(shared),
-            interrupts: interrupts.clone(),
+            interrupts,
             transaction_time: 0,
             statement_time: 0,
             isolation: txn.options().isolation,
             read_only: true,
             source_as_of: None,
             txn,
-        };
-        let context = runner.context(&Arc::new(CatalogSnapshot::default()), Arc::from([]));
-        Ok((context, interrupts))
+        })
     }
 }
 

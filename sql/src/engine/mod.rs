@@ -9,6 +9,7 @@
 //! * `removal`: deletes the data of dropped objects in the background.
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
+//! * `table_lock`: keeps writers out of a table while a schema change reads its rows.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
 //! * `STATEMENT_LOG`: the tracing target of the log lines that users enable through settings.
 
@@ -24,6 +25,7 @@ pub(crate) mod run;
 pub(crate) mod sequences;
 mod sizes;
 pub(crate) mod statistics;
+pub(crate) mod table_lock;
 pub(crate) mod temporary;
 pub(crate) mod termination;
 

@@ -1,5 +1,5 @@
 //! A node's session registry, and the cluster-wide requests that count, list, cancel or terminate sessions,
-//! read or reset statement statistics, and drop reserved values of sequences.
+//! read or reset statement statistics, drop reserved values of sequences, and mark tables as contended.
 //!
 //! Requests go directly to all live nodes that run queries, in parallel; a request for the pid of a local
 //! session is not sent. A node that does not respond is omitted from the result and, except in a count, named
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use pontoon_kv::NodeId;
 use pontoon_kv::cluster::NodeState;
@@ -22,8 +22,8 @@ use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::remote::{
-    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions,
-    StatisticsRequest,
+    BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
+    LocalSessions, StatisticsRequest, ask_progress,
 };
 use crate::types::Oid;
 use crate::types::backend::{Backend, Signal};
@@ -39,6 +39,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct OpenSessions {
     next: AtomicU64,
     by_database: Mutex<BTreeMap<(Oid, u64), Weak<SharedSession>>>,
+}
+
+impl OpenSessions {
+    /// The sessions that use a database.
+    pub(super) fn of_database(&self, database: Oid) -> Vec<Arc<SharedSession>> {
+        let sessions = self.by_database.lock();
+        let sessions = sessions.range((database, 0)..=(database, u64::MAX));
+        sessions
+            .filter_map(|(_, shared)| shared.upgrade())
+            .collect()
+    }
 }
 
 /// Keeps a session registered until dropped.
@@ -71,10 +82,8 @@ impl Drop for Registration {
 impl LocalSessions for Engine {
     /// Counts a database's sessions that are not terminated. Terminates them first if the request says so.
     fn count(&self, request: DatabaseSessionsRequest) -> usize {
-        let sessions = self.sessions.by_database.lock();
-        let sessions = sessions.range((request.database, 0)..=(request.database, u64::MAX));
         let mut count = 0;
-        for shared in sessions.filter_map(|(_, shared)| shared.upgrade()) {
+        for shared in self.sessions.of_database(request.database) {
             if request.terminates {
                 shared.terminate(Cause::DatabaseDropped);
             }
@@ -110,6 +119,10 @@ impl LocalSessions for Engine {
     fn forget_sequence(&self, request: ForgetSequenceRequest) {
         self.sequences.forget(request.storage);
     }
+
+    fn mark_contended(&self, request: ContendedTablesRequest) -> BoxFuture<'_, ()> {
+        Box::pin(self.mark_contended_here(request))
+    }
 }
 
 impl Engine {
@@ -141,6 +154,21 @@ impl Engine {
             others.map(|(node, _)| timeout(RESPONSE_TIMEOUT, request.ask(&sql_peers, node)));
         let counts = join_all(requests).await.into_iter().flatten().flatten();
         local_count + counts.sum::<usize>()
+    }
+
+    /// Marks tables as contended on all nodes that answer.
+    pub(super) async fn mark_contended_everywhere(&self, request: ContendedTablesRequest) {
+        let sql_peers = self.node_resources.sql_peers();
+        let others = self.other_nodes().into_iter();
+        let requests = others.filter_map(|(node, is_alive)| {
+            let sql_peers = sql_peers.as_ref().filter(|_| is_alive)?;
+            Some(timeout(
+                RESPONSE_TIMEOUT,
+                request.clone().ask(sql_peers, node),
+            ))
+        });
+        let requests = join_all(requests);
+        join(self.mark_contended_here(request.clone()), requests).await;
     }
 }
 
@@ -195,6 +223,22 @@ impl SharedSession {
             );
         }
         found.sort_by_key(|backend| backend.pid);
+        found
+    }
+
+    /// The client sessions of all nodes that respond, with the progress of their statements.
+    pub(crate) async fn backends_with_progress(&self) -> Vec<Backend> {
+        let mut found = self.backends(BackendsRequest::default()).await;
+        if let Some(sql_peers) = self.engine.node_resources.sql_peers() {
+            let answers = self.ask_others("its progress is left out", |node| {
+                ask_progress(&sql_peers, node)
+            });
+            for (pid, progress) in answers.await.into_iter().flatten() {
+                if let Some(backend) = found.iter_mut().find(|backend| backend.pid == pid) {
+                    backend.activity.progress = Some(progress);
+                }
+            }
+        }
         found
     }
 

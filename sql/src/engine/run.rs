@@ -56,6 +56,9 @@ pub(crate) fn dependency_rows(
         .iter()
         .map(|oid| RowKind::Table.key(catalog.database, *oid));
     tables.chain(catalog.with_used_types(types).into_iter().map(|oid| {
+        if let Some(relation) = oid.relation_of_row_type() {
+            return RowKind::Table.key(catalog.database, relation);
+        }
         oid.extension()
             .map_or(RowKind::Type, |_| RowKind::Extension)
             .key(catalog.database, oid)
@@ -75,6 +78,7 @@ impl Runner {
             isolation: self.isolation,
             read_only: self.read_only,
             read_at: self.txn.read_timestamp(),
+            started_at: self.txn.start_timestamp(),
         })
     }
 
@@ -95,6 +99,7 @@ impl Runner {
             broadcast_max_bytes: self.values.broadcast_max_bytes,
             fragment_stats: None,
             deferred: Arc::clone(&self.shared.deferred),
+            written_tables: Arc::clone(&self.shared.written_tables),
             changes_to_check: None,
             step: None,
         }

@@ -39,6 +39,12 @@ pub(super) fn check(
                 .iter()
                 .try_for_each(|item| check(item, element, element.oid, cx))?;
         }
+        if let Datum::Record(fields) = value {
+            for (at, inner) in &domain.attributes {
+                let field = fields.get(*at).map_or(&Datum::Null, |(_, field)| field);
+                check(field, inner, inner.oid, cx)?;
+            }
+        }
         for (name, condition) in &domain.checks {
             if eval(condition, &TestedValue(value), cx, &[])?.as_bool() == Some(false) {
                 return Err(violation(target, Some(name), cx));

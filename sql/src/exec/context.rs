@@ -29,6 +29,7 @@ use super::remote::{FragmentId, FragmentStats, SqlPeers};
 use super::spill::SpillFiles;
 use super::vector::batch_size::BATCH_ROWS;
 use super::vector::cache::ColumnCache;
+use super::write::table_lock::{ContendedTables, WrittenTables};
 
 /// The context of one execution of a statement. Cheap to clone.
 #[derive(Clone)]
@@ -53,6 +54,8 @@ pub struct ExecContext {
     pub fragment_stats: Option<Arc<FragmentStats>>,
     /// Constraint checks deferred to the end of the transaction.
     pub deferred: Arc<Deferred>,
+    /// The tables that the transaction has written.
+    pub written_tables: Arc<WrittenTables>,
     /// Row changes that foreign keys, deferrable unique keys and exclusion constraints check at the end of
     /// the statement; `None` if there are no such checks.
     pub changes_to_check: Option<Arc<Events>>,
@@ -170,6 +173,8 @@ pub struct NodeResources {
     row_estimates: RwLock<HashMap<u32, AtomicU64>>,
     memory_max: usize,
     columns: ColumnCache,
+    /// The tables for which a schema change makes writers take locks.
+    pub(crate) contended_tables: ContendedTables,
     sql_peers: OnceLock<SqlPeers>,
     store: OnceLock<Db>,
     /// Random incarnation id. With `fragment_counter` it identifies plan fragments.
@@ -203,6 +208,7 @@ impl NodeResources {
             row_estimates: RwLock::default(),
             memory_max,
             columns,
+            contended_tables: ContendedTables::default(),
             sql_peers: OnceLock::new(),
             store: OnceLock::new(),
             incarnation: rand::random(),

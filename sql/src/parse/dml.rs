@@ -1,6 +1,6 @@
 //! Parses INSERT, UPDATE and DELETE.
 
-use sqlparser::ast::{Expr, Ident, ObjectName, With};
+use sqlparser::ast::{AccessExpr, Expr, Ident, ObjectName, With};
 use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, Parser};
@@ -9,7 +9,8 @@ use super::from::table_list;
 use super::keywords;
 use super::query::{query, target_list};
 use super::statement::{
-    ConflictTarget, Delete, Insert, OnConflict, Overriding, SetClause, Statement, Update,
+    ConflictTarget, Delete, Insert, InsertTarget, OnConflict, Overriding, SetClause, Statement,
+    Update,
 };
 use crate::error::SqlError;
 
@@ -47,7 +48,21 @@ fn returning(p: &mut Parser<'_>) -> Parse<Vec<sqlparser::ast::SelectItem>> {
     }
 }
 
-/// Parses an assignment target; subscripts and fields are rejected.
+/// Parses a column, and the subscripts and fields that follow it.
+fn column_and_path(p: &mut Parser<'_>) -> Parse<InsertTarget> {
+    let (name, mut path) = (p.column_id()?, Vec::new());
+    loop {
+        if p.eat_token(&Token::LBracket) {
+            path.push(AccessExpr::Subscript(super::primary::subscript(p)?));
+        } else if p.eat_token(&Token::Period) {
+            path.push(AccessExpr::Dot(Expr::Identifier(p.label()?)));
+        } else {
+            return Ok(InsertTarget { name, path });
+        }
+    }
+}
+
+/// Parses a column of `SET (...)`; subscripts and fields are rejected.
 fn target_column(p: &mut Parser<'_>) -> Parse<Ident> {
     let name = p.column_id()?;
     if matches!(p.peek().token, Token::LBracket | Token::Period) {
@@ -94,10 +109,10 @@ pub(super) fn insert(p: &mut Parser<'_>, with: Option<With>) -> Parse<Statement>
 }
 
 /// Parses the optional column list and OVERRIDING of INSERT.
-pub(super) fn insert_targets(p: &mut Parser<'_>) -> Parse<(Vec<Ident>, Option<Overriding>)> {
+pub(super) fn insert_targets(p: &mut Parser<'_>) -> Parse<(Vec<InsertTarget>, Option<Overriding>)> {
     let mut columns = Vec::new();
     if matches!(p.peek().token, Token::LParen) && !super::query::paren_is_query(p) {
-        columns = p.parens(|p| p.commas(target_column))?;
+        columns = p.parens(|p| p.commas(column_and_path))?;
     }
     let overriding = if p.eat(&["overriding"]) {
         let which = if p.eat(&["system"]) {
@@ -172,22 +187,13 @@ pub(super) fn set_clause(p: &mut Parser<'_>) -> Parse<SetClause> {
         }
         return Ok(SetClause::Many(columns, expr(p)?));
     }
-    let has_subscripts = matches!(p.ahead(1), Token::LBracket);
-    let column = if has_subscripts {
-        p.column_id()?
-    } else {
-        target_column(p)?
-    };
-    let mut subscripts = Vec::new();
-    while p.eat_token(&Token::LBracket) {
-        subscripts.push(super::primary::subscript(p)?);
-    }
+    let InsertTarget { name: column, path } = column_and_path(p)?;
     if !p.eat_token(&Token::Eq) {
         return p.unexpected();
     }
-    Ok(match has_subscripts {
-        true => SetClause::Part(column, subscripts, expr(p)?),
-        false => SetClause::One(column, expr(p)?),
+    Ok(match path.is_empty() {
+        true => SetClause::One(column, expr(p)?),
+        false => SetClause::Part(column, path, expr(p)?),
     })
 }
 

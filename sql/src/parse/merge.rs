@@ -6,7 +6,7 @@ use super::cursor::{Parse, Parser};
 use super::dml::{insert_targets, set_clause, target};
 use super::expr::expr;
 use super::from::joined;
-use super::statement::{Name, Overriding, SetClause, Statement};
+use super::statement::{InsertTarget, Name, Overriding, SetClause, Statement};
 use crate::error::{SqlError, SqlState};
 
 /// `MERGE INTO table USING source ON condition WHEN ...`.
@@ -35,7 +35,7 @@ pub(crate) enum MergeAction {
     Delete,
     Update(Vec<SetClause>),
     Insert {
-        columns: Vec<Ident>,
+        columns: Vec<InsertTarget>,
         overriding: Option<Overriding>,
         /// Empty for DEFAULT VALUES.
         values: Vec<Expr>,

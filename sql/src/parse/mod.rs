@@ -41,6 +41,7 @@ mod split;
 pub mod statement;
 mod storage;
 mod table;
+pub(crate) mod traversal;
 pub(crate) mod tuning;
 mod type_name;
 pub mod user_type;

@@ -234,6 +234,8 @@ pub enum SchemaChange {
     Cluster(Option<Name>, Option<Ident>),
     /// CREATE TYPE name AS ENUM (labels).
     CreateEnum(Name, Vec<String>),
+    /// CREATE TYPE name AS (attributes).
+    CreateComposite(Name, Vec<super::user_type::AttributeDef>),
     /// ALTER TYPE.
     AlterType(Name, AlterType),
     /// CREATE DOMAIN.
@@ -322,7 +324,7 @@ impl SchemaChange {
             Self::AlterSequence(_) => "ALTER SEQUENCE",
             Self::CreateView(_) => "CREATE VIEW",
             Self::Cluster(..) => "CLUSTER",
-            Self::CreateEnum(..) => "CREATE TYPE",
+            Self::CreateEnum(..) | Self::CreateComposite(..) => "CREATE TYPE",
             Self::AlterType(..) => "ALTER TYPE",
             Self::CreateDomain(..) => "CREATE DOMAIN",
             Self::AlterDomain(..) => "ALTER DOMAIN",
@@ -350,7 +352,7 @@ pub struct Insert {
     /// Its alias.
     pub alias: Option<Ident>,
     /// Columns, if given.
-    pub columns: Vec<Ident>,
+    pub columns: Vec<InsertTarget>,
     /// OVERRIDING.
     pub overriding: Option<Overriding>,
     /// Rows; `None` for DEFAULT VALUES.
@@ -359,6 +361,15 @@ pub struct Insert {
     pub on_conflict: Option<OnConflict>,
     /// RETURNING.
     pub returning: Vec<SelectItem>,
+}
+
+/// An item of the column list of INSERT.
+#[derive(Debug, Clone)]
+pub struct InsertTarget {
+    /// The column.
+    pub name: Ident,
+    /// The subscripts and fields that address a part of it; empty for the whole column.
+    pub path: Vec<sqlparser::ast::AccessExpr>,
 }
 
 /// OVERRIDING ... VALUE.
@@ -395,8 +406,8 @@ pub enum ConflictTarget {
 pub enum SetClause {
     /// `a = expr`
     One(Ident, Expr),
-    /// `a[i] = expr`
-    Part(Ident, Vec<sqlparser::ast::Subscript>, Expr),
+    /// `a[i] = expr`, `a.field = expr`
+    Part(Ident, Vec<sqlparser::ast::AccessExpr>, Expr),
     /// `(a, b) = (...)` or `= (SELECT ...)`
     Many(Vec<Ident>, Expr),
 }

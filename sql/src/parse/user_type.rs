@@ -1,10 +1,11 @@
 //! The syntax of CREATE TYPE and ALTER TYPE.
 
+use sqlparser::ast::{DataType, Ident};
 use sqlparser::tokenizer::Token;
 
 use super::command::skip_unsupported;
 use super::cursor::{Parse, Parser};
-use super::statement::{SchemaChange, Statement};
+use super::statement::{Name, SchemaChange, Statement};
 
 /// An action of ALTER TYPE.
 #[derive(Debug, Clone)]
@@ -13,12 +14,40 @@ pub enum AlterType {
     AddValue(NewLabel),
     /// RENAME VALUE old TO new.
     RenameValue(String, String),
+    /// Actions on the attributes of a composite type.
+    Attributes(Vec<AlterAttribute>),
     /// RENAME TO.
     Rename(String),
     /// SET SCHEMA.
     SetSchema(String),
     /// OWNER TO.
     Owner(String),
+}
+
+/// An action of ALTER TYPE on an attribute.
+#[derive(Debug, Clone)]
+pub enum AlterAttribute {
+    /// ADD ATTRIBUTE.
+    Add(AttributeDef),
+    /// DROP ATTRIBUTE.
+    Drop {
+        /// The attribute.
+        name: Ident,
+        /// IF EXISTS.
+        if_exists: bool,
+    },
+    /// ALTER ATTRIBUTE ... TYPE.
+    Retype(AttributeDef),
+    /// RENAME ATTRIBUTE old TO new.
+    Rename(Ident, Ident),
+}
+
+/// An attribute of a composite type.
+#[derive(Debug, Clone)]
+pub struct AttributeDef {
+    pub(crate) name: Ident,
+    pub(crate) ty: DataType,
+    pub(crate) collation: Option<Name>,
 }
 
 /// The operands of ADD VALUE, which adds a label to an enum type.
@@ -34,14 +63,61 @@ pub struct NewLabel {
 /// The rest of CREATE TYPE.
 pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let name = p.qualified()?;
+    if p.at(&["as"]) && matches!(p.ahead(1), Token::LParen) {
+        p.expect_words(&["as"])?;
+        let attributes = p.parens(|p| match p.ahead(0) {
+            Token::RParen => Ok(Vec::new()),
+            _ => p.commas(|p| p.column_id().and_then(|name| attribute(p, name))),
+        })?;
+        return Ok(Statement::Ddl(SchemaChange::CreateComposite(
+            name, attributes,
+        )));
+    }
     if !p.eat(&["as", "enum"]) {
-        return Ok(skip_unsupported(p, "CREATE TYPE other than AS ENUM"));
+        return Ok(skip_unsupported(p, "CREATE TYPE of a base or range type"));
     }
     let labels = p.parens(|p| match p.ahead(0) {
         Token::RParen => Ok(Vec::new()),
         _ => p.commas(Parser::string),
     })?;
     Ok(Statement::Ddl(SchemaChange::CreateEnum(name, labels)))
+}
+
+/// The type and collation of the attribute `name`.
+fn attribute(p: &mut Parser<'_>, name: Ident) -> Parse<AttributeDef> {
+    let ty = super::type_name::type_name(p)?;
+    let collation = p.eat(&["collate"]).then(|| p.qualified()).transpose()?;
+    Ok(AttributeDef {
+        name,
+        ty,
+        collation,
+    })
+}
+
+fn alter_attribute(p: &mut Parser<'_>) -> Parse<AlterAttribute> {
+    let action = if p.eat(&["add", "attribute"]) {
+        let name = p.column_id()?;
+        AlterAttribute::Add(attribute(p, name)?)
+    } else if p.eat(&["drop", "attribute"]) {
+        let if_exists = p.eat(&["if", "exists"]);
+        AlterAttribute::Drop {
+            name: p.column_id()?,
+            if_exists,
+        }
+    } else if p.eat(&["rename", "attribute"]) {
+        let old = p.column_id()?;
+        p.expect_words(&["to"])?;
+        AlterAttribute::Rename(old, p.column_id()?)
+    } else {
+        p.expect_words(&["alter", "attribute"])?;
+        let name = p.column_id()?;
+        p.eat(&["set", "data"]);
+        p.expect_words(&["type"])?;
+        AlterAttribute::Retype(attribute(p, name)?)
+    };
+    // Both concern only tables that are created OF the type, which are not supported.
+    let _ = p.eat(&["cascade"]) || p.eat(&["restrict"]);
+    Ok(action)
 }
 
 /// The rest of ALTER TYPE.
@@ -65,7 +141,9 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         AlterType::RenameValue(old, p.string()?)
     } else if let Some(action) = common_action(p)? {
         action
-    } else if p.at(&["set"]) || p.word_at(1) == Some("attribute") {
+    } else if p.word_at(1) == Some("attribute") {
+        AlterType::Attributes(p.commas(alter_attribute)?)
+    } else if p.at(&["set"]) {
         return Ok(skip_unsupported(p, "this form of ALTER TYPE"));
     } else {
         p.eat(&["drop"]);
@@ -74,7 +152,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     Ok(Statement::Ddl(SchemaChange::AlterType(name, action)))
 }
 
-/// An action that enums and domains have in common.
+/// An action that all kinds of types have in common.
 pub(super) fn common_action(p: &mut Parser<'_>) -> Parse<Option<AlterType>> {
     Ok(Some(if p.eat(&["rename", "to"]) {
         AlterType::Rename(p.column_id()?.value)

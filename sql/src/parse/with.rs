@@ -128,7 +128,7 @@ fn item(p: &mut Parser<'_>, may_write: bool) -> Parse<WithItem> {
             .at(position)
             .into())
     };
-    let statement = p.parens(|p| {
+    let mut statement = p.parens(|p| {
         let with = if may_write { with_clause(p)? } else { None };
         match p.word() {
             Some("insert" | "update" | "delete") if may_write => body(p, with),
@@ -140,12 +140,8 @@ fn item(p: &mut Parser<'_>, may_write: bool) -> Parse<WithItem> {
             _ => query(p).map(Statement::Query),
         }
     })?;
-    if matches!(p.word(), Some("search" | "cycle")) {
-        return Err(
-            SqlError::unsupported("SEARCH and CYCLE of recursive queries")
-                .at(p.position())
-                .into(),
-        );
+    if let Statement::Query(query) = &mut statement {
+        super::traversal::parse(p, query)?;
     }
     Ok(match statement {
         Statement::Query(query) => WithItem::Query(Box::new(Cte {

@@ -11,6 +11,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
+use crate::catalog::listing::Listing;
 use crate::catalog::named_relations::named_in;
 use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
@@ -102,6 +103,8 @@ fn equalities(
         };
         let any = if parent.is_enum() {
             Oid::ANYENUM
+        } else if parent.is_composite() {
+            Oid::RECORD
         } else {
             Oid::ANYARRAY
         };
@@ -210,7 +213,7 @@ impl<'a> Constraint<'a> {
     }
 }
 
-pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_constraint(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for (ty, domain) in s.domains() {
         for mut check in domain.checks.iter().map(Constraint::of_check) {
@@ -218,7 +221,7 @@ pub(super) fn pg_constraint(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             rows.push(constraint_row(&TableDesc::default(), check));
         }
     }
-    for table in s.tables.values() {
+    for table in listing.tables(s) {
         for check in &table.checks {
             let mut c = Constraint::of_check(check);
             c.columns = attnums(table, referenced_columns(table, &check.expr));
@@ -342,6 +345,13 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
         edges.push((PG_TYPE, ty.oid.user_array(), 0, PG_TYPE, ty.oid, 0, "i"));
     }
     for table in s.tables.values() {
+        if let Some(ty) = table.oid.row_type() {
+            edges.push((PG_TYPE, ty.user_array(), 0, PG_TYPE, ty, 0, "i"));
+            edges.push(match table.is_composite() {
+                true => (PG_CLASS, table.oid, 0, PG_TYPE, ty, 0, "i"),
+                false => (PG_TYPE, ty, 0, PG_CLASS, table.oid, 0, "i"),
+            });
+        }
         let mut texts = vec![(PG_REWRITE, derived_oid(table.oid, 0), table.view.as_deref())];
         texts.extend(
             table
@@ -387,7 +397,11 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
 /// Adds the dependencies of a table or view and of its rule, defaults, indexes, keys and checks. A view's
 /// `depends` lists relations, and the primary key indexes that its GROUP BY relies on.
 fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
-    edges.push((PG_CLASS, table.oid, 0, PG_NAMESPACE, table.schema, 0, "n"));
+    let (class, oid) = match table.oid.row_type().filter(|_| table.is_composite()) {
+        Some(ty) => (PG_TYPE, ty),
+        None => (PG_CLASS, table.oid),
+    };
+    edges.push((class, oid, 0, PG_NAMESPACE, table.schema, 0, "n"));
     let deptype = if table.is_partition() { "a" } else { "n" };
     let parents = table.inheritance.parents.iter();
     edges.extend(parents.map(|parent| (PG_CLASS, table.oid, 0, PG_CLASS, *parent, 0, deptype)));

@@ -192,12 +192,8 @@ fn view(s: &CatalogSnapshot, oid: Oid) -> Option<&TableDesc> {
 }
 
 fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
-    s.tables.values().find_map(|x| {
-        x.indexes
-            .iter()
-            .find(|i| i.oid == oid)
-            .map(|i| (x.as_ref(), i.as_ref()))
-    })
+    let table = s.owning_table(oid)?;
+    Some((table, table.indexes.iter().find(|index| index.oid == oid)?))
 }
 
 /// The whole definition (column 0), or one column. The pretty form omits redundant parentheses, and a schema
@@ -238,7 +234,7 @@ fn constraintdef(
     if let Some(check) = of_domains.find(|check| check.oid == oid) {
         return Some(check_constraint(check, false, is_pretty, cx));
     }
-    s.tables.values().find_map(|x| {
+    s.owning_table(oid).and_then(|x| {
         if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
             let name = visible_name(s, search_path, parent.schema, &parent.name);
             return Some(foreign_key_constraint(x, key, parent, &name));
@@ -286,8 +282,7 @@ fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datu
         )
     })?;
     let sequence = s
-        .sequences
-        .values()
+        .sequences_owned_by(table.oid)
         .find(|q| q.owned_by == Some((table.oid, position)));
     Ok(text_or_null(
         sequence.map(|q| qualified(&q.schema_name, &q.name)),
@@ -298,7 +293,8 @@ fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datu
 fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> {
     let of = |wanted: u32| class.is_none_or(|c| c == wanted);
     let relation = || {
-        let table = s.tables.get(&oid).and_then(|x| x.comment.clone());
+        let table = s.tables.get(&oid).filter(|x| !x.is_composite());
+        let table = table.and_then(|x| x.comment.clone());
         let sequence = || s.sequences.get(&oid).and_then(|x| x.comment.clone());
         table
             .or_else(sequence)
@@ -306,7 +302,7 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
     };
     let schema = || s.schemas.get(&oid).and_then(|x| x.comment.clone());
     let constraint = || {
-        let mut comments = s.tables.values().flat_map(|x| &x.constraint_comments);
+        let mut comments = s.owning_table(oid)?.constraint_comments.iter();
         comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
     };
     let access_method = || {
@@ -320,7 +316,7 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         .flatten()
         .or_else(|| of(PG_NAMESPACE).then(schema).flatten())
         .or_else(|| of(PG_CONSTRAINT).then(constraint).flatten())
-        .or_else(|| s.types.get(&oid).filter(|_| of(PG_TYPE))?.comment.clone())
+        .or_else(|| s.type_desc(oid).filter(|_| of(PG_TYPE))?.comment.clone())
         .or_else(|| {
             s.installed_extensions()
                 .find(|(x, _)| x.oid == oid && of(PG_EXTENSION))?
@@ -371,10 +367,10 @@ fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
     match class.0 {
         PG_CLASS => {
             if let Some(x) = s.tables.get(&oid) {
-                let kind = if x.kind == RelationKind::View {
-                    "view"
-                } else {
-                    "table"
+                let kind = match x.kind {
+                    RelationKind::Table => "table",
+                    RelationKind::View => "view",
+                    RelationKind::Composite => "composite type",
                 };
                 return Some(format!("{kind} {}", quoted(&x.name)));
             }
@@ -388,8 +384,7 @@ fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
             .get(&oid)
             .map(|x| format!("schema {}", quoted(&x.name))),
         PG_TYPE => s
-            .types
-            .get(&oid)
+            .type_desc(oid)
             .map(|ty| format!("type {}", quoted(&ty.name))),
         PG_DATABASE => s
             .databases

@@ -14,6 +14,7 @@ use super::tables::TABLES;
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
 };
+use crate::catalog::listing::Listing;
 use crate::catalog::named_relations::for_search_path;
 use crate::catalog::type_scope::with_type_names;
 use crate::catalog::virtual_tables::CatalogRowsFn;
@@ -35,11 +36,10 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
     Some(match name {
         "information_schema_catalog_name" => |s, _| Ok(vec![vec![catalog(s)]]),
         "schemata" => schemata,
-        "tables" => tables,
-        "columns" => columns,
         "domains" => domains::domains,
         "domain_constraints" => domains::domain_constraints,
         "column_domain_usage" => domains::column_domain_usage,
+        "attributes" => attributes,
         "views" => views,
         "sequences" => sequences,
         "table_constraints" => table_constraints,
@@ -59,11 +59,12 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
 }
 
 /// Tables and views without materialized views, which the SQL standard lacks.
-fn standard_tables(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
-    s.tables
-        .values()
-        .map(AsRef::as_ref)
-        .filter(|x| !x.is_materialized())
+fn standard_tables<'a>(
+    s: &'a CatalogSnapshot,
+    listing: &Listing,
+) -> impl Iterator<Item = &'a TableDesc> + use<'a> {
+    let listed = listing.tables(s).into_iter().map(AsRef::as_ref);
+    listed.filter(|x: &&TableDesc| !x.is_materialized() && !x.is_composite())
 }
 
 fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -107,12 +108,12 @@ fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable
     ]
 }
 
-fn tables(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let mut rows: Vec<Row> = TABLES
-        .iter()
+pub(super) fn tables(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
+    let mut rows: Vec<Row> = listing
+        .among(&TABLES)
         .map(|v| table_row(s, v.schema, v.name, v.kind == 'v', false))
         .collect();
-    for x in standard_tables(s) {
+    for x in standard_tables(s, listing) {
         let view = x.kind == RelationKind::View;
         rows.push(table_row(
             s,
@@ -211,10 +212,10 @@ struct RelationColumn<'a> {
     writable: bool,
 }
 
-fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let search_path = cx.catalog().search_path(false);
     let mut rows = Vec::new();
-    for v in TABLES.iter() {
+    for v in listing.among(&TABLES) {
         for (ordinal, (name, ty)) in (1..).zip(v.columns) {
             rows.push(column_row(
                 s,
@@ -232,7 +233,7 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             ));
         }
     }
-    for table in standard_tables(s) {
+    for table in standard_tables(s, listing) {
         let mut writable = writable_columns(table.oid, s, cx).into_iter().flatten();
         for (_, column) in table.live_columns() {
             rows.push(column_row(
@@ -254,8 +255,30 @@ fn columns(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
+/// The attributes of composite types.
+fn attributes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let mut rows = Vec::new();
+    for ty in s.tables.values().filter(|x| x.is_composite()) {
+        for (_, column) in ty.live_columns() {
+            let (declared, ordinal) = (column.declared_type(), i32::from(column.attnum));
+            let x = shape(declared);
+            let mut row = vec![catalog(s)];
+            row.extend([&ty.schema_name, &ty.name, &column.name].map(|name| Datum::text(&**name)));
+            row.extend([Datum::Int4(ordinal), NULL, yes_or_no(true)]);
+            row.extend([Datum::text(x.data_type), x.length, x.octets]);
+            row.extend(std::iter::repeat_n(NULL, 6));
+            row.extend([x.precision, x.radix, x.scale, x.datetime, NULL, NULL]);
+            row.extend(domains::full_name(s, declared.oid));
+            row.extend(std::iter::repeat_n(NULL, 4));
+            row.extend([Datum::text(ordinal.to_string()), yes_or_no(false)]);
+            rows.push(row);
+        }
+    }
+    Ok(rows)
+}
+
 pub(super) fn type_schema_and_name(s: &CatalogSnapshot, oid: Oid) -> [Datum; 2] {
-    let Some(ty) = oid.underlying_user_type().and_then(|ty| s.types.get(&ty)) else {
+    let Some(ty) = oid.underlying_user_type().and_then(|ty| s.type_desc(ty)) else {
         let schema = s
             .schema_of_built_in(oid)
             .and_then(|schema| s.schemas.get(&schema));
@@ -692,7 +715,7 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         "TRIGGER",
     ];
     let mut rows = Vec::new();
-    for x in standard_tables(s) {
+    for x in standard_tables(s, &Listing::default()) {
         for privilege in privileges {
             rows.push(vec![
                 Datum::text("postgres"),
@@ -711,7 +734,7 @@ fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for x in standard_tables(s) {
+    for x in standard_tables(s, &Listing::default()) {
         for (_, column) in x.live_columns() {
             for privilege in ["INSERT", "SELECT", "UPDATE", "REFERENCES"] {
                 rows.push(vec![

@@ -36,6 +36,12 @@ fn advisory_mode(strength: LockStrength) -> &'static str {
 /// The `mode` column for a lock on `key`: an advisory lock if `decode_key` accepts the key, else a row lock.
 pub(crate) fn lock_mode(key: &[u8], strength: LockStrength) -> &'static str {
     match decode_key(key) {
+        Some((lock, _)) if lock.table().map(AdvisoryLock::of_writers) == Some(lock) => {
+            match strength {
+                LockStrength::Update => "ShareLock",
+                _ => "RowExclusiveLock",
+            }
+        }
         Some(_) => advisory_mode(strength),
         None => mode(strength),
     }

@@ -11,6 +11,7 @@ use crate::catalog::database::LOCALE;
 use crate::catalog::desc::{
     CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, SchemaDesc,
 };
+use crate::catalog::listing::Listing;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
@@ -167,7 +168,7 @@ pub(super) fn pg_db_role_setting(s: &CatalogSnapshot, _: &dyn EvalContext) -> Ro
     Ok(rows.collect())
 }
 
-pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let row = |oid: Oid, class: u32, column: i16, text: &str| {
         vec![
             Datum::Oid(oid),
@@ -189,14 +190,19 @@ pub(super) fn pg_description(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     for ty in s.types.values() {
         rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));
     }
-    for seq in s.sequences.values() {
+    for seq in listing.sequences(s) {
         if let Some(text) = &seq.comment {
             rows.push(row(seq.oid, PG_CLASS, 0, text));
         }
     }
-    for table in s.tables.values() {
+    for table in listing.tables(s) {
         if let Some(text) = &table.comment {
-            rows.push(row(table.oid, PG_CLASS, 0, text));
+            rows.push(
+                match table.oid.row_type().filter(|_| table.is_composite()) {
+                    Some(ty) => row(ty, PG_TYPE, 0, text),
+                    None => row(table.oid, PG_CLASS, 0, text),
+                },
+            );
         }
         for (_, column) in table.live_columns() {
             if let Some(text) = &column.comment {

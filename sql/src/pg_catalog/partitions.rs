@@ -7,6 +7,7 @@ use crate::bind::deparse;
 use crate::bind::tree::Expr;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::inheritance::{PartitionBound, RangeLimit, Strategy};
+use crate::catalog::listing::Listing;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
@@ -14,7 +15,7 @@ use crate::types::{Datum, Oid, PgType, catalog_text};
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-pub(super) fn pg_inherits(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_inherits(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let row = |child, parent, number| {
         vec![
             Datum::Oid(child),
@@ -24,7 +25,7 @@ pub(super) fn pg_inherits(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         ]
     };
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in listing.tables(s) {
         let links = &table.inheritance;
         rows.extend(
             links
@@ -265,7 +266,7 @@ fn in_partition_tree(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, Optio
     let (table, index) = match s.relation(oid)? {
         Relation::Table(table) => (table.oid, None),
         Relation::Index(table, index) => (table.oid, Some(index.oid)),
-        Relation::View(_) | Relation::Sequence(_) => return None,
+        Relation::View(_) | Relation::Composite(_) | Relation::Sequence(_) => return None,
     };
     let table = s.tables.get(&table)?;
     let is_attached = index.map_or(table.is_partition(), |index| {

@@ -1,4 +1,4 @@
-//! pg_stat_progress_copy and pg_stat_progress_create_index: the long statements of this node's sessions.
+//! pg_stat_progress_copy and pg_stat_progress_create_index: the long statements of all sessions.
 
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;
@@ -18,16 +18,19 @@ fn rows(
     cx: &dyn EvalContext,
     columns: fn(Progress) -> Option<Row>,
 ) -> Result<Vec<Row>, SqlError> {
-    let rows = cx.backends()?.into_iter().filter_map(|backend| {
-        let database = catalog.databases.0.get(&backend.database);
-        let mut row = vec![
-            Datum::Int4(backend.pid),
-            Datum::Oid(backend.database),
-            text_or_null(database.map(|database| database.name.as_str())),
-        ];
-        row.extend(columns(backend.activity.progress?)?);
-        Some(row)
-    });
+    let rows = cx
+        .backends_with_progress()?
+        .into_iter()
+        .filter_map(|backend| {
+            let database = catalog.databases.0.get(&backend.database);
+            let mut row = vec![
+                Datum::Int4(backend.pid),
+                Datum::Oid(backend.database),
+                text_or_null(database.map(|database| database.name.as_str())),
+            ];
+            row.extend(columns(backend.activity.progress?)?);
+            Some(row)
+        });
     Ok(rows.collect())
 }
 
@@ -61,11 +64,19 @@ pub(super) fn create_index(
     cx: &dyn EvalContext,
 ) -> Result<Vec<Row>, SqlError> {
     rows(catalog, cx, |progress| match progress {
-        Progress::Index { table, index, rows } => {
+        Progress::Index {
+            table,
+            index,
+            rows,
+            is_concurrent,
+        } => {
             let head = [
                 Datum::Oid(table),
                 Datum::Oid(index),
-                Datum::text("CREATE INDEX"),
+                Datum::text(match is_concurrent {
+                    true => "CREATE INDEX CONCURRENTLY",
+                    false => "CREATE INDEX",
+                }),
                 Datum::text("building index: scanning table"),
             ];
             Some(

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNAL};
+use crate::catalog::listing::Listing;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;
 use crate::types::TypeDefinition;
@@ -60,7 +61,14 @@ fn io_of(ty: Oid) -> Option<&'static TypeIo> {
         storage: "p",
         collation: 0,
     };
+    /// record_in, record_out, record_recv and record_send.
+    const COMPOSITE: TypeIo = TypeIo {
+        functions: [2290, 2291, 2402, 2403, 0, 0, 0],
+        storage: "x",
+        collation: 0,
+    };
     match ty.underlying_user_type() {
+        Some(_) if ty.is_composite() => Some(&COMPOSITE),
         Some(_) if ty.is_enum() => Some(&ENUM),
         // An array of a user type has the same generic array functions as oid[].
         Some(_) => IO.get(&Oid::OID_ARRAY.0),
@@ -89,30 +97,43 @@ pub(super) fn collation_of(ty: Oid) -> u32 {
     io_of(ty).map_or(0, |io| io.collation)
 }
 
-pub(super) fn pg_type(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+pub(super) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let built_in = registry().types().chain(registry().extension_types());
+    let built_in = built_in.filter(|x| listing.has(x.oid, x.name));
+    let row_types = listing
+        .tables(s)
+        .into_iter()
+        .filter_map(|table| table.row_type());
     let built_in =
         built_in.filter_map(|x| Some(type_row(x, x.name, s.schema_of_built_in(x.oid)?, None, cx)));
-    let user = s.types.values().flat_map(|ty| {
-        let both = [
-            (ty.oid, ty.name.clone()),
-            (ty.oid.user_array(), s.array_name(ty)),
-        ];
-        both.map(|(oid, name)| {
-            let facts = match s.domain(oid) {
-                Some(domain) => TypeInfo {
-                    oid,
-                    kind: 'd',
-                    preferred: false,
-                    element: Oid::INVALID,
-                    array: oid.user_array(),
-                    ..type_facts(domain.base.oid)?
-                },
-                None => type_facts(oid)?,
-            };
-            Some(type_row(&facts, &name, ty.schema, s.domain(oid), cx))
-        })
-    });
+    let user = s
+        .types
+        .values()
+        .map(AsRef::as_ref)
+        .chain(row_types)
+        .flat_map(|ty| {
+            let both = [
+                (ty.oid, ty.name.clone()),
+                (ty.oid.user_array(), s.array_name(ty)),
+            ];
+            let listed = both
+                .into_iter()
+                .filter(|(oid, name)| listing.has(*oid, name));
+            listed.map(|(oid, name)| {
+                let facts = match s.domain(oid) {
+                    Some(domain) => TypeInfo {
+                        oid,
+                        kind: 'd',
+                        preferred: false,
+                        element: Oid::INVALID,
+                        array: oid.user_array(),
+                        ..type_facts(domain.base.oid)?
+                    },
+                    None => type_facts(oid)?,
+                };
+                Some(type_row(&facts, &name, ty.schema, s.domain(oid), cx))
+            })
+        });
     Ok(built_in.chain(user.flatten()).collect())
 }
 
@@ -120,7 +141,7 @@ pub(super) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let rows = s.types.values().flat_map(|ty| {
         let values = match &ty.definition {
             TypeDefinition::Enum(values) => values.all(),
-            TypeDefinition::Domain(_) => &[],
+            TypeDefinition::Domain(_) | TypeDefinition::Composite(_) => &[],
         };
         values.iter().map(|value| {
             vec![
@@ -165,7 +186,7 @@ fn type_row(
         Datum::Bool(x.preferred),
         Datum::Bool(true),
         Datum::text(x.delimiter.to_string()),
-        INVALID_OID,
+        Datum::Oid(x.oid.relation_of_row_type().unwrap_or_default()),
         fixed_oid(subscript),
         Datum::Oid(x.element),
         Datum::Oid(x.array),

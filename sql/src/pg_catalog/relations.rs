@@ -12,6 +12,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, FIRST_USER_OID, Identity, IndexDesc, IndexKind, RelationKind,
     SequenceDesc, TableDesc,
 };
+use crate::catalog::listing::Listing;
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::tuning::{ColumnTuning, TableTuning};
 use crate::catalog::virtual_tables::VirtualTable;
@@ -53,6 +54,8 @@ struct Class<'a> {
     name: &'a str,
     schema: Oid,
     owner: Oid,
+    /// `reltype`.
+    row_type: Oid,
     /// `relam`: 2 is heap, 0 is none.
     access_method: u32,
     has_index: bool,
@@ -100,7 +103,7 @@ fn class_row(c: &Class<'_>) -> Row {
         Datum::Oid(c.oid),
         Datum::text(c.name),
         Datum::Oid(c.schema),
-        INVALID_OID,
+        Datum::Oid(c.row_type),
         INVALID_OID,
         Datum::Oid(c.owner),
         fixed_oid(c.access_method),
@@ -150,6 +153,7 @@ impl<'a> Class<'a> {
     fn of_table(s: &CatalogSnapshot, table: &'a TableDesc, cx: &dyn EvalContext) -> Self {
         let kind = match table.kind {
             RelationKind::View => "v",
+            RelationKind::Composite => "c",
             RelationKind::Table if table.is_materialized() => "m",
             RelationKind::Table if table.is_partitioned() => "p",
             RelationKind::Table => "r",
@@ -159,6 +163,7 @@ impl<'a> Class<'a> {
             name: &table.name,
             schema: table.schema,
             owner: table.owner,
+            row_type: table.oid.row_type().unwrap_or_default(),
             access_method: if matches!(kind, "r" | "m") { 2 } else { 0 },
             has_index: !table.indexes.is_empty(),
             kind,
@@ -194,9 +199,9 @@ impl<'a> Class<'a> {
     }
 }
 
-pub(super) fn pg_class(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+pub(super) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for v in TABLES.iter() {
+    for v in listing.among(&TABLES) {
         rows.push(class_row(&Class {
             oid: v.oid,
             name: v.name,
@@ -209,7 +214,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             ..Class::default()
         }));
     }
-    for table in s.tables.values() {
+    for table in listing.tables(s) {
         rows.push(class_row(&Class::of_table(s, table, cx)));
         rows.extend(
             table
@@ -218,7 +223,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                 .map(|index| class_row(&Class::of_index(table, index))),
         );
     }
-    for seq in s.sequences.values() {
+    for seq in listing.sequences(s) {
         rows.push(class_row(&Class {
             oid: seq.oid,
             name: &seq.name,
@@ -388,15 +393,18 @@ const SYSTEM_COLUMNS: &[(i16, &str, u32)] = &[
     (-6, "tableoid", 26),
 ];
 
-pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for v in TABLES.iter() {
+    for v in listing.among(&TABLES) {
         for (attnum, (name, ty)) in numbered(v.columns.iter()) {
             rows.push(Attribute::plain(v.oid, name, PgType::new(*ty), attnum).row());
         }
     }
-    let catalogs = TABLES.iter().filter(|v| v.kind == 'r').map(|v| v.oid);
-    let tables = s.tables.values();
+    let catalogs = listing
+        .among(&TABLES)
+        .filter(|v| v.kind == 'r')
+        .map(|v| v.oid);
+    let tables = listing.tables(s).into_iter();
     let tables = tables.filter(|t| t.kind == RelationKind::Table);
     for relation in catalogs.chain(tables.map(|t| t.oid)) {
         for (attnum, name, ty) in SYSTEM_COLUMNS {
@@ -406,7 +414,7 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             rows.push(column.row());
         }
     }
-    for table in s.tables.values() {
+    for table in listing.tables(s) {
         rows.extend(
             table
                 .columns
@@ -420,7 +428,7 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             }
         }
     }
-    for seq in s.sequences.values() {
+    for seq in listing.sequences(s) {
         for (attnum, (name, ty)) in numbered(SEQUENCE_COLUMNS.iter()) {
             let mut column = Attribute::plain(seq.oid, name, PgType::new(*ty), attnum);
             column.not_null = true;
@@ -430,9 +438,9 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-pub(super) fn pg_attrdef(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_attrdef(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for table in s.tables.values() {
+    for table in listing.tables(s) {
         for (_, column) in table.live_columns() {
             if let Some(text) = default_text(column) {
                 let oid = derived_oid(table.oid, column.attnum);
@@ -448,9 +456,9 @@ pub(super) fn pg_attrdef(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(rows)
 }
 
-pub(super) fn pg_index(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_index(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for table in s.tables.values().filter(|t| t.kind == RelationKind::Table) {
+    for table in listing.tables(s) {
         for index in &table.indexes {
             rows.push(index_row(table, index));
         }

@@ -10,7 +10,10 @@ use super::{
     partitions, registered, relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
-use crate::catalog::virtual_tables::{CatalogRowsFn, VirtualRowSource, VirtualTable};
+use crate::catalog::listing::KeyKind;
+use crate::catalog::virtual_tables::{
+    CatalogRowsFn, KeyColumns, ListedRowsFn, VirtualRowSource, VirtualTable,
+};
 use crate::error::SqlError;
 use crate::types::Oid;
 use crate::types::registry::EvalContext;
@@ -68,7 +71,10 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
             "pg_catalog" if name == "pg_stat_activity" => {
                 VirtualRowSource::Locks(activity::pg_stat_activity)
             }
-            _ => VirtualRowSource::Catalog(rows(schema, name)),
+            _ => match listed_rows(schema, name) {
+                Some((rows, keys)) => VirtualRowSource::Listed(rows, keys),
+                None => VirtualRowSource::Catalog(rows(schema, name)),
+            },
         },
     })
 }
@@ -116,16 +122,42 @@ fn empty(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError>
     Ok(Vec::new())
 }
 
+/// The tables that tools ask about single objects.
+fn listed_rows(schema: &str, name: &str) -> Option<(ListedRowsFn, KeyColumns)> {
+    use KeyKind::{Name, Object, Parent, Referenced};
+    Some(match (schema, name) {
+        ("information_schema", "tables") => (information_schema::tables, &[("table_name", Name)]),
+        ("information_schema", "columns") => (information_schema::columns, &[("table_name", Name)]),
+        (_, "pg_class") => (relations::pg_class, &[("oid", Object), ("relname", Name)]),
+        (_, "pg_attribute") => (relations::pg_attribute, &[("attrelid", Object)]),
+        (_, "pg_attrdef") => (relations::pg_attrdef, &[("adrelid", Object)]),
+        (_, "pg_index") => (
+            relations::pg_index,
+            &[("indrelid", Object), ("indexrelid", Object)],
+        ),
+        (_, "pg_inherits") => (
+            partitions::pg_inherits,
+            &[("inhrelid", Object), ("inhparent", Parent)],
+        ),
+        (_, "pg_constraint") => (
+            constraints::pg_constraint,
+            &[
+                ("oid", Object),
+                ("conrelid", Object),
+                ("confrelid", Referenced),
+            ],
+        ),
+        (_, "pg_description") => (objects::pg_description, &[("objoid", Object)]),
+        (_, "pg_type") => (registered::pg_type, &[("oid", Object), ("typname", Name)]),
+        _ => return None,
+    })
+}
+
 fn rows(schema: &str, name: &str) -> CatalogRowsFn {
     if schema == "information_schema" {
         return information_schema::rows(name).unwrap_or(empty);
     }
     match name {
-        "pg_class" => relations::pg_class,
-        "pg_attribute" => relations::pg_attribute,
-        "pg_attrdef" => relations::pg_attrdef,
-        "pg_index" => relations::pg_index,
-        "pg_inherits" => partitions::pg_inherits,
         "pg_partitioned_table" => partitions::pg_partitioned_table,
         "pg_sequence" => relations::pg_sequence,
         "pg_rewrite" => relations::pg_rewrite,
@@ -138,9 +170,7 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_stat_progress_create_index" => super::progress::create_index,
         "pg_stat_user_tables" | "pg_stat_all_tables" => relations::pg_stat_tables,
         "pg_stat_user_indexes" | "pg_stat_all_indexes" => relations::pg_stat_indexes,
-        "pg_constraint" => constraints::pg_constraint,
         "pg_depend" => constraints::pg_depend,
-        "pg_description" => objects::pg_description,
         "pg_shdescription" => objects::pg_shdescription,
         "pg_namespace" => objects::pg_namespace,
         "pg_database" => objects::pg_database,
@@ -162,7 +192,6 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_shadow" => roles::pg_shadow,
         "pg_group" => roles::pg_group,
         "pg_auth_members" => roles::pg_auth_members,
-        "pg_type" => registered::pg_type,
         "pg_enum" => registered::pg_enum,
         "pg_proc" => registered::pg_proc,
         "pg_operator" => registered::pg_operator,

@@ -24,6 +24,7 @@ fn column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
 fn rows_of(table: &VirtualTable, s: &CatalogSnapshot) -> Vec<Vec<Datum>> {
     match table.rows {
         VirtualRowSource::Catalog(rows) => rows(s, &CONTEXT).unwrap(),
+        VirtualRowSource::Listed(rows, _) => rows(s, &Default::default(), &CONTEXT).unwrap(),
         VirtualRowSource::Cluster(rows) => {
             rows(&super::cluster::tests::overview(), s, &CONTEXT).unwrap()
         }

@@ -152,7 +152,7 @@ pub fn choose(
         .map(|c| recognise(c, scan_columns, &position_of))
         .collect();
     let secondary = table.indexes.iter().filter(|i| !key::is_primary(i));
-    let plain = secondary.filter(|i| i.is_simple());
+    let plain = secondary.filter(|i| i.is_simple() && !i.is_building);
     let plain = plain.map(|index| candidate(Some(index), &index.positions(), &bounds, table_rows));
     let primary = candidate(None, &table.storage_key, &bounds, table_rows);
     let others = computed_candidates(table, computed, scan_columns, conditions, table_rows);
@@ -217,7 +217,7 @@ fn computed_candidates(
         let index = table
             .indexes
             .iter()
-            .find(|index| index.oid == bound.oid && !index.is_inverted())?;
+            .find(|index| index.oid == bound.oid && !index.is_inverted() && !index.is_building)?;
         let BoundIndex {
             keys, predicate, ..
         } = bound.with_statement_columns(scan_columns)?;

@@ -211,12 +211,15 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) ->
             super::append::tree_scan(tree, columns, conditions, sizes)
         }
         Rel::Virtual { table, columns } => {
+            let key = super::catalog_key::find(table, columns, &conditions).map(Box::new);
+            let rows = if key.is_some() { 10.0 } else { 200.0 };
             let op = Op::Virtual {
                 table,
+                key,
                 positions: columns.iter().map(|(p, _)| *p).collect(),
             };
             let columns = columns.iter().map(|(_, c)| c.clone()).collect();
-            with_conditions(op, columns, 200.0, conditions, sizes)
+            with_conditions(op, columns, rows, conditions, sizes)
         }
         Rel::Values { rows, columns } => {
             let guess = rows.len() as f64;

@@ -101,7 +101,7 @@ pub(super) fn choose(
     let mut indexes = table
         .indexes
         .iter()
-        .filter(|index| index.is_inverted())
+        .filter(|index| index.is_inverted() && !index.is_building)
         .peekable();
     indexes.peek()?;
     let conditions: Vec<Expr> = conditions.iter().cloned().map(normalized).collect();

@@ -11,6 +11,7 @@
 pub mod access;
 pub mod append;
 pub mod build;
+pub(crate) mod catalog_key;
 mod disjunction;
 mod empty;
 pub mod free;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bind::tree::{AggCall, Column, Expr, RowLock, SetOp, SortKey, WindowCall};
 use crate::catalog::desc::{IndexDesc, TableDesc};
+use crate::catalog::listing::KeyKind;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::types::registry::Function;
 use crate::types::terms::{QueryFn, TermQuery};
@@ -75,6 +76,8 @@ pub enum Op {
         table: &'static VirtualTable,
         /// The position in the table of each output column.
         positions: Vec<usize>,
+        /// Limits the objects whose rows are computed.
+        key: Option<Box<CatalogKey>>,
     },
     /// Rows of expressions.
     Values(Vec<Vec<Expr>>),
@@ -304,6 +307,15 @@ pub struct KeyRange {
     pub low: Vec<(Expr, bool)>,
     /// Upper bounds.
     pub high: Vec<(Expr, bool)>,
+}
+
+/// The values that a key column of a catalog table can have in the rows that a query needs.
+#[derive(Clone, Debug)]
+pub struct CatalogKey {
+    /// The kind of the column.
+    pub kind: KeyKind,
+    /// One value or an array of them, computed from constants, parameters and enclosing rows.
+    pub values: Expr,
 }
 
 /// A search of inverted indexes.

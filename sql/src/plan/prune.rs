@@ -96,9 +96,9 @@ inputs!(children_mut, iter_mut, as_mut, mut);
 /// Calls `f` for each expression of the operator itself.
 pub fn for_each_expr<'a>(plan: &'a Plan, f: &mut dyn FnMut(&'a Expr)) {
     match &plan.op {
-        Op::Unit | Op::Empty | Op::Virtual { .. } | Op::SetOp { .. } | Op::With { .. } => {}
-        // The operands that prune the branches of an `Append` are in their conditions too.
-        Op::Append { .. } | Op::CteRef { .. } | Op::ExchangeInput(_) => {}
+        Op::Unit | Op::Empty | Op::SetOp { .. } | Op::With { .. } => {}
+        // The operands that prune the branches of an `Append`, or the objects of a catalog, are in conditions too.
+        Op::Append { .. } | Op::Virtual { .. } | Op::CteRef { .. } | Op::ExchangeInput(_) => {}
         Op::Scan(scan) => {
             scan.filter.iter().for_each(&mut *f);
             access_exprs(&scan.access).into_iter().for_each(f);

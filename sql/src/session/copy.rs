@@ -24,7 +24,7 @@ impl Session {
                 ),
             );
         }
-        let options = CopyOptions::read(&copy.options, copy.from)?;
+        let options = CopyOptions::read(&copy.options, copy.from, self.client_encoding())?;
         match &copy.subject {
             CopySubject::Query(statement) => self.copy_out(statement, options, is_whole_txn).await,
             CopySubject::Table(name, columns) if copy.from => {
@@ -95,10 +95,15 @@ impl Session {
         options: CopyOptions,
         filter: Option<&sqlparser::ast::Expr>,
     ) -> Result<Outcome, SqlError> {
-        let (txn, catalog) = self.begin_kv_statement().await?;
+        let (txn, mut catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
         if runner.read_only {
             return Err(read_only_error("COPY FROM"));
+        }
+        let table = copied_table(&catalog, &runner, name, "to")?;
+        let waiting = Box::pin(runner.wait_for_schema_change(&table));
+        if runner.is_contended(&table) && runner.interrupts.run(waiting).await? {
+            (_, catalog) = self.begin_kv_statement().await?;
         }
         let outcome = copy_in(&runner, &catalog, name, columns, options, filter)?;
         self.transaction().statements += 1;

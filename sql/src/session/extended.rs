@@ -11,6 +11,7 @@ use crate::parse::{self, Parsed, Statement};
 use crate::result::{Format, Outcome, StatementDescription, WireValue};
 use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
+use crate::types::encoding::binary_is_text;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, PgType, io};
 
@@ -342,6 +343,13 @@ fn decode(
     let Some(bytes) = &value.bytes else {
         return Ok(Datum::Null);
     };
+    let converted = match eval.client_encoding() {
+        Some(encoding) if value.format == Format::Text || binary_is_text(oid)? => {
+            Some(encoding.decode(bytes)?)
+        }
+        _ => None,
+    };
+    let bytes = converted.as_ref().map_or(&bytes[..], String::as_bytes);
     match value.format {
         Format::Binary => io::receive(bytes, oid, eval)
             .map_err(|e| e.with_context(format!("unnamed portal parameter ${}", number + 1))),

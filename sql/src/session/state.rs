@@ -237,6 +237,11 @@ impl Session {
             .collect()
     }
 
+    /// `client_encoding`, unless that needs no conversion.
+    pub fn client_encoding(&self) -> Option<crate::types::encoding::Encoding> {
+        self.shared.settings.lock().current().client_encoding
+    }
+
     /// The context for formatting results as text.
     pub fn output_context(&self) -> Arc<dyn EvalContext> {
         self.context_with_fallback_catalog(self.result_catalog.clone())
@@ -264,6 +269,7 @@ impl Session {
             isolation: pontoon_kv::IsolationLevel::Serializable,
             read_only: false,
             read_at: Timestamp::ZERO,
+            started_at: Timestamp::ZERO,
         })
     }
 
@@ -495,7 +501,14 @@ impl Session {
         if runner.read_only {
             check_read_only(&bound)?;
         }
-        if writes {
+        if let Some(table) = bound.target_table() {
+            if runner.is_contended(table)
+                && interrupts
+                    .run(runner.wait_for_schema_change(table).boxed())
+                    .await?
+            {
+                return Err(exec::rerun());
+            }
             self.shared.catalog.require_unchanged(&runner.txn);
         }
         if let Some(rows) = &dependencies {
@@ -566,7 +579,12 @@ impl Session {
             (_, catalog) = self.begin_kv_statement().await?;
         }
         let done = interrupts
-            .run(Box::pin(ddl::execute(statement, runner, catalog)))
+            .run(Box::pin(ddl::execute(
+                statement,
+                runner.clone(),
+                catalog,
+                is_whole_txn,
+            )))
             .await?;
         let tx = self.transaction();
         tx.statements += 1;
@@ -579,6 +597,11 @@ impl Session {
         }
         for notice in done.notices {
             self.shared.notice(notice);
+        }
+        if let Some(build) = done.index_build {
+            let built = Box::pin(build.run(&runner)).await;
+            self.shared.engine.wake_dropped_storage_removal();
+            built?;
         }
         Ok(done.tag)
     }

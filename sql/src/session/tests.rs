@@ -1,6 +1,7 @@
 //! Sessions from query string to rows, over a store in memory.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 
 use bytes::Bytes;
 use pontoon_kv::{Db, DbConfig};
@@ -13,12 +14,14 @@ use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use crate::types::io;
 
 mod catalog_cache;
+mod catalog_keys;
 mod concurrent;
 mod copy_input;
 mod indexes;
 mod inverted;
 mod limits;
 mod memory;
+mod online;
 mod partitions;
 mod past;
 
@@ -29,12 +32,14 @@ async fn engine() -> Arc<Engine> {
 }
 
 fn connect(engine: &Arc<Engine>) -> Client {
+    // Sessions that share a pid would deadlock whenever one waits for the other.
+    static NEXT_PID: AtomicI32 = AtomicI32::new(100);
     let start = SessionStart {
         user: "postgres".into(),
         database: "postgres".into(),
         settings: Vec::new(),
-        pid: 1,
-        client: None,
+        pid: NEXT_PID.fetch_add(1, Ordering::Relaxed),
+        client: Some(([127, 0, 0, 1], 1).into()),
     };
     Client(crate::engine::cancel::wait_blocking(engine.session(start)).unwrap())
 }
@@ -635,25 +640,18 @@ async fn writes_never_bypass_a_concurrent_new_index_or_constraint() {
         let found = a.sql("COMMIT").await;
         assert!(found.starts_with("40001"), "{level}: {found}");
 
-        // A row inserted during the index backfill.
-        a.check(
-            &format!("{begin}; CREATE INDEX k ON t (v)"),
-            "BEGIN\nCREATE INDEX",
-        )
-        .await;
-        b.check("INSERT INTO t VALUES (3, 7)", "INSERT 0 1").await;
-        let found = a.sql("COMMIT").await;
-        assert!(found.starts_with("40001"), "{level}: {found}");
-
-        // The same during constraint validation.
+        // A write waits for the change that has read the table, and then obeys it.
         a.check(
             &format!("{begin}; ALTER TABLE t ADD CHECK (v < 8)"),
             "BEGIN\nALTER TABLE",
         )
         .await;
-        b.check("INSERT INTO t VALUES (4, 9)", "INSERT 0 1").await;
-        let found = a.sql("COMMIT").await;
-        assert!(found.starts_with("40001"), "{level}: {found}");
+        let commit = async {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            a.check("COMMIT", "COMMIT").await;
+        };
+        let (found, ()) = tokio::join!(b.sql("INSERT INTO t VALUES (4, 9)"), commit);
+        assert!(found.starts_with("23514"), "{level}: {found}");
     }
 }
 

@@ -13,6 +13,7 @@ use super::zone;
 use crate::error::{SqlError, SqlState};
 use crate::settings::table::VARIABLES;
 use crate::types::datetime::Zone;
+use crate::types::encoding::Encoding;
 
 /// The values of all variables, with parsed copies of those that statements read often.
 #[derive(Clone, Debug)]
@@ -24,6 +25,8 @@ pub(crate) struct SettingValues {
     custom_names: Arc<Mutex<BTreeSet<String>>>,
     /// `TimeZone`.
     pub(crate) time_zone: Zone,
+    /// `client_encoding`, unless that needs no conversion.
+    pub(crate) client_encoding: Option<Encoding>,
     /// `extra_float_digits`.
     pub(crate) extra_float_digits: i8,
     /// `statement_timeout`, 0 for none.
@@ -77,6 +80,7 @@ impl Default for SettingValues {
             changed: BTreeMap::new(),
             custom_names: Arc::default(),
             time_zone: Zone::Fixed(0),
+            client_encoding: None,
             extra_float_digits: 1,
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
@@ -145,6 +149,9 @@ impl SettingValues {
         match variable.name {
             "TimeZone" => {
                 self.time_zone = zone::parse(canonical).unwrap_or(Zone::Fixed(0));
+            }
+            "client_encoding" => {
+                self.client_encoding = Encoding::named(canonical, String::new).ok().flatten()
             }
             "extra_float_digits" => self.extra_float_digits = canonical.parse().unwrap_or(1),
             "statement_timeout" => self.statement_timeout_ms = number(),

@@ -7,6 +7,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::keywords::quoted;
+use crate::types::encoding::Encoding;
 
 use super::zone;
 use crate::parse::statement::SetValue;
@@ -280,17 +281,11 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
             .map(|z| zone::spell(&z))
             .ok_or_else(|| invalid(variable, &value)),
         "client_encoding" => {
-            let folded: String = value
-                .chars()
-                .filter(char::is_ascii_alphanumeric)
-                .map(|c| c.to_ascii_lowercase())
-                .collect();
-            match folded.as_str() {
-                "utf8" | "unicode" => Ok("UTF8".to_owned()),
-                "sqlascii" | "latin1" | "iso88591" | "win1252" | "latin9" | "eucjp" | "sjis"
-                | "big5" | "gbk" | "euckr" => Err(unsupported_value(variable, &value)),
-                _ => Err(invalid(variable, &value)),
-            }
+            let is_ascii = value.to_ascii_uppercase().ends_with("ASCII");
+            let unconverted = if is_ascii { "SQL_ASCII" } else { "UTF8" };
+            let encoding =
+                Encoding::named(&value, || invalid(variable, &value).message.to_string())?;
+            Ok(encoding.map_or(unconverted, Encoding::name).to_owned())
         }
         "DateStyle" => check_date_style(variable, &value),
         "standard_conforming_strings" | "integer_datetimes" => only(&["on"]),

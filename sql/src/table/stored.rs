@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::{SqlError, SqlState};
+use crate::types::array::{read_record, write_record};
 use crate::types::numeric::Numeric;
 use crate::types::{ArrayValue, Datum, Interval, Oid, OtherValue, Representation};
 
@@ -19,7 +20,7 @@ pub(crate) fn damaged() -> SqlError {
 impl Representation {
     /// `None` for types that no column can have.
     pub fn of_column(oid: Oid) -> Option<Self> {
-        Some(Self::of(oid)).filter(|stored| *stored != Self::Record)
+        (oid != Oid::RECORD).then(|| Self::of(oid))
     }
 
     /// Bytes of the fixed slot; `None` for variable length.
@@ -68,6 +69,7 @@ impl Representation {
             (Self::Bytea, Datum::Bytea(v)) => to.extend_from_slice(v),
             (Self::Numeric, Datum::Numeric(v)) => v.append_bytes(to),
             (Self::Array, Datum::Array(v)) => to.extend_from_slice(&v.to_bytes()),
+            (Self::Record, Datum::Record(v)) => write_record(v, to),
             (Self::Other(_), Datum::Other(v)) => to.extend_from_slice(v.bytes()),
             (stored, value) => {
                 return Err(SqlError::internal(format!(
@@ -113,7 +115,7 @@ impl Representation {
             Self::Bytea => Datum::Bytea(Bytes::copy_from_slice(bytes)),
             Self::Numeric => Datum::Numeric(Numeric::from_bytes(bytes).ok_or_else(damaged)?),
             Self::Other(ty) => OtherValue::stored(ty, bytes).ok_or_else(damaged)?,
-            Self::Record => return Err(damaged()),
+            Self::Record => read_record(&mut &*bytes).ok_or_else(damaged)?,
             Self::Array => {
                 Datum::Array(Arc::new(ArrayValue::from_bytes(bytes).ok_or_else(damaged)?))
             }

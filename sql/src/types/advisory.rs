@@ -24,7 +24,15 @@ impl AdvisoryLock {
         }
     }
 
-    /// The locked table, if this is a lock of LOCK TABLE.
+    /// The lock by which a schema change keeps writers out of a table.
+    pub fn of_writers(table: Oid) -> Self {
+        Self {
+            class: 1,
+            ..Self::of_table(table)
+        }
+    }
+
+    /// The locked table, if this is the lock of a table.
     pub fn table(self) -> Option<Oid> {
         (self.key_count == 0).then_some(Oid(self.object))
     }

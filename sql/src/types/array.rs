@@ -267,12 +267,12 @@ pub fn write_datum(value: &Datum, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends the fields of a record. Its column names, if it has any, come first as one extra field.
+/// Appends the fields of a record. Its column names or its composite type come first, as one extra field.
 pub fn write_record(record: &RecordValue, out: &mut Vec<u8>) {
-    let names = record.names_field();
-    let count = record.len() + usize::from(names.is_some());
+    let header = record.header();
+    let count = record.len() + usize::from(header.is_some());
     out.extend_from_slice(&(count as u32).to_be_bytes());
-    for (ty, value) in names.iter().chain(record.iter()) {
+    for (ty, value) in header.iter().chain(record.iter()) {
         out.extend_from_slice(&ty.0.to_be_bytes());
         write_datum(value, out);
     }

@@ -133,7 +133,7 @@ fn binary(bytes: &[u8], ty: Oid) -> Datum {
     match ty {
         Oid::NUMERIC => Numeric::from_bytes(bytes).map_or(Datum::Null, Datum::Numeric),
         Oid::BYTEA => Datum::Bytea(Bytes::copy_from_slice(bytes)),
-        Oid::RECORD => read_record(&mut &*bytes).unwrap_or_default(),
+        _ if ty.is_record() => read_record(&mut &*bytes).unwrap_or_default(),
         _ if is_other(ty) => OtherValue::datum(ty, bytes),
         _ => ArrayValue::from_bytes(bytes).map_or(Datum::Null, |a| Datum::Array(Arc::new(a))),
     }

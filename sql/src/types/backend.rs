@@ -52,13 +52,13 @@ pub struct Activity {
     pub query_started: Option<i64>,
     /// When the open transaction began.
     pub transaction_started: Option<i64>,
-    /// The progress of a running COPY FROM or index build. Known only on the session's own node.
+    /// The progress of a running COPY FROM or index build. Other nodes get it by a request of its own.
     #[serde(skip)]
     pub progress: Option<Progress>,
 }
 
 /// How far a long statement has come.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Progress {
     /// COPY FROM.
     Copy {
@@ -79,6 +79,8 @@ pub enum Progress {
         index: Oid,
         /// Rows scanned.
         rows: u64,
+        /// CONCURRENTLY.
+        is_concurrent: bool,
     },
 }
 

@@ -217,6 +217,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         Oid::UUID => Datum::Uuid(fixed(bytes)?),
         Oid::TSVECTOR | Oid::TSQUERY => super::search::receive(bytes, ty)?,
         Oid::VOID => Datum::void(),
+        other if other.is_composite() => super::composite::receive(bytes, other, cx)?,
         other if other.is_enum() => {
             let label = receive(bytes, Oid::TEXT, cx)?;
             super::enumeration::input(label.as_str().unwrap_or_default(), other, cx.types())?

@@ -1,4 +1,4 @@
-//! How SQL text in the catalog (views, defaults, constraints) refers to user-defined types (enums, domains)
+//! How SQL text in the catalog (views, defaults, constraints) refers to user-defined types
 //! and to their values, so that no rename or search path changes its meaning. As typed, and as stored:
 //!
 //! ```text
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Such a *reference* names a type by its OID, and an enum value by its *key*: the bytes that rows store in
-//! place of the label. No user schema can be called `pg_type` or `pg_value`. In a view the type's name may
+//! place of the label. The key of a composite value is its stored form. No user schema can be called `pg_type` or `pg_value`. In a view the type's name may
 //! follow (`pg_type."1073774592".mood`), because a cast can give its result column the name of the type.
 //!
 //! A *member* of an extension (a type, function or operator) is qualified by a pseudo-schema with the
@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use super::array::ArrayValue;
+use super::array::{ArrayValue, read_datum, write_datum};
 use super::datum::Datum;
 use super::oid::{Oid, PgType};
 use super::other::OtherValue;
@@ -74,19 +74,31 @@ pub(crate) fn constant(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> Strin
     )
 }
 
-/// The type of the keys of the user-defined type `ty`: `bytea` for an enum, else `bytea[]`.
+/// The type of the keys of the user-defined type `ty`: `bytea`, or `bytea[]` for an array.
 fn key_type(ty: Oid) -> PgType {
-    PgType::new(if ty.is_enum() {
+    PgType::new(if ty.underlying_user_type() == Some(ty) {
         Oid::BYTEA
     } else {
         Oid::BYTEA_ARRAY
     })
 }
 
+fn stored(value: &Datum) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_datum(value, &mut bytes);
+    bytes
+}
+
 /// Converts values to their keys if `element` is bytea, and keys to values of `element` otherwise.
 fn convert(value: &Datum, element: Oid) -> Datum {
     match value {
         Datum::Other(value) => Datum::Bytea(value.bytes().to_vec().into()),
+        Datum::Record(_) => Datum::Bytea(stored(value).into()),
+        Datum::Bytea(key) if element.is_composite() => {
+            let read = read_datum(&mut &**key, 0);
+            read.filter(|read| matches!(read, Datum::Record(_)))
+                .unwrap_or_default()
+        }
         Datum::Bytea(key) => OtherValue::datum(element, key),
         Datum::Array(array) => Datum::Array(Arc::new(ArrayValue {
             element,
@@ -119,14 +131,29 @@ pub(crate) fn parse_value(text: &str, ty: PgType, cx: &dyn EvalContext) -> Resul
     }
 }
 
-/// Rejects a key that belongs to no label of its enum. The server writes no such reference, but a client can
+/// Rejects a key that stands for no value of the type `ty`. The server writes no such reference, but a client can
 /// type one by hand.
-pub(crate) fn check_value(value: &Datum, cx: &dyn EvalContext) -> Result<(), SqlError> {
+pub(crate) fn check_value(value: &Datum, ty: Oid, cx: &dyn EvalContext) -> Result<(), SqlError> {
+    let survives_input = || {
+        let mut text = String::new();
+        io::output_with(
+            value,
+            PgType::new(ty),
+            io::ExtraDigits::EXACT,
+            cx,
+            &mut text,
+        );
+        io::input(&text, PgType::new(ty), cx).is_ok_and(|read| stored(&read) == stored(value))
+    };
     match value {
         Datum::Array(array) => array
             .items
             .iter()
-            .try_for_each(|item| check_value(item, cx)),
+            .try_for_each(|item| check_value(item, array.element, cx)),
+        Datum::Record(_) if !survives_input() => Err(SqlError::new(
+            SqlState::INVALID_BINARY_REPRESENTATION,
+            "invalid internal value for composite type",
+        )),
         Datum::Other(value) if enumeration::label(value, cx.types()).is_none() => {
             Err(SqlError::new(
                 SqlState::INVALID_BINARY_REPRESENTATION,

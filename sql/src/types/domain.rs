@@ -45,7 +45,7 @@ impl TypeDesc {
     pub(crate) fn as_domain(&self) -> Option<&DomainDesc> {
         match &self.definition {
             TypeDefinition::Domain(domain) => Some(domain),
-            TypeDefinition::Enum(_) => None,
+            TypeDefinition::Enum(_) | TypeDefinition::Composite(_) => None,
         }
     }
 }

@@ -1,9 +1,11 @@
-//! The character encodings of COPY files and of `convert_from` and `convert_to`. Text is stored as UTF-8.
+//! The character encodings of clients, of COPY files, and of `convert_from` and `convert_to`. Text is stored as UTF-8.
 
 use std::borrow::Cow;
 
 use encoding_rs::{self as web, DecoderResult, EncoderResult};
 
+use super::Oid;
+use super::registry::registry;
 use crate::error::{SqlError, SqlState};
 
 /// PostgreSQL's name of each encoding, its other names without punctuation, and its converter. LATIN1 has no
@@ -58,7 +60,7 @@ const UNSUPPORTED: [&str; 5] = [
 
 /// An encoding other than UTF-8.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Encoding {
+pub struct Encoding {
     name: &'static str,
     converter: Option<&'static web::Encoding>,
 }
@@ -90,8 +92,29 @@ impl Encoding {
         }
     }
 
+    /// PostgreSQL's name for it.
+    pub fn name(self) -> &'static str {
+        self.name
+    }
+
+    /// Converts a whole text from the encoding.
+    pub fn decode(self, bytes: &[u8]) -> Result<String, SqlError> {
+        let mut text = String::new();
+        self.decoder().push(bytes, true, &mut text).map(|()| text)
+    }
+
+    /// Converts text to the encoding, with a question mark for each character that it lacks.
+    pub fn encode_lossy(self, text: &str) -> Vec<u8> {
+        let each = |c: char| {
+            self.encode(&c.to_string())
+                .map_or(vec![b'?'], Cow::into_owned)
+        };
+        self.encode(text)
+            .map_or_else(|_| text.chars().flat_map(each).collect(), Cow::into_owned)
+    }
+
     /// Converts text to the encoding.
-    pub(crate) fn encode(self, text: &str) -> Result<Cow<'_, [u8]>, SqlError> {
+    pub fn encode(self, text: &str) -> Result<Cow<'_, [u8]>, SqlError> {
         if text.is_ascii() {
             return Ok(text.as_bytes().into());
         }
@@ -195,5 +218,29 @@ impl TextDecoder {
             SqlState::CHARACTER_NOT_IN_REPERTOIRE,
             message,
         ))
+    }
+}
+
+/// Whether the binary format of a type is a text that a `client_encoding` applies to.
+///
+/// # Errors
+/// `0A000` for a type that has texts among other data.
+pub fn binary_is_text(ty: Oid) -> Result<bool, SqlError> {
+    let category = |ty| registry().type_info(ty).map_or('X', |info| info.category);
+    let is_text =
+        |ty| matches!(category(ty), 'S' | 'E' | 'X') || matches!(ty, Oid::JSON | Oid::JSONB);
+    let element = registry().element_of(ty).unwrap_or(ty);
+    if is_text(ty) {
+        return Ok(true);
+    }
+    let has_texts = is_text(element)
+        || element.is_record()
+        || element.extension().is_some()
+        || matches!(element, Oid::TSVECTOR | Oid::TSQUERY | Oid::JSONPATH);
+    match has_texts {
+        true => Err(SqlError::unsupported(
+            "the binary format of a type that contains text, with a client encoding other than UTF8,",
+        )),
+        false => Ok(false),
     }
 }

@@ -123,7 +123,7 @@ impl EnumValues {
 fn values(ty: Oid, types: &dyn UserTypes) -> &[EnumValue] {
     match types.user_type(ty).map(|ty| &ty.definition) {
         Some(TypeDefinition::Enum(values)) => values.all(),
-        Some(TypeDefinition::Domain(_)) | None => &[],
+        Some(TypeDefinition::Domain(_) | TypeDefinition::Composite(_)) | None => &[],
     }
 }
 

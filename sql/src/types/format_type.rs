@@ -48,7 +48,7 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
             }
             out
         }
-        oid if oid.is_enum() => match types
+        oid if oid.underlying_user_type().is_some() => match types
             .user_type(oid)
             .map(|ty| (types.qualifier(ty), quoted(&ty.name)))
         {

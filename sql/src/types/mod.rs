@@ -50,13 +50,14 @@ pub(crate) mod catalog_text;
 mod checked_float;
 pub(crate) mod column_builder;
 mod compare;
+pub(crate) mod composite;
 pub mod datetime;
 pub mod datum;
 #[cfg(test)]
 mod differential;
 pub(crate) mod domain;
 pub mod elements;
-pub(crate) mod encoding;
+pub mod encoding;
 pub(crate) mod enumeration;
 pub mod errors;
 pub(crate) mod extension;

@@ -106,6 +106,7 @@ impl OperatorClass {
             input if input == ty => true,
             Oid::ANYARRAY => registry().element_of(ty).is_some(),
             Oid::ANYENUM => ty.is_enum(),
+            Oid::RECORD => ty.is_composite(),
             Oid::ANYRANGE => RangeType::of(ty).is_some_and(|types| types.range == ty),
             Oid::ANYMULTIRANGE => RangeType::of(ty).is_some_and(|types| types.multirange == ty),
             Oid::TEXT if ty == CITEXT.oid => true,

@@ -1,4 +1,4 @@
-//! Rows as values: fields with their types and, where they are known, the names of the columns.
+//! Rows as values: fields with their types, and either a composite type or the names of the columns, if known.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -6,10 +6,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::array::ArrayValue;
+use super::composite::attributes;
 use super::datum::Datum;
 use super::oid::Oid;
 use super::registry::EvalContext;
-use super::{PgType, io};
+use super::wire::with_blanks;
+use super::{PgType, UserTypes, io};
 
 /// Names of the columns of a row.
 pub type RowNames = Arc<[Arc<str>]>;
@@ -19,6 +21,9 @@ pub type Field = (Oid, Datum);
 
 /// The type OID that marks the names field of a serialized record.
 const NAMES: Oid = Oid(u32::MAX);
+
+/// The type OID that marks the field with the composite type of a serialized record.
+const TYPE: Oid = Oid(u32::MAX - 1);
 
 /// Bytes after which a value is cut off in "Failing row contains", as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 64;
@@ -46,13 +51,23 @@ pub fn failing_row<'a>(
     )
 }
 
+/// A field with a value of the type `ty`. A field has no typmod, so a `char(n)` value carries its blank padding.
+pub(crate) fn field(ty: PgType, value: Datum) -> Field {
+    match ty.padded_width() {
+        Some(width) => (ty.oid, with_blanks(&value, width)),
+        None => (ty.oid, value),
+    }
+}
+
 /// A row value; dereferences to the slice of its fields.
 ///
-/// When serialized, column names are stored as an array in an extra first field.
+/// When serialized, its column names or its composite type are stored in an extra first field.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<Field>", into = "Vec<Field>")]
 pub struct RecordValue {
     names: Option<RowNames>,
+    /// Its composite type, which has the names.
+    ty: Option<Oid>,
     fields: Vec<Field>,
 }
 
@@ -61,18 +76,39 @@ impl RecordValue {
     pub fn named(fields: Vec<Field>, names: RowNames) -> Self {
         Self {
             names: Some(names),
+            ty: None,
             fields,
         }
     }
 
+    /// A value of a composite type.
+    pub fn of_type(fields: Vec<Field>, ty: Oid) -> Self {
+        Self {
+            names: None,
+            ty: Some(ty),
+            fields,
+        }
+    }
+
+    /// Its composite type, or else `record`.
+    pub fn ty(&self) -> Oid {
+        self.ty.unwrap_or(Oid::RECORD)
+    }
+
     /// The name of a field: that of its column, else `f1`, `f2` and so on.
-    pub fn name(&self, at: usize) -> Arc<str> {
-        let known = self.names.as_ref().and_then(|names| names.get(at));
+    pub fn name(&self, at: usize, types: &dyn UserTypes) -> Arc<str> {
+        let known = match self.ty {
+            Some(ty) => attributes(ty, types).and_then(|all| Some(&all.get(at)?.name)),
+            None => self.names.as_ref().and_then(|names| names.get(at)),
+        };
         known.map_or_else(|| format!("f{}", at + 1).into(), Arc::clone)
     }
 
-    /// The field that holds the column names in the serialized form.
-    pub(super) fn names_field(&self) -> Option<Field> {
+    /// The extra first field of the serialized form.
+    pub(super) fn header(&self) -> Option<Field> {
+        if let Some(ty) = self.ty {
+            return Some((TYPE, Datum::Oid(ty)));
+        }
         let names = self.names.as_ref()?.iter();
         let items = names.map(|n| Datum::Text(Arc::clone(n))).collect();
         let array = ArrayValue::vector(Oid::TEXT, items);
@@ -90,9 +126,14 @@ impl Deref for RecordValue {
 
 impl From<Vec<Field>> for RecordValue {
     fn from(mut fields: Vec<Field>) -> Self {
+        if let Some(&(TYPE, Datum::Oid(ty))) = fields.first() {
+            fields.remove(0);
+            return Self::of_type(fields, ty);
+        }
         let Some((NAMES, Datum::Array(names))) = fields.first() else {
             return Self {
                 names: None,
+                ty: None,
                 fields,
             };
         };
@@ -105,8 +146,8 @@ impl From<Vec<Field>> for RecordValue {
 
 impl From<RecordValue> for Vec<Field> {
     fn from(record: RecordValue) -> Self {
-        let names = record.names_field();
-        names.into_iter().chain(record.fields).collect()
+        let header = record.header();
+        header.into_iter().chain(record.fields).collect()
     }
 }
 
@@ -122,7 +163,10 @@ mod tests {
             let written: Vec<Field> = record.into();
             let read = RecordValue::from(written);
             assert_eq!(read.len(), 2);
-            assert_eq!([&*read.name(0), &*read.name(1)], names);
+            assert_eq!(
+                [0, 1].map(|at| read.name(at, &crate::types::NoUserTypes).to_string()),
+                names
+            );
         }
     }
 }

@@ -118,6 +118,10 @@ pub trait EvalContext: Send + Sync {
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
         Ok(Vec::new())
     }
+    /// The same with the progress of their statements.
+    fn backends_with_progress(&self) -> Result<Vec<Backend>, SqlError> {
+        Ok(Vec::new())
+    }
     /// The statistics of statements, summed over all nodes.
     fn statement_statistics(&self) -> Result<Vec<StatementStatistics>, SqlError> {
         Ok(Vec::new())
@@ -139,6 +143,14 @@ pub trait EvalContext: Send + Sync {
         _wait_max: Duration,
     ) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("a signal to a session here"))
+    }
+    /// The number of the transaction: unique in the cluster, and higher for a later start.
+    fn transaction_id(&self) -> Result<i64, SqlError> {
+        Err(SqlError::unsupported("txid_current here"))
+    }
+    /// `client_encoding`, unless that needs no conversion.
+    fn client_encoding(&self) -> Option<super::encoding::Encoding> {
+        None
     }
     /// Exports the snapshot and returns the id by which other transactions import it.
     fn export_snapshot(&self) -> Result<String, SqlError> {
@@ -341,9 +353,9 @@ impl Function {
     /// Whether the binder passes the type of the first argument as an extra, last argument. A call like
     /// `enum_first(NULL::mood)` needs the type, and a NULL datum does not carry one.
     pub fn has_type_argument(&self) -> bool {
-        !self.strict
-            && self.args.first() == Some(&Oid::ANYENUM)
-            && matches!(self.body, FunctionBody::Scalar { .. })
+        let is_of_enum = self.args.first() == Some(&Oid::ANYENUM)
+            && matches!(self.body, FunctionBody::Scalar { .. });
+        !self.strict && (is_of_enum || self.name.contains("populate_record"))
     }
 
     /// The arguments of a call without the one of [`Self::has_type_argument`].

@@ -48,7 +48,7 @@ pub enum Representation {
     Numeric,
     /// arrays, each serialized into one byte string
     Array,
-    /// record, which no table column can have
+    /// record and composite types
     Record,
     /// An enum, a range, or a type that [`super::TypeOps`] describes.
     Other(Oid),
@@ -78,7 +78,7 @@ impl Representation {
             Oid::TIMESTAMPTZ => Self::Timestamptz,
             Oid::INTERVAL => Self::Interval,
             Oid::UUID => Self::Uuid,
-            Oid::RECORD => Self::Record,
+            _ if ty.is_record() => Self::Record,
             Oid::JSON | Oid::JSONB => Self::Json,
             Oid::OID
             | Oid::XID
@@ -101,7 +101,7 @@ impl Representation {
             | Oid::PG_NODE_TREE
             | Oid::TSVECTOR
             | Oid::TSQUERY => Self::Text,
-            Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY => Self::Array,
+            Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY | Oid::RECORD_ARRAY => Self::Array,
             _ if is_other(ty) => Self::Other(ty),
             _ if registry().element_of(ty).is_some() => Self::Array,
             _ => return None,

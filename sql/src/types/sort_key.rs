@@ -11,7 +11,8 @@ use super::{json, search};
 /// does not compare as PostgreSQL compares.
 pub fn needs_key(ty: Oid) -> bool {
     match ty {
-        Oid::NUMERIC | Oid::INTERVAL | Oid::JSONB | Oid::TIMETZ | Oid::RECORD => true,
+        Oid::NUMERIC | Oid::INTERVAL | Oid::JSONB | Oid::TIMETZ | Oid::RECORD_ARRAY => true,
+        _ if ty.is_record() => true,
         // Arrow differs only on -0 and negative NaN, so canonicalizing those suffices.
         Oid::FLOAT4 | Oid::FLOAT8 => false,
         Oid::INT2VECTOR | Oid::OIDVECTOR => true,

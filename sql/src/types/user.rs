@@ -1,9 +1,10 @@
 //! User-defined types: their descriptors, and OIDs whose bits show that a type is one of them or an array of
-//! one. A value of a user-defined type is always of an enum, since a value of a [domain](super::domain) has
-//! the domain's base type.
+//! one. A value of a user-defined type is of an enum or a [composite type](super::composite), since a value of a
+//! [domain](super::domain) has the domain's base type.
 //!
 //! ```text
-//! OID = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
+//! enum or domain = 0x40 (8 bits) ‖ number (23 bits) ‖ is an array (1 bit)
+//! composite type = 0b011 ‖ OID of its relation (28 bits) ‖ is an array (1 bit)
 //! ```
 //!
 //! The OID thus determines how values are represented, so storage, comparison and plan fragments on other
@@ -11,6 +12,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::composite::Attribute;
 use super::domain::DomainDesc;
 use super::enumeration::EnumValues;
 use super::oid::Oid;
@@ -19,7 +21,10 @@ use super::registry::TypeInfo;
 /// The high byte of the OID of a user-defined type and of its array type.
 const USER_TAG: u8 = 0x40;
 
-/// A type that `CREATE TYPE` or `CREATE DOMAIN` has made. Its array type has no descriptor.
+/// The high three bits of the OID of a composite type and of its array type.
+const COMPOSITE_TAG: u32 = 0b011;
+
+/// An enum, a domain, or the row type of a relation. Its array type has no descriptor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TypeDesc {
     pub(crate) oid: Oid,
@@ -35,6 +40,9 @@ pub struct TypeDesc {
 pub(crate) enum TypeDefinition {
     Enum(EnumValues),
     Domain(DomainDesc),
+    /// Derived from the columns of a relation, and never stored.
+    #[serde(skip)]
+    Composite(Vec<Attribute>),
 }
 
 /// The user-defined types and the extensions that a statement sees.
@@ -91,7 +99,28 @@ impl Oid {
 
     /// The user-defined type that this type is, or is an array of.
     pub(crate) fn underlying_user_type(self) -> Option<Self> {
-        (self.0 >> 24 == u32::from(USER_TAG)).then_some(Self(self.0 & !1))
+        (self.0 >> 24 == u32::from(USER_TAG) || self.0 >> 29 == COMPOSITE_TAG)
+            .then_some(Self(self.0 & !1))
+    }
+
+    /// The row type of the relation with this OID; `None` if the OID is too high to have one.
+    pub(crate) fn row_type(self) -> Option<Self> {
+        (self.0 >> 28 == 0).then_some(Self(COMPOSITE_TAG << 29 | self.0 << 1))
+    }
+
+    /// The relation whose row type this is.
+    pub(crate) fn relation_of_row_type(self) -> Option<Self> {
+        self.is_composite().then_some(Self((self.0 << 3) >> 4))
+    }
+
+    /// Whether it is the row type of a relation.
+    pub(crate) fn is_composite(self) -> bool {
+        self.0 >> 29 == COMPOSITE_TAG && self.0 & 1 == 0
+    }
+
+    /// Whether its values are records: it is `record` or a composite type.
+    pub(crate) fn is_record(self) -> bool {
+        self == Self::RECORD || self.is_composite()
     }
 
     /// The user-defined type or the extension without which this type or operator class does not exist.
@@ -106,7 +135,7 @@ impl Oid {
 
     /// Whether the type of a value is an enum. The OID of a domain passes this test too, but no value has it.
     pub(crate) fn is_enum(self) -> bool {
-        self.underlying_user_type() == Some(self)
+        self.underlying_user_type() == Some(self) && !self.is_composite()
     }
 }
 
@@ -126,6 +155,17 @@ pub(super) fn type_info(oid: Oid) -> Option<TypeInfo> {
         array: oid.user_array(),
         delimiter: ',',
         align: 'i',
+    };
+    let scalar = match element.is_composite() {
+        true => TypeInfo {
+            category: 'C',
+            len: -1,
+            by_value: false,
+            kind: 'c',
+            align: 'd',
+            ..scalar
+        },
+        false => scalar,
     };
     Some(match oid == element {
         true => scalar,

@@ -64,3 +64,8 @@ CREATE TABLE rental (
 INSERT INTO rental VALUES (1, DEFAULT, 'Zoë@example.org', 'a=>NULL, "b c"=>1', '[2020-01-01,)');
 CREATE INDEX ON rental USING gin ((extras -> 'a') gin_trgm_ops, extras);
 ALTER TABLE rental REPLICA IDENTITY FULL, CLUSTER ON rental_contact_key, ALTER extras SET STORAGE MAIN;
+CREATE TYPE "Back Office".address AS (street text, zip quantity, stages "Back Office"."Stage"[]);
+COMMENT ON COLUMN "Back Office".address.zip IS 'postal code';
+CREATE TABLE depot (place "Back Office".address, last_parcel parcel, former "Back Office".address[]);
+INSERT INTO depot VALUES (('Quay, "north"', 1, '{new}'), ('packed', NULL), '{"(Dock,2,)"}');
+CREATE INDEX ON depot (((place).zip));

@@ -177,7 +177,7 @@ impl<'a> Link<'a> {
         let child_path = child
             .indexes
             .iter()
-            .filter(|index| index.predicate.is_none() && !index.is_inverted())
+            .filter(|index| index.predicate.is_none() && !index.is_inverted() && !index.is_building)
             .map(|index| IndexPath::new(index, &desc.columns, is_usable))
             .filter(|path| !path.key_positions.is_empty())
             .max_by_key(|path| (path.key_positions.len(), key::is_primary(path.index)));

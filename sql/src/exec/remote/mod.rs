@@ -35,6 +35,7 @@
 //! * `Shuffled`: a shuffle with the operators that consume its partitions.
 //! * `BackendsRequest`: lists or signals a node's sessions.
 //! * `DatabaseSessionsRequest`: counts a node's sessions in one database, and may terminate them.
+//! * `ContendedTablesRequest`: makes a node's writers of some tables take locks, for a schema change.
 //! * `ForgetSequenceRequest`: makes a node drop its reserved values of a sequence after `setval`.
 
 mod distributed_scan;
@@ -64,8 +65,8 @@ pub use fragment::{ExchangeInput, PlanFragment};
 pub use operators::{AggregateStage, Top};
 pub use serve::{Cursors, FragmentId};
 pub(crate) use sessions::{
-    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions,
-    StatisticsRequest,
+    BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
+    LocalSessions, StatisticsRequest, ask_progress,
 };
 pub use shuffle::shuffle;
 pub use stats::{DistributionReport, FragmentReport, FragmentStats, Measured};

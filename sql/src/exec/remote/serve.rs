@@ -26,8 +26,8 @@ use crate::threads::LongThreads;
 
 use super::produce::{PageResult, Progress, produce};
 use super::sessions::{
-    BackendsRequest, DatabaseSessionsRequest, ForgetSequenceRequest, LocalSessions,
-    StatisticsRequest,
+    BackendsRequest, ContendedTablesRequest, DatabaseSessionsRequest, ForgetSequenceRequest,
+    LocalSessions, StatisticsRequest,
 };
 use super::wire::{Page, Reply, decode, encode};
 use crate::exec::remote::fragment::PlanFragment;
@@ -67,6 +67,10 @@ pub(super) enum PeerRequest {
     Statistics(StatisticsRequest),
     /// Drops the reserved values of a sequence.
     ForgetSequence(ForgetSequenceRequest),
+    /// Makes the writers of tables take locks.
+    ContendedTables(ContendedTablesRequest),
+    /// Asks for the progress of long statements.
+    Progress,
 }
 
 /// Cluster-wide id of a running fragment: a random id of the gateway's process, and a counter.
@@ -162,6 +166,17 @@ impl Cursors {
             PeerRequest::ForgetSequence(request) => {
                 sessions.forget_sequence(request);
                 Reply::Page(Page::default())
+            }
+            PeerRequest::ContendedTables(request) => {
+                sessions.mark_contended(request).await;
+                Reply::Page(Page::default())
+            }
+            PeerRequest::Progress => {
+                let all = sessions.backends(BackendsRequest::default()).into_iter();
+                Reply::Progress(
+                    all.filter_map(|one| Some((one.pid, one.activity.progress?)))
+                        .collect(),
+                )
             }
             PeerRequest::Next(id) => self.next(id, 0).await,
             PeerRequest::NextOfPartition(id, partition) => self.next(id, partition).await,

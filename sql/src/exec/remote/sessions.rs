@@ -1,5 +1,7 @@
-//! Inter-node requests for sessions and what they share: statement statistics and reserved sequence values.
+//! Inter-node requests for sessions and what they share: statement statistics, reserved sequence values and
+//! table locks.
 
+use futures::future::BoxFuture;
 use pontoon_kv::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +9,7 @@ use super::SqlPeers;
 use super::serve::PeerRequest;
 use super::wire::{Reply, decode, encode};
 use crate::types::Oid;
-use crate::types::backend::{Backend, Signal};
+use crate::types::backend::{Backend, Progress, Signal};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 
 /// The receiving node's sessions. Implemented by [`crate::engine::Engine`].
@@ -20,6 +22,8 @@ pub(crate) trait LocalSessions: Sync {
     fn statistics(&self, request: StatisticsRequest) -> Vec<StatementStatistics>;
     /// Drops the node's reserved values of a sequence.
     fn forget_sequence(&self, request: ForgetSequenceRequest);
+    /// Makes the node's writers of these tables take locks, also those that have already written.
+    fn mark_contended(&self, request: ContendedTablesRequest) -> BoxFuture<'_, ()>;
 }
 
 /// Asks for the statistics of a node's statements.
@@ -61,6 +65,17 @@ impl BackendsRequest {
     }
 }
 
+/// The progress of a node's long statements, by pid; `None` without a valid response.
+pub(crate) async fn ask_progress(
+    sql_peers: &SqlPeers,
+    node: NodeId,
+) -> Option<Vec<(i32, Progress)>> {
+    match send(sql_peers, node, PeerRequest::Progress).await? {
+        Reply::Progress(progress) => Some(progress),
+        _ => None,
+    }
+}
+
 /// Asks how many sessions of a node use a database.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct DatabaseSessionsRequest {
@@ -91,6 +106,20 @@ impl ForgetSequenceRequest {
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<()> {
         let reply = send(sql_peers, node, PeerRequest::ForgetSequence(self)).await?;
         matches!(reply, Reply::Page(_)).then_some(())
+    }
+}
+
+/// Tells a node that a schema change keeps writers out of these tables.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ContendedTablesRequest {
+    pub(crate) database: Oid,
+    pub(crate) tables: Vec<Oid>,
+}
+
+impl ContendedTablesRequest {
+    /// Sends the request, and waits for any response.
+    pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) {
+        send(sql_peers, node, PeerRequest::ContendedTables(self)).await;
     }
 }
 

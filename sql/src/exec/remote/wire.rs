@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Fields, Recovery, Severity, SqlError, SqlState};
 use crate::exec::error::from_arrow;
-use crate::types::backend::Backend;
+use crate::types::backend::{Backend, Progress};
 use crate::types::statistics::StatementStatistics;
 
 /// A reply.
@@ -39,6 +39,8 @@ pub(super) enum Reply {
     Backends(Vec<Backend>),
     /// The statistics of statements.
     Statistics(Vec<StatementStatistics>),
+    /// The pid and the progress of each session that runs a long statement.
+    Progress(Vec<(i32, Progress)>),
 }
 
 /// Final statistics of a shuffle producer.

@@ -9,11 +9,17 @@ use pontoon_kv::cluster::Overview;
 use pontoon_kv::range::Refusal;
 use tokio::sync::OnceCell;
 
+use crate::bind::tree::Expr;
+use crate::bind::walk::is_volatile;
+use crate::catalog::listing::Listing;
 use crate::catalog::virtual_tables::{VirtualRowSource, VirtualTable};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::NodeResources;
+use crate::plan::catalog_key::bare_column;
+use crate::plan::node::{CatalogKey, Op, Plan};
 
 use super::Values;
+use super::env::{Env, Slots};
 use super::executor::Executor;
 
 /// Timeout for finding the coordinator, which may take a redirect from another node.
@@ -25,16 +31,80 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct Cluster(OnceCell<Arc<Overview>>);
 
+/// The scan and its conditions, if `plan` reads a virtual table without a key.
+pub(super) fn unkeyed_catalog_scan(plan: &Plan) -> Option<(&Plan, &[Expr])> {
+    let (scan, conditions) = match &plan.op {
+        Op::Filter { input, conditions } => (&**input, conditions.as_slice()),
+        _ => (plan, &[][..]),
+    };
+    matches!(scan.op, Op::Virtual { key: None, .. }).then_some((scan, conditions))
+}
+
 impl Executor {
+    /// The objects that a scan with this key needs.
+    pub(super) fn listing(&self, key: Option<&CatalogKey>, outer: Option<&Env<'_>>) -> Listing {
+        let slots = Slots::default();
+        let env = Env::new(&slots, &[], outer);
+        // An error ignored here recurs in the condition that the key comes from, if any row reaches that.
+        let known = key.and_then(|key| Some((key.kind, self.eval(&key.values, &env).ok()?)));
+        known.map_or_else(Listing::default, |(kind, values)| {
+            Listing::of(&self.cx.catalog, kind, values.elements())
+        })
+    }
+
+    /// Runs one `side` of a join for only those objects that the `rows` of the `other` side can match. `None`
+    /// unless `side` is a catalog table and a join key is one of its key columns. Each of `keys` is an expression
+    /// over `side` and one over `other`.
+    pub(super) async fn catalog_rows_matching<'k>(
+        &self,
+        side: &Plan,
+        mut keys: impl Iterator<Item = (&'k Expr, &'k Expr)>,
+        (other, rows): (&Plan, &[Values]),
+        outer: Option<&Env<'_>>,
+    ) -> Result<Option<Vec<Values>>, SqlError> {
+        let Some((scan, conditions)) = unkeyed_catalog_scan(side) else {
+            return Ok(None);
+        };
+        let Op::Virtual {
+            table, positions, ..
+        } = &scan.op
+        else {
+            return Ok(None);
+        };
+        let kind_of = |operand: &Expr| {
+            let at = Slots::new(&scan.columns).get(bare_column(operand)?)?;
+            table.key_kind(*positions.get(at)?)
+        };
+        let usable = |(own, value): (&Expr, &'k Expr)| Some((kind_of(own)?, value));
+        let Some((kind, value)) = keys
+            .find_map(usable)
+            .filter(|(_, value)| !is_volatile(value))
+        else {
+            return Ok(None);
+        };
+        let slots = Slots::new(&other.columns);
+        let values = rows
+            .iter()
+            .map(|row| self.eval(value, &Env::new(&slots, row, outer)));
+        let Ok(values) = values.collect::<Result<Vec<_>, _>>() else {
+            return Ok(None);
+        };
+        let listing = Listing::of(&self.cx.catalog, kind, &values);
+        let rows = self.computed_table(table, positions, &listing).await?;
+        self.filter(rows, scan, conditions, outer).await.map(Some)
+    }
+
     /// The rows of a virtual table, with the columns at these positions.
     pub(super) async fn computed_table(
         &self,
         table: &VirtualTable,
         positions: &[usize],
+        listing: &Listing,
     ) -> Result<Vec<Values>, SqlError> {
         let (catalog, eval) = (&self.cx.catalog, self.cx.eval.as_ref());
         let rows = match table.rows {
             VirtualRowSource::Catalog(rows) => rows(catalog, eval)?,
+            VirtualRowSource::Listed(rows, _) => rows(catalog, listing, eval)?,
             VirtualRowSource::Cluster(rows) => {
                 rows(self.overview().await?.as_ref(), catalog, eval)?
             }

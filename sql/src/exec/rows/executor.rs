@@ -171,7 +171,14 @@ impl Executor {
             Op::Unit => Ok(vec![Vec::new()]),
             Op::Empty => Ok(Vec::new()),
             Op::Scan(scan) => self.scan(scan, plan, outer, wanted).await,
-            Op::Virtual { table, positions } => self.computed_table(table, positions).await,
+            Op::Virtual {
+                table,
+                positions,
+                key,
+            } => {
+                let listing = self.listing(key.as_deref(), outer);
+                self.computed_table(table, positions, &listing).await
+            }
             Op::Values(rows) => {
                 let slots = Slots::default();
                 let mut out = Vec::with_capacity(rows.len());
@@ -228,50 +235,8 @@ impl Executor {
             }
             Op::ProjectSet { input, sets } => self.project_set(input, sets, outer).await,
             Op::Filter { input, conditions } => {
-                let mut rows = self.run(input, outer, None).await?;
-                let slots = Slots::new(&input.columns);
-                let subqueries = Subqueries::of(conditions);
-                if subqueries.is_empty() {
-                    let (mut failed, mut n) = (None, 0);
-                    rows.retain(|row| {
-                        let env = Env::new(&slots, row, outer);
-                        let checked = self.check_interrupt(n);
-                        n += 1;
-                        failed.is_none()
-                            && match checked.and_then(|()| self.all_true(conditions, &env)) {
-                                Ok(keep) => keep,
-                                Err(e) => {
-                                    failed = Some(e);
-                                    false
-                                }
-                            }
-                    });
-                    return failed.map_or(Ok(rows), Err);
-                }
-                // Conditions without subqueries first: they are cheaper.
-                let (heavy, light): (Vec<_>, Vec<_>) =
-                    conditions.iter().partition(|c| c.has_subquery());
-                let mut out = Vec::new();
-                'rows: for (n, row) in rows.into_iter().enumerate() {
-                    self.check_interrupt(n)?;
-                    let env = Env::new(&slots, &row, outer);
-                    for condition in &light {
-                        if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
-                            continue 'rows;
-                        }
-                    }
-                    for condition in &heavy {
-                        let results = Subqueries::of(std::iter::once(*condition))
-                            .run(self, &env)
-                            .await?;
-                        let env = env.with(&results);
-                        if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
-                            continue 'rows;
-                        }
-                    }
-                    memory_limit::push_row(&mut out, row)?;
-                }
-                Ok(out)
+                let rows = self.run(input, outer, None).await?;
+                self.filter(rows, input, conditions, outer).await
             }
             Op::Join { .. } => self.join(plan, outer).await,
             Op::Aggregate { .. } => self.aggregate(plan, outer).await,
@@ -335,6 +300,58 @@ impl Executor {
                 "the row executor cannot read an exchange input",
             )),
         }
+    }
+
+    /// Those of `rows`, which have the columns of `input`, that satisfy all conditions.
+    pub(super) async fn filter(
+        &self,
+        mut rows: Vec<Values>,
+        input: &Plan,
+        conditions: &[Expr],
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let slots = Slots::new(&input.columns);
+        let subqueries = Subqueries::of(conditions);
+        if subqueries.is_empty() {
+            let (mut failed, mut n) = (None, 0);
+            rows.retain(|row| {
+                let env = Env::new(&slots, row, outer);
+                let checked = self.check_interrupt(n);
+                n += 1;
+                failed.is_none()
+                    && match checked.and_then(|()| self.all_true(conditions, &env)) {
+                        Ok(keep) => keep,
+                        Err(e) => {
+                            failed = Some(e);
+                            false
+                        }
+                    }
+            });
+            return failed.map_or(Ok(rows), Err);
+        }
+        // Conditions without subqueries first: they are cheaper.
+        let (heavy, light): (Vec<_>, Vec<_>) = conditions.iter().partition(|c| c.has_subquery());
+        let mut out = Vec::new();
+        'rows: for (n, row) in rows.into_iter().enumerate() {
+            self.check_interrupt(n)?;
+            let env = Env::new(&slots, &row, outer);
+            for condition in &light {
+                if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
+                    continue 'rows;
+                }
+            }
+            for condition in &heavy {
+                let results = Subqueries::of(std::iter::once(*condition))
+                    .run(self, &env)
+                    .await?;
+                let env = env.with(&results);
+                if !matches!(self.eval(condition, &env)?, Datum::Bool(true)) {
+                    continue 'rows;
+                }
+            }
+            memory_limit::push_row(&mut out, row)?;
+        }
+        Ok(out)
     }
 
     /// Sets the rows of a CTE, invalidating cached results of the subqueries that read it.

@@ -11,6 +11,7 @@ use crate::plan::node::{JoinKey, JoinType, Op, Plan};
 use crate::types::{Datum, sort_key};
 
 use super::Values;
+use super::computed::unkeyed_catalog_scan;
 use super::env::{Env, Slots};
 use super::executor::{Executor, Subqueries};
 
@@ -35,27 +36,70 @@ impl Executor {
             left,
             right,
             keys,
-            residual,
             lateral,
+            ..
         } = &plan.op
         else {
             return Err(SqlError::internal("not a join"));
         };
-        let left_rows = self.run(left, outer, None).await?;
+        // A catalog table computes only the rows that can match, so the other side runs first.
+        let (mut left_rows, mut right_rows) = (None, None);
+        if matches!(kind, JoinType::Semi | JoinType::Inner)
+            && !lateral
+            && unkeyed_catalog_scan(left).is_some()
+            && (*kind == JoinType::Semi || unkeyed_catalog_scan(right).is_none())
+        {
+            let rows = right_rows.insert(self.run(right, outer, None).await?);
+            let pairs = keys.iter().map(|key| (&key.left, &key.right));
+            left_rows =
+                Box::pin(self.catalog_rows_matching(left, pairs, (right, rows), outer)).await?;
+        }
+        let left_rows = match left_rows {
+            Some(rows) => rows,
+            None => self.run(left, outer, None).await?,
+        };
         self.reserve_rows(left_rows.len(), left.columns.len())?;
         if *lateral {
             return Box::pin(self.lateral_join(plan, left_rows, outer)).await;
         }
+        let keeps_right = matches!(kind, JoinType::Right | JoinType::Full);
+        if right_rows.is_none() && !keeps_right && unkeyed_catalog_scan(right).is_some() {
+            let pairs = keys.iter().map(|key| (&key.right, &key.left));
+            right_rows =
+                Box::pin(self.catalog_rows_matching(right, pairs, (left, &left_rows), outer))
+                    .await?;
+        }
+        let right_rows = match right_rows {
+            Some(rows) => rows,
+            None if left_rows.is_empty() && !keeps_right => Vec::new(),
+            None => self.run(right, outer, None).await?,
+        };
+        self.join_rows(plan, left_rows, right_rows, outer).await
+    }
+
+    /// Joins the rows of the two inputs of `plan`.
+    async fn join_rows(
+        &self,
+        plan: &Plan,
+        left_rows: Vec<Values>,
+        right_rows: Vec<Values>,
+        outer: Option<&Env<'_>>,
+    ) -> Result<Vec<Values>, SqlError> {
+        let Op::Join {
+            kind,
+            left,
+            right,
+            keys,
+            residual,
+            ..
+        } = &plan.op
+        else {
+            return Err(SqlError::internal("not a join"));
+        };
         let (left_slots, right_slots) = (Slots::new(&left.columns), Slots::new(&right.columns));
         let width = right.columns.len();
         let residual_subqueries = Subqueries::of(residual.iter());
         let mut out = Vec::new();
-        let right_rows =
-            if left_rows.is_empty() && !matches!(kind, JoinType::Right | JoinType::Full) {
-                Vec::new()
-            } else {
-                self.run(right, outer, None).await?
-            };
         self.reserve_rows(right_rows.len(), width)?;
         let by_key = if keys.is_empty() {
             None

@@ -139,6 +139,7 @@ impl Database {
             broadcast_max_bytes: 8 << 20,
             fragment_stats: None,
             deferred: Arc::default(),
+            written_tables: Arc::default(),
             // Row changes that foreign keys, deferrable unique keys and exclusion constraints check;
             // `execute` sets it if needed.
             changes_to_check: None,

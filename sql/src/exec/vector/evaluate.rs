@@ -152,7 +152,7 @@ impl Evaluator {
                 let not = boolean::not(booleans(&array)?).map_err(from_arrow)?;
                 Ok(Value::Column(Arc::new(not)))
             }
-            Expr::IsNull { arg, negated } if arg.ty().oid != Oid::RECORD => {
+            Expr::IsNull { arg, negated } if !arg.ty().oid.is_record() => {
                 let array = self.array(arg, batch)?;
                 let kernel = if *negated {
                     boolean::is_not_null

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use pontoon_kv::{Key, LockStrength, LockWait, Value};
 
+use super::backfill::keep_entries_of_other_rows;
 use super::entries::indexed_row;
+use super::table_lock::lock_as_writer;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::exec::context::ExecContext;
@@ -226,12 +228,20 @@ pub async fn apply(
     changes: &[RowChange],
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
+    cx.written_tables.note(&cx.txn, table.oid);
+    let locked = (cx.catalog.database, table.oid);
+    if cx.node_resources.contended_tables.contains(locked) {
+        Box::pin(lock_as_writer(&cx.txn, locked, lock_wait(cx.eval.as_ref()))).await?;
+    }
     let KeyChanges {
         rows: mut locks,
         mut removed,
         added,
         removes_referenceable_key,
     } = KeyChanges::of(table, changes, cx)?;
+    if table.indexes.iter().any(|index| index.is_unverified()) {
+        Box::pin(keep_entries_of_other_rows(table, &mut removed, cx)).await?;
+    }
     let new_unique_keys: Vec<Key> = added
         .iter()
         .filter(|a| a.unique.is_some() && !removed.contains_key(&a.key))
@@ -243,27 +253,13 @@ pub async fn apply(
         false => LockStrength::NoKeyUpdate,
     };
     lock_as(cx, &locks, strength).await?;
-    let mut taken: HashSet<Key> = HashSet::with_capacity(new_unique_keys.len());
-    if !new_unique_keys.is_empty() {
-        let found = cx.txn.multi_get(&new_unique_keys).await?;
-        taken.extend(
-            new_unique_keys
-                .into_iter()
-                .zip(found)
-                .filter_map(|(k, v)| v.map(|_| k)),
-        );
-    }
+    let found = match new_unique_keys.is_empty() {
+        true => Vec::new(),
+        false => cx.txn.multi_get(&new_unique_keys).await?,
+    };
+    let taken = new_unique_keys.iter().zip(found);
+    check_unique(table, &added, taken.filter_map(|(k, v)| v.map(|_| k)), cx)?;
     let mut steps = InterruptCounter::default();
-    for a in &added {
-        steps.step()?;
-        if let Some((index, row)) = a.unique
-            && !taken.insert(a.key.clone())
-        {
-            let indexed = indexed_row(table, index, row, cx)?;
-            let values: Vec<Datum> = indexed.iter().flat_map(|i| i.values().cloned()).collect();
-            return Err(duplicate_key_error(table, index, &values, cx.eval.as_ref()));
-        }
-    }
     for a in added {
         steps.step()?;
         cx.txn.spill_if_full().await?;
@@ -290,6 +286,29 @@ pub async fn apply(
         Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),
     }
+}
+
+/// Fails if a key that must be unique is added twice, or is among the `taken` ones.
+fn check_unique<'k>(
+    table: &TableDesc,
+    added: &'k [Added<'_>],
+    taken: impl Iterator<Item = &'k Key>,
+    cx: &ExecContext,
+) -> Result<(), SqlError> {
+    let mut seen = HashSet::with_capacity(added.len());
+    seen.extend(taken);
+    let mut steps = InterruptCounter::default();
+    for a in added {
+        steps.step()?;
+        if let Some((index, row)) = a.unique
+            && !seen.insert(&a.key)
+        {
+            let indexed = indexed_row(table, index, row, cx)?;
+            let values: Vec<Datum> = indexed.iter().flat_map(|i| i.values().cloned()).collect();
+            return Err(duplicate_key_error(table, index, &values, cx.eval.as_ref()));
+        }
+    }
+    Ok(())
 }
 
 /// The values at these positions of a row.

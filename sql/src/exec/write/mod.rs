@@ -11,8 +11,10 @@
 //! * `Returned`: the row count and RETURNING rows. `outcome`: builds the client's result.
 //! * `row_id`: generates the keys of rows without a primary key. `lock_wait`: the policy from `lock_timeout`.
 //! * `values_at`: picks values from a row by position. `values_text`: formats values for an error detail.
+//! * `backfill`: entries of an index that is built while others write. `table_lock`: waits for schema changes.
 //! * `delete_storage`: deletes all rows and index entries of a table.
 
+mod backfill;
 mod batches;
 mod change;
 mod constraint;
@@ -22,9 +24,11 @@ mod partition;
 mod returning;
 mod row_id;
 mod storage;
+pub mod table_lock;
 mod tree;
 mod update;
 
+pub(crate) use backfill::backfill_rows;
 pub use change::{RowChange, apply, lock, lock_wait, rows_per_batch};
 pub(crate) use change::{duplicate_key_error, index_values_text, values_at, values_text};
 pub(crate) use constraint::ByPosition;

@@ -110,6 +110,7 @@ pub async fn backfill_index(
             table: table.oid,
             index: index.oid,
             rows,
+            is_concurrent: false,
         }));
         for (row_key, value) in batch.iter() {
             rows += 1;
@@ -123,13 +124,7 @@ pub async fn backfill_index(
             }
             if indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?) {
                 let values: Vec<Datum> = indexed.values().cloned().collect();
-                let text = index_values_text(table, index, &values, cx.eval.as_ref());
-                return Err(SqlError::new(
-                    SqlState::UNIQUE_VIOLATION,
-                    format!("could not create unique index \"{}\"", index.name),
-                )
-                .with_detail(format!("{text} is duplicated."))
-                .with_constraint(&table.schema_name, &table.name, &index.name));
+                return Err(duplicated_error(table, index, &values, cx));
             }
             indexed.for_each_entry(table, row_key, |entry, value| {
                 key::check_length(table, Some(index), &entry)?;
@@ -140,6 +135,20 @@ pub async fn backfill_index(
     }
     cx.eval.report_progress(None);
     Ok(())
+}
+
+/// The error for two rows with these values in a new unique index.
+pub(super) fn duplicated_error(
+    table: &TableDesc,
+    index: &IndexDesc,
+    values: &[Datum],
+    cx: &ExecContext,
+) -> SqlError {
+    let text = index_values_text(table, index, values, cx.eval.as_ref());
+    let message = format!("could not create unique index \"{}\"", index.name);
+    SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_detail(format!("{text} is duplicated."))
+        .with_constraint(&table.schema_name, &table.name, &index.name)
 }
 
 /// Deletes all rows and index entries under `table.storage`, the id that prefixes the table's keys.

@@ -22,7 +22,10 @@ fn contents(snapshot: &CatalogSnapshot) -> String {
     );
     let names = (
         Vec::from_iter(snapshot.names.iter()),
-        Vec::from_iter(snapshot.indexed_tables.iter()),
+        (
+            Vec::from_iter(snapshot.owning_tables.iter()),
+            Vec::from_iter(snapshot.users.keys()),
+        ),
     );
     let others = (
         Vec::from_iter(snapshot.schemas.keys()),

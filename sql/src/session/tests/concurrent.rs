@@ -1,12 +1,14 @@
 //! Exclusion constraints, domains, table locks and statements of several steps under concurrent transactions.
 
+use std::time::Duration;
+
 use super::{connect, engine};
 
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 
 /// Runs two overlapping transactions after `schema`, at each level and in both orders of their commits. Checks
-/// whether the later commit succeeds. The data of a COPY is one 0.
-pub(super) async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
+/// whether the later commit succeeds.
+async fn check_both_commit(schema: &str, [one, other]: [&str; 2], expected: bool) {
     for (level, statements) in LEVELS
         .iter()
         .flat_map(|level| [(level, [one, other]), (level, [other, one])])
@@ -18,7 +20,7 @@ pub(super) async fn check_both_commit(schema: &str, [one, other]: [&str; 2], exp
             client
                 .check(&format!("BEGIN ISOLATION LEVEL {level}"), "BEGIN")
                 .await;
-            client.try_sql(statement, "0\n").await.unwrap();
+            client.try_sql(statement, "").await.unwrap();
         }
         clients[0].check("COMMIT", "COMMIT").await;
         let later = clients[1].sql("COMMIT").await;
@@ -49,14 +51,51 @@ async fn only_one_of_two_overlapping_rows_commits() {
     }
 }
 
+/// Like [`check_both_commit`], for statements of which the later may wait for the other's commit. Whether or not
+/// it then commits too, the query `holds` must return true. The data of a COPY is one 0.
+pub(super) async fn check_invariant(schema: &str, [one, other]: [&str; 2], holds: &str) {
+    for (level, [first, second]) in LEVELS
+        .iter()
+        .flat_map(|level| [(level, [one, other]), (level, [other, one])])
+    {
+        let engine = engine().await;
+        let (mut early, mut late) = (connect(&engine), connect(&engine));
+        early.try_sql(schema, "").await.unwrap();
+        for client in [&mut early, &mut late] {
+            client
+                .try_sql(&format!("BEGIN ISOLATION LEVEL {level}; SELECT"), "")
+                .await
+                .unwrap();
+        }
+        early.try_sql(first, "0\n").await.unwrap();
+        let commit = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            early.check("COMMIT", "COMMIT").await;
+        };
+        let both = format!("{second}; COMMIT");
+        let (outcome, ()) = tokio::join!(late.copy(&both, "0\n"), commit);
+        let is_refused = outcome.starts_with("23514") || outcome.starts_with("40001");
+        assert!(
+            is_refused || outcome.ends_with("COMMIT"),
+            "{level}, {second}: {outcome}"
+        );
+        assert_eq!(
+            early.sql(holds).await,
+            "t\nSELECT 1",
+            "{level}, {second}: {outcome}"
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_never_bypasses_a_new_constraint_of_a_domain() {
     let schema = "CREATE DOMAIN d int; CREATE DOMAIN e d; CREATE TABLE t (v e)";
+    let holds = "SELECT count(*) = 0 FROM t, pg_constraint WHERE contypid = 'd'::regtype";
     for write in ["INSERT INTO t VALUES (0)", "COPY t FROM STDIN"] {
-        check_both_commit(
+        check_invariant(
             schema,
             [write, "ALTER DOMAIN d ADD CHECK (VALUE > 0)"],
-            false,
+            holds,
         )
         .await;
     }

@@ -1,6 +1,6 @@
 //! Partitioned tables: pruning, and changes of the tree under concurrent transactions.
 
-use super::concurrent::check_both_commit;
+use super::concurrent::check_invariant;
 use super::{connect, engine};
 
 const SCHEMA: &str = "CREATE TABLE p (k int, v text) PARTITION BY RANGE (k); \
@@ -43,8 +43,7 @@ async fn a_plan_scans_only_the_partitions_that_can_match() {
 async fn no_row_commits_outside_the_bounds_of_its_partition() {
     for statements in [
         [
-            // Without a result that names the partition, a replay would move the row to the new one.
-            "INSERT INTO p VALUES (25) RETURNING tableoid",
+            "INSERT INTO p VALUES (25)",
             "CREATE TABLE new PARTITION OF p FOR VALUES FROM (20) TO (30)",
         ],
         [
@@ -56,6 +55,9 @@ async fn no_row_commits_outside_the_bounds_of_its_partition() {
             "ALTER TABLE p ATTACH PARTITION loose FOR VALUES FROM (20) TO (30)",
         ],
     ] {
-        check_both_commit(SCHEMA, statements, false).await;
+        // Pruning misses a row that is in the wrong partition.
+        let holds = "SELECT count(*) = (SELECT count(*) FROM p WHERE k = 1) + (SELECT count(*) FROM p WHERE k = 25) \
+                     FROM p";
+        check_invariant(SCHEMA, statements, holds).await;
     }
 }

@@ -7,6 +7,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
+use crate::types::encoding::Encoding;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
 use crate::types::numeric::Numeric;
@@ -300,7 +301,11 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("PG_char_to_encoding", encoding_number),
     ("pg_encoding_max_length_sql", encoding_length),
     ("getdatabaseencoding", utf8),
-    ("pg_client_encoding", utf8),
+    ("pg_client_encoding", |cx, _| {
+        Ok(Datum::text(
+            cx.client_encoding().map_or("UTF8", Encoding::name),
+        ))
+    }),
     ("pg_is_in_recovery", no),
     ("pg_is_wal_replay_paused", no),
     ("pg_jit_available", no),

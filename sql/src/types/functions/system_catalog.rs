@@ -62,7 +62,6 @@ delegate_to_catalog! {
     indexam_property "pg_indexam_has_property";
     sequence_parameters "pg_sequence_parameters";
     postmaster_start "pg_postmaster_start_time";
-    xact_id "txid_current";
     xact_id_assigned "txid_current_if_assigned";
     notify "pg_notify";
     current_query "current_query";
@@ -224,7 +223,9 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_indexam_has_property", indexam_property),
     ("pg_sequence_parameters", sequence_parameters),
     ("pg_postmaster_start_time", postmaster_start),
-    ("pg_current_xact_id", xact_id),
+    ("pg_current_xact_id", |cx, _| {
+        cx.transaction_id().map(Datum::Int8)
+    }),
     ("pg_current_xact_id_if_assigned", xact_id_assigned),
     ("pg_cancel_backend", cancel),
     ("pg_terminate_backend", terminate),

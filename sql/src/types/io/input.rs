@@ -3,13 +3,13 @@
 use super::scalar::{parse_bool, parse_bytea, parse_float, parse_integer, parse_uuid};
 use crate::error::SqlError;
 use crate::types::datum::Datum;
-use crate::types::enumeration;
 use crate::types::functions::check_monetary;
 use crate::types::money::MONEY;
 use crate::types::numeric::Numeric;
 use crate::types::oid::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{RangeType, TypeOps, array_io, datetime, json, regclass, search};
+use crate::types::{composite, enumeration};
 
 /// The value of a text; `22P02`, `22007`, `22003` ... with PostgreSQL's wording.
 pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
@@ -72,6 +72,7 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::TSQUERY => search::parse_query(text, None)?,
         Oid::MONEY => check_monetary(cx).and_then(|()| (MONEY.input)(text))?,
         Oid::VOID => Datum::void(),
+        other if other.is_composite() => composite::input(text, other, cx)?,
         other if other.is_enum() => enumeration::input(text, other, cx.types())?,
         other if let Some(ops) = TypeOps::of(other) => (ops.input)(text)?,
         other if let Some(types) = RangeType::of(other) => types.input(text, other, cx)?,

@@ -113,6 +113,6 @@ pub(crate) fn type_of(value: &Datum) -> Oid {
         Datum::Uuid(_) => Oid::UUID,
         Datum::Other(v) => v.ty(),
         Datum::Array(a) => registry().array_of(a.element).unwrap_or(Oid::TEXT_ARRAY),
-        Datum::Record(_) => Oid::RECORD,
+        Datum::Record(record) => record.ty(),
     }
 }

@@ -121,7 +121,7 @@ fn append_spaced(value: &Datum, cx: &dyn EvalContext, separator: &str, out: &mut
                 if i > 0 {
                     out.push_str(separator);
                 }
-                quote(&fields.name(i), out);
+                quote(&fields.name(i, cx.types()), out);
                 out.push(':');
                 append_datum(field, cx, out);
             }

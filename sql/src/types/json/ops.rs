@@ -13,6 +13,7 @@ use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
 use super::parse::{Raw, RawKind, parse_raw, parse_structure, parse_value};
+use super::record::{populate, populate_one, to_records};
 use super::value::{Json, position};
 
 fn jsonb(value: Json) -> Datum {
@@ -622,11 +623,27 @@ pub(in crate::types) const SCALARS: &[Scalar] = &[
     ("jsonb_pretty", pretty),
     ("jsonb_strip_nulls", strip_nulls),
     ("json_strip_nulls", json_strip_nulls),
+    ("json_populate_record", |cx, a| {
+        populate_one(cx, a, "json_populate_record")
+    }),
+    ("jsonb_populate_record", |cx, a| {
+        populate_one(cx, a, "jsonb_populate_record")
+    }),
 ];
 
 /// Set-returning functions: `pg_proc.prosrc`, implementation, and the named result columns, if any.
 pub(in crate::types) const SET_FUNCTIONS: &[SetReturning] = &[
-    ("json_to_recordset", super::record::to_records, &[]),
+    ("json_to_recordset", to_records, &[]),
+    (
+        "json_populate_recordset",
+        |cx, a| populate(cx, a, "json_populate_recordset"),
+        &[],
+    ),
+    (
+        "jsonb_populate_recordset",
+        |cx, a| populate(cx, a, "jsonb_populate_recordset"),
+        &[],
+    ),
     ("json_array_elements", elements, &[("value", Oid::JSON)]),
     ("jsonb_array_elements", elements, &[("value", Oid::JSONB)]),
     (

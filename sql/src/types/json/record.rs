@@ -1,14 +1,18 @@
-//! `json_to_record` and its family: turns JSON objects into rows with the columns that the query defines.
+//! `json_to_record`, `json_populate_record` and their families: turn JSON objects into rows, with the columns that
+//! the query defines or the attributes of a composite type.
 
 use super::ops::member;
 use super::parse::{Raw, RawKind, parse_raw};
 use crate::error::{SqlError, SqlState};
 use crate::memory_limit;
 use crate::parse::depth::with_stack;
-use crate::types::body::Args;
+use crate::types::body::{Args, DatumResult};
 use crate::types::errors::invalid_parameter;
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{Datum, Oid, PgType, io};
+use crate::types::{ArrayValue, Datum, Oid, PgType, composite, io};
+
+/// What PostgreSQL's errors call the conversion of a JSON value to a composite one.
+const COMPOSITE_READER: &str = "populate_composite";
 
 /// Implements `json_to_record`, `json_to_recordset` and their `jsonb` variants. After the JSON value, the
 /// binder passes the name of the called function, and the name and type of each column.
@@ -21,12 +25,83 @@ pub(super) fn to_records(
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("Call the function in the FROM clause using a column definition list."));
     };
+    rows_of(cx, json, function, |object| {
+        let row = columns.chunks(2).map(|column| {
+            let key = column.text(0)?;
+            let ty = PgType::new(column.oid(1)?);
+            member(object, key).map_or(Ok(Datum::Null), |value| field(value, key, ty, cx))
+        });
+        row.collect()
+    })
+}
+
+/// Implements `json_populate_record`, `json_populate_recordset` and their `jsonb` variants, which `function`
+/// names. The last argument is the type of the first.
+pub(super) fn populate(
+    cx: &dyn EvalContext,
+    args: &[Datum],
+    function: &str,
+) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let (base, ty) = (args.datum(0), args.oid(args.len().saturating_sub(1))?);
+    if ty == Oid::RECORD {
+        return Err(
+            SqlError::unsupported(format!("{function} of an anonymous record"))
+                .with_hint("Cast the first argument to a composite type."),
+        );
+    }
+    if !ty.is_composite() {
+        let message = format!("first argument of {function} must be a row type");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    if args.datum(1).is_null() && !function.ends_with("set") {
+        return Ok(vec![vec![base.clone()]]);
+    }
+    let called = if function.ends_with("set") {
+        function
+    } else {
+        COMPOSITE_READER
+    };
+    rows_of(cx, args.datum(1), called, |object| {
+        Ok(vec![populated(object, base, ty, cx)?])
+    })
+}
+
+/// [`populate`] for the functions that return one row.
+pub(super) fn populate_one(cx: &dyn EvalContext, args: &[Datum], function: &str) -> DatumResult {
+    Ok(populate(cx, args, function)?
+        .concat()
+        .pop()
+        .unwrap_or_default())
+}
+
+/// The value of the composite type `ty` with the members of `object`, and otherwise the fields of `base`.
+fn populated(object: &Raw<'_>, base: &Datum, ty: Oid, cx: &dyn EvalContext) -> DatumResult {
+    composite::build(ty, cx.types(), |at, attribute| {
+        let old = match base {
+            Datum::Record(fields) => fields.get(at).map_or(&Datum::Null, |(_, value)| value),
+            _ => &Datum::Null,
+        };
+        match member(object, &attribute.name) {
+            Some(inner)
+                if matches!(inner.kind, RawKind::Object(_)) && attribute.ty.oid.is_composite() =>
+            {
+                populated(inner, old, attribute.ty.oid, cx)
+            }
+            Some(value) => field(value, &attribute.name, attribute.ty, cx),
+            None => Ok(old.clone()),
+        }
+    })
+}
+
+/// A row for the JSON object `json` or, if the name of the `function` ends in `set`, for each object of that array.
+fn rows_of(
+    cx: &dyn EvalContext,
+    json: &Datum,
+    function: &str,
+    row_of: impl Fn(&Raw<'_>) -> Result<Vec<Datum>, SqlError>,
+) -> Result<Vec<Vec<Datum>>, SqlError> {
     let is_set = function.ends_with("set");
-    let json = parse_raw(match (json, is_set) {
-        (Datum::Null, true) => "[]",
-        (Datum::Null, false) => "{}",
-        _ => args.text(0)?,
-    })?;
+    let json = parse_raw(json.as_str().unwrap_or(if is_set { "[]" } else { "{}" }))?;
     let refuse = |kind| {
         Err(invalid_parameter(format!(
             "cannot call {function} on {kind}"
@@ -47,22 +122,35 @@ pub(super) fn to_records(
                 "argument of {function} must be an array of objects"
             )));
         }
-        let row = columns
-            .chunks(2)
-            .map(|column| field(object, column.text(0)?, column.oid(1)?, cx));
-        memory_limit::push_row(&mut rows, row.collect::<Result<Vec<_>, _>>()?)?;
+        memory_limit::push_row(&mut rows, row_of(object)?)?;
     }
     Ok(rows)
 }
 
-fn field(object: &Raw<'_>, key: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, SqlError> {
-    let Some(value) = member(object, key) else {
-        return Ok(Datum::Null);
-    };
+/// Converts the member `key` of an object, or an element of that.
+fn field(value: &Raw<'_>, key: &str, ty: PgType, cx: &dyn EvalContext) -> DatumResult {
+    let ty = ty.oid;
     match (&value.kind, registry().element_of(ty)) {
         (RawKind::Null, _) => Ok(Datum::Null),
-        (_, None) | (RawKind::String(_), _) => {
-            io::input(input_text(value, ty), PgType::new(ty), cx)
+        (RawKind::String(_), _) => io::input(input_text(value, ty), PgType::new(ty), cx),
+        (RawKind::Object(_), _) if ty.is_composite() => populated(value, &Datum::Null, ty, cx),
+        (kind, _) if ty.is_composite() => {
+            let kind = if matches!(kind, RawKind::Array(_)) {
+                "an array"
+            } else {
+                "a scalar"
+            };
+            Err(invalid_parameter(format!(
+                "cannot call {COMPOSITE_READER} on {kind}"
+            )))
+        }
+        (_, None) => io::input(value.text, PgType::new(ty), cx),
+        (RawKind::Array(items), Some(element)) if element.is_composite() => {
+            let items = items
+                .iter()
+                .map(|item| field(item, key, PgType::new(element), cx));
+            let items = items.collect::<Result<_, _>>()?;
+            Ok(Datum::Array(ArrayValue::vector(element, items).into()))
         }
         (RawKind::Array(_), Some(element)) => {
             let mut literal = String::new();

@@ -73,7 +73,7 @@ fn from_datums<'a>(pairs: impl Iterator<Item = (&'a Datum, &'a Datum)>) -> Datum
 fn from_record(record: &RecordValue, cx: &dyn EvalContext) -> DatumResult {
     let fields = record.iter().enumerate().map(|(at, (ty, value))| {
         (
-            record.name(at),
+            record.name(at, cx.types()),
             (!value.is_null()).then(|| io::to_text(value, *ty, cx)),
         )
     });

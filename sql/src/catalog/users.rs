@@ -1,0 +1,67 @@
+//! The snapshot's index of dependencies: for an object, the relations that use it. With it, a schema change does
+//! not read the descriptors of unrelated relations.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use super::desc::{CatalogSnapshot, SequenceDesc, TableDesc};
+use crate::types::Oid;
+
+/// What stands for a relation that a default names, as in `nextval('public.s'::regclass)`: a hash of the last
+/// word of its name. Relations may share a key, also with the OID of an unrelated object.
+fn name_key(name: &str) -> Oid {
+    let mut hasher = DefaultHasher::new();
+    let mut words = name.trim_end_matches('"').rsplit(['\'', '"', '.']);
+    words.next().hash(&mut hasher);
+    Oid(u32::try_from(hasher.finish() >> 32).unwrap_or_default())
+}
+
+impl TableDesc {
+    /// What the index lists it under: the relations of its query, its types and extensions, and the sequences
+    /// of its defaults.
+    pub(super) fn used_objects(&self) -> Vec<Oid> {
+        let mut used = self.depends.clone();
+        used.extend(self.used_types());
+        for column in &self.columns {
+            used.extend(column.sequence);
+            let before_casts = column.default.iter().flat_map(|text| {
+                let ends = text.match_indices("'::regclass");
+                ends.filter_map(|(end, _)| text.get(..end))
+            });
+            used.extend(before_casts.map(name_key));
+        }
+        used
+    }
+}
+
+impl CatalogSnapshot {
+    fn listed_under(&self, used: Oid) -> impl Iterator<Item = Oid> {
+        let from = self.users.keys_from(&(used, Oid::INVALID));
+        from.map_while(move |(own, user)| (*own == used).then_some(*user))
+    }
+
+    /// The tables, views and composite types that may use a relation, a type or an extension, in OID order. The
+    /// caller tests how each one uses it.
+    pub(crate) fn users_of(&self, used: Oid) -> impl Iterator<Item = &Arc<TableDesc>> {
+        self.listed_under(used)
+            .filter_map(|oid| self.tables.get(&oid))
+    }
+
+    /// The tables whose defaults may use a sequence, in OID order.
+    pub(crate) fn users_of_sequence(&self, sequence: &SequenceDesc) -> Vec<&Arc<TableDesc>> {
+        let by_name = self.users_of(name_key(&sequence.name));
+        let mut users = Vec::from_iter(self.users_of(sequence.oid).chain(by_name));
+        users.sort_by_key(|table| table.oid);
+        users.dedup_by_key(|table| table.oid);
+        users
+    }
+
+    /// The sequences that the columns of a table own.
+    pub(crate) fn sequences_owned_by(
+        &self,
+        table: Oid,
+    ) -> impl Iterator<Item = &Arc<SequenceDesc>> {
+        self.listed_under(table)
+            .filter_map(|oid| self.sequences.get(&oid))
+    }
+}

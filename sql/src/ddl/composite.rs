@@ -1,0 +1,337 @@
+//! CREATE TYPE ... AS (...) and its ALTER TYPE, and what follows when the row type of any relation changes.
+//!
+//! Invariant: a stored value has the attributes that its type has now. So at the end of a statement, the tables
+//! that hold values of a changed type are rewritten, and those of a dropped type lose their columns.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sqlparser::ast::Ident;
+
+use super::alter::{check_owner, column};
+use super::change::creation_target;
+use super::create_table::{check_column_type, next_attnum};
+use super::execute::Ddl;
+use crate::bind::{check_collation, resolve_with_domain};
+use crate::catalog::cache::POSTGRES_ROLE;
+use crate::catalog::desc::{ColumnDesc, IndexDesc, Relation, RelationKind, TableDesc};
+use crate::catalog::temporary::TEMPORARY;
+use crate::catalog::type_scope::builds_value_of;
+use crate::error::{SqlError, SqlState};
+use crate::parse::statement::Name;
+use crate::parse::user_type::{AlterAttribute, AlterType, AttributeDef};
+use crate::types::Oid;
+use crate::types::composite::{Reshaping, has_domain, reshaped};
+
+/// How deep composite types may be nested. A stored value that is nested much deeper could not be decoded.
+const NESTING_MAX: usize = 12;
+
+impl Ddl {
+    pub(super) async fn create_composite(
+        &mut self,
+        name: &Name,
+        attributes: &[AttributeDef],
+    ) -> Result<(), SqlError> {
+        let (schema, schema_name, name) =
+            creation_target(self.catalog(), self.search_path(), name)?;
+        self.check_free_type(schema, &name)?;
+        self.change.check_free(schema, &name)?;
+        let mut relation = TableDesc {
+            oid: self.new_oid().await?,
+            name,
+            schema,
+            schema_name,
+            kind: RelationKind::Composite,
+            owner: POSTGRES_ROLE,
+            ..TableDesc::default()
+        };
+        for def in attributes {
+            if relation.position_of(&def.name.value).is_some() {
+                return Err(super::create_table::duplicate_column(&def.name.value));
+            }
+            let attribute = self.attribute(def, next_attnum(&relation.columns)?)?;
+            relation.columns.push(attribute);
+        }
+        self.change.put_table(relation).map(drop)
+    }
+
+    fn attribute(&self, def: &AttributeDef, attnum: i16) -> Result<ColumnDesc, SqlError> {
+        def.collation.iter().try_for_each(check_collation)?;
+        let (ty, domain) = resolve_with_domain(&def.ty, self)?;
+        check_column_type(&def.name.value, ty)?;
+        Ok(ColumnDesc {
+            domain,
+            ..ColumnDesc::plain(attnum, def.name.value.as_str(), ty)
+        })
+    }
+
+    /// ALTER TYPE of the row type of `relation`.
+    pub(super) async fn alter_composite(
+        &mut self,
+        relation: Arc<TableDesc>,
+        action: &AlterType,
+    ) -> Result<(), SqlError> {
+        let wrong_kind = |what: &str| {
+            SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{} {what}", relation.name),
+            )
+        };
+        let whole = Relation::Composite(Arc::clone(&relation));
+        match action {
+            AlterType::AddValue(_) | AlterType::RenameValue(..) => {
+                Err(wrong_kind("is not an enum"))
+            }
+            AlterType::Attributes(_) if !relation.is_composite() => {
+                let message = format!("\"{}\" is not a composite type", relation.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+            _ if !relation.is_composite() => {
+                Err(wrong_kind("is a table's row type").with_hint("Use ALTER TABLE instead."))
+            }
+            AlterType::Rename(new) => self.rename_relation(&whole, &Ident::new(new)).await,
+            AlterType::SetSchema(schema) => self.set_schema(&whole, &Ident::new(schema)),
+            AlterType::Owner(role) => check_owner(role),
+            AlterType::Attributes(actions) => {
+                let mut new = TableDesc::clone(&relation);
+                for action in actions {
+                    self.alter_attribute(&mut new, action)?;
+                }
+                self.change.put_table(new).map(drop)
+            }
+        }
+    }
+
+    fn alter_attribute(
+        &mut self,
+        relation: &mut TableDesc,
+        action: &AlterAttribute,
+    ) -> Result<(), SqlError> {
+        let check_free = |name: &Ident| match relation.position_of(&name.value) {
+            None => Ok(()),
+            Some(_) => Err(SqlError::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!(
+                    "column \"{}\" of relation \"{}\" already exists",
+                    name.value, relation.name
+                ),
+            )),
+        };
+        let name = match action {
+            AlterAttribute::Add(def) => {
+                check_free(&def.name)?;
+                let added = self.attribute(def, next_attnum(&relation.columns)?)?;
+                relation.columns.push(added);
+                return Ok(());
+            }
+            AlterAttribute::Drop { name, if_exists } => match column(relation, name) {
+                Err(error) if *if_exists => {
+                    let message = format!("{}, skipping", error.message);
+                    self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+                    return Ok(());
+                }
+                _ => name,
+            },
+            AlterAttribute::Retype(def) => &def.name,
+            AlterAttribute::Rename(from, to) => check_free(to).map(|()| from)?,
+        };
+        let position = column(relation, name)?;
+        for old in relation.columns.iter_mut().skip(position).take(1) {
+            match action {
+                AlterAttribute::Retype(def) => {
+                    let new = self.attribute(def, old.attnum)?;
+                    (old.ty, old.domain) = (new.ty, new.domain);
+                }
+                AlterAttribute::Rename(_, to) => old.name.clone_from(&to.value),
+                AlterAttribute::Add(_) | AlterAttribute::Drop { .. } => old.dropped = true,
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries the statement's changes of row types to all that uses them.
+    pub(super) async fn follow_row_types(&mut self) -> Result<(), SqlError> {
+        while let Some((oid, old)) = self.change.take_changed_row_type() {
+            let (Some(ty), new) = (oid.row_type(), self.catalog().tables.get(&oid).cloned()) else {
+                continue;
+            };
+            if let Some(new) = &new {
+                self.check_column_types(new, ty)?;
+            }
+            match (old, new) {
+                (Some(old), Some(new)) if self.is_type_used(ty) => {
+                    Box::pin(self.follow_change(&old, &new, ty)).await?;
+                }
+                (Some(_), None) if self.is_type_used(ty) => {
+                    Box::pin(self.remove_types(&[ty].into())).await?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a relation or a domain may use the type.
+    pub(super) fn is_type_used(&self, ty: Oid) -> bool {
+        let mut domains = self.catalog().domains();
+        self.catalog().users_of(ty).next().is_some()
+            || domains.any(|(_, domain)| domain.used_types().any(|used| used == ty))
+    }
+
+    fn check_column_types(&self, relation: &TableDesc, own_type: Oid) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        let held = catalog.with_used_types(relation.column_types().collect());
+        let mut held =
+            (held.iter()).filter_map(|ty| catalog.tables.get(&ty.relation_of_row_type()?));
+        let Some(first) = held.next() else {
+            return Ok(());
+        };
+        let is_temporary = |table: &TableDesc| table.schema == TEMPORARY;
+        if !is_temporary(relation) && (is_temporary(first) || held.any(|t| is_temporary(t))) {
+            return Err(SqlError::unsupported(
+                "the row type of a temporary table in a permanent object",
+            ));
+        }
+        let mut holders = catalog.types_holding(own_type).into_iter();
+        if holders.any(|ty| catalog.is_nested_deeper(ty, NESTING_MAX)) {
+            let message =
+                format!("composite types can be nested at most {NESTING_MAX} levels deep");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(())
+    }
+
+    async fn follow_change(
+        &mut self,
+        old: &TableDesc,
+        new: &TableDesc,
+        ty: Oid,
+    ) -> Result<(), SqlError> {
+        let holders = self.catalog().types_holding(ty);
+        let stored = self.catalog().stored_columns_of(&holders);
+        let before = |attnum| {
+            old.live_columns()
+                .map(|(_, c)| c)
+                .position(|c| c.attnum == attnum)
+        };
+        let now = |attnum| {
+            new.live_columns()
+                .map(|(_, c)| c)
+                .find(|c| c.attnum == attnum)
+        };
+        let is_retyped = old.live_columns().any(|(_, was)| {
+            now(was.attnum).is_some_and(|now| now.declared_type() != was.declared_type())
+        });
+        if let Some((table, position)) = stored.first().filter(|_| is_retyped) {
+            return Err(is_stored_error(new, table, *position));
+        }
+        let lost = old.live_columns().filter_map(|(_, was)| {
+            let is_kept = |now: &ColumnDesc| now.name == was.name && now.ty == was.ty;
+            (!now(was.attnum).is_some_and(is_kept)).then_some(was.name.as_str())
+        });
+        let fields = new
+            .live_columns()
+            .map(|(_, c)| (c.ty.oid, before(c.attnum)));
+        let fields = Vec::from_iter(fields);
+        let is_same_shape =
+            (fields.iter().map(|(_, at)| *at)).eq((0..old.live_columns().count()).map(Some));
+        self.check_stored_sql(
+            new,
+            &holders,
+            &Vec::from_iter(lost),
+            !is_same_shape || is_retyped,
+        )?;
+        if is_same_shape {
+            return Ok(());
+        }
+        let change = Reshaping { ty, fields };
+        for oid in BTreeSet::from_iter(stored.iter().map(|(table, _)| table.oid)) {
+            self.reshape_rows(oid, &change).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a change of the row type of `relation` that stored SQL may not survive: SQL that names a `lost`
+    /// attribute, or builds or expands a whole value of one of the `holders` if the type `is_reshaped`.
+    fn check_stored_sql(
+        &self,
+        relation: &TableDesc,
+        holders: &BTreeSet<Oid>,
+        lost: &[&str],
+        is_reshaped: bool,
+    ) -> Result<(), SqlError> {
+        let catalog = self.catalog();
+        let users = holders.iter().flat_map(|ty| catalog.users_of(*ty));
+        let users = Vec::from_iter(users.flat_map(|user| catalog.users_of(user.oid).chain([user])));
+        let of_domains = catalog
+            .domains()
+            .filter(|(_, domain)| domain.used_types().any(|used| holders.contains(&used)));
+        let of_domains = of_domains.flat_map(|(ty, domain)| {
+            let texts = domain
+                .checks
+                .iter()
+                .map(|check| &check.expr)
+                .chain(&domain.default);
+            texts.map(|text| (&ty.name, text))
+        });
+        let of_users = users
+            .iter()
+            .flat_map(|user| user.stored_sql().map(|text| (&user.name, text)));
+        for (user, text) in of_users.chain(of_domains) {
+            let lower = text.to_lowercase().replace('"', "");
+            let names = |name: &&str| lower.contains(&format!(".{}", name.to_lowercase()));
+            if lost.iter().any(names)
+                || is_reshaped && (lower.contains(").*") || builds_value_of(text, holders))
+            {
+                let what = format!(
+                    "a change of type \"{}\" on which an expression of \"{user}\" depends",
+                    relation.name
+                );
+                return Err(SqlError::unsupported(what).with_hint(
+                    "Drop the view, default, constraint or index first, and create it again afterwards.",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn reshape_rows(&mut self, table: Oid, change: &Reshaping) -> Result<(), SqlError> {
+        let old = self.table_now(table)?;
+        let mut new = TableDesc::clone(&old);
+        // Copies, so that the bound forms are discarded: they address attributes by position.
+        for index in &mut new.indexes {
+            *index = Arc::new(IndexDesc::clone(index));
+        }
+        for column in &mut new.columns {
+            let declared = column.declared_type().oid;
+            if declared
+                .underlying_user_type()
+                .is_some_and(Oid::is_composite)
+            {
+                column.domain = has_domain(declared, self).then_some(declared);
+            }
+        }
+        if old.is_unpopulated {
+            return self.change.put_table(new).map(drop);
+        }
+        self.rewrite_with(&old, new, &[], Some(&|value| reshaped(value, change)))
+            .await
+    }
+}
+
+/// The error for a change that PostgreSQL refuses while a column of a table holds values of the type.
+fn is_stored_error(relation: &TableDesc, table: &TableDesc, position: usize) -> SqlError {
+    let column = table
+        .columns
+        .get(position)
+        .map_or("", |column| &column.name);
+    let (kind, what) = match relation.is_composite() {
+        true => ("type", "it"),
+        false => ("table", "its row type"),
+    };
+    let message = format!(
+        "cannot alter {kind} \"{}\" because column \"{}.{column}\" uses {what}",
+        relation.name, table.name
+    );
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}

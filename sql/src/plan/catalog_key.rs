@@ -1,0 +1,95 @@
+//! Finds the condition that fixes a key column of a catalog table ([`crate::catalog::listing`]).
+
+use super::free;
+use super::node::CatalogKey;
+use crate::bind::tree::{CastKind, ColId, Column, Expr};
+use crate::catalog::listing::KeyKind;
+use crate::catalog::virtual_tables::VirtualTable;
+use crate::types::registry::Comparison;
+use crate::types::{Datum, Oid, PgType};
+
+/// The column that `expr` is, apart from a cast that keeps its value.
+pub(crate) fn bare_column(expr: &Expr) -> Option<ColId> {
+    match expr {
+        Expr::Column(id, _) => Some(*id),
+        Expr::Cast { arg, kind, ty, .. }
+            if matches!(kind, CastKind::Binary)
+                || (arg.ty().oid, ty.oid) == (Oid::NAME, Oid::TEXT) =>
+        {
+            bare_column(arg)
+        }
+        _ => None,
+    }
+}
+
+/// The only name that a pattern matches, as psql and JDBC write it for the name of one table.
+fn matched_name(function: &str, pattern: &Expr) -> Option<Expr> {
+    let Expr::Const(Datum::Text(pattern), _) = pattern else {
+        return None;
+    };
+    let is_word = |name: &&str| name.chars().all(|c| c.is_alphanumeric() || c == '_');
+    let name = match function {
+        "nameregexeq" => pattern
+            .strip_prefix("^(")?
+            .strip_suffix(")$")
+            .filter(is_word)?
+            .to_owned(),
+        "namelike"
+            if pattern
+                .split("\\_")
+                .all(|part| part.chars().all(char::is_alphanumeric)) =>
+        {
+            pattern.replace("\\_", "_")
+        }
+        _ => return None,
+    };
+    Some(Expr::Const(Datum::text(name), PgType::new(Oid::NAME)))
+}
+
+/// The operands that a condition requires to be equal; one of them may be an array of the allowed values.
+fn equated(condition: &Expr) -> Vec<(&Expr, Expr)> {
+    match condition {
+        Expr::Call {
+            function,
+            args,
+            comparison,
+            ..
+        } if let [left, right] = args.as_slice() => match comparison {
+            Some(Comparison::Eq) => vec![(left, right.clone()), (right, left.clone())],
+            _ => Vec::from_iter(matched_name(function.name, right).map(|name| (left, name))),
+        },
+        Expr::ArrayCompare {
+            left,
+            comparison: Some(Comparison::Eq),
+            array,
+            all: false,
+            ..
+        } => {
+            vec![(left, Expr::clone(array))]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The key of a scan of `table`, if one of its conditions provides one.
+pub(super) fn find(
+    table: &VirtualTable,
+    columns: &[(usize, Column)],
+    conditions: &[Expr],
+) -> Option<CatalogKey> {
+    let kind_of = |operand: &Expr| -> Option<KeyKind> {
+        let id = bare_column(operand)?;
+        table.key_kind(columns.iter().find(|(_, column)| column.id == id)?.0)
+    };
+    let is_known = |values: &Expr| {
+        let used = values.columns();
+        !values.has_subquery()
+            && !free::is_volatile(values)
+            && columns.iter().all(|(_, column)| !used.contains(&column.id))
+    };
+    let mut pairs = conditions.iter().flat_map(equated);
+    pairs.find_map(|(operand, values)| {
+        let kind = kind_of(operand).filter(|_| is_known(&values))?;
+        Some(CatalogKey { kind, values })
+    })
+}

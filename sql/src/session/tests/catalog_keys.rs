@@ -1,0 +1,49 @@
+//! A condition on a key column of a catalog table changes no answer.
+
+use super::{connect, engine};
+use crate::catalog::virtual_tables::VirtualRowSource;
+use crate::pg_catalog::TABLES;
+
+const SCHEMA: &str = "CREATE SCHEMA s; CREATE TYPE mood AS ENUM ('a'); CREATE TYPE s.pair AS (a int, b mood); \
+    CREATE DOMAIN d int CHECK (VALUE > 0); \
+    CREATE TABLE t (id serial PRIMARY KEY, m mood UNIQUE, n d DEFAULT 1 CHECK (n < 9)); \
+    CREATE TABLE s.t (id int REFERENCES t, p s.pair) PARTITION BY LIST (id); CREATE INDEX ON s.t (id); \
+    CREATE TABLE part PARTITION OF s.t DEFAULT; CREATE TABLE child () INHERITS (t); \
+    CREATE VIEW v AS TABLE t; CREATE MATERIALIZED VIEW mv AS TABLE t; CREATE SEQUENCE q; \
+    COMMENT ON COLUMN t.n IS 'c'; COMMENT ON INDEX t_pkey IS 'c'; COMMENT ON TYPE mood IS 'c'; \
+    COMMENT ON CONSTRAINT t_n_check ON t IS 'c'; CREATE TEMP TABLE tmp (id serial UNIQUE)";
+
+/// Of a column's values, this many at each end are tried: some built-in objects, and all of the user's OIDs.
+const TRIED: usize = 40;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_finds_the_rows_that_a_filter_finds() {
+    let engine = engine().await;
+    let mut c = connect(&engine);
+    c.try_sql(SCHEMA, "").await.unwrap();
+    for table in TABLES.iter() {
+        let VirtualRowSource::Listed(_, keys) = table.rows else {
+            continue;
+        };
+        let name = format!("{}.{}", table.schema, table.name);
+        for (key, _) in keys {
+            let counts = format!(
+                "SELECT {key}, count(*) FROM {name} WHERE {key} IS NOT NULL GROUP BY 1 ORDER BY 1"
+            );
+            let mut counts = c.try_sql(&counts, "").await.unwrap();
+            counts.pop();
+            assert!(!counts.is_empty(), "{name} has no rows");
+            if counts
+                .first()
+                .is_some_and(|row| row.starts_with(char::is_numeric))
+                && counts.len() > 2 * TRIED
+            {
+                counts.drain(TRIED..counts.len() - TRIED);
+            }
+            for (value, count) in counts.iter().filter_map(|row| row.split_once('|')) {
+                let query = format!("SELECT count(*) FROM {name} WHERE {key} = '{value}'");
+                c.check(&query, &format!("{count}\nSELECT 1")).await;
+            }
+        }
+    }
+}

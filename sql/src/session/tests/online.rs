@@ -1,0 +1,187 @@
+//! Schema changes that read a table while other sessions write it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::{Client, connect, engine};
+use crate::engine::Engine;
+
+const ROWS: u32 = 600;
+
+async fn with_table() -> (Arc<Engine>, Client) {
+    let engine = engine().await;
+    let mut c = connect(&engine);
+    let schema = format!(
+        "CREATE DOMAIN d int; CREATE TABLE t (id int PRIMARY KEY, a int, v d); \
+         CREATE TABLE p (LIKE t) PARTITION BY RANGE (id); CREATE TABLE known (id int PRIMARY KEY); \
+         INSERT INTO known VALUES (1); INSERT INTO t SELECT i, i, 1 FROM generate_series(1, {ROWS}) i"
+    );
+    c.try_sql(&schema, "").await.unwrap();
+    (engine, c)
+}
+
+/// Runs `ddl` while three sessions insert, update and delete rows all over `t`. Every statement must succeed.
+async fn under_writes(engine: &Arc<Engine>, c: &mut Client, ddl: &str) {
+    let is_done = Arc::new(AtomicBool::new(false));
+    let writers = (0..3).map(|number| {
+        let (mut writer, is_done) = (connect(engine), Arc::clone(&is_done));
+        tokio::spawn(async move {
+            let mut turn = 0;
+            while !is_done.load(Ordering::Relaxed) {
+                turn += 1;
+                let id = (turn * 61 * 3 + number) % ROWS;
+                let statement = match turn % 3 {
+                    0 => format!("DELETE FROM t WHERE id = {id}"),
+                    1 => format!("UPDATE t SET a = a + {ROWS} WHERE id = {id}"),
+                    _ => {
+                        format!("INSERT INTO t VALUES ({id}, {id}, 1) ON CONFLICT (id) DO NOTHING")
+                    }
+                };
+                writer.try_sql(&statement, "").await.unwrap();
+                tokio::task::yield_now().await;
+            }
+        })
+    });
+    let writers = Vec::from_iter(writers);
+    sleep(Duration::from_millis(20)).await;
+    let outcome = c.try_sql(ddl, "").await;
+    is_done.store(true, Ordering::Relaxed);
+    for writer in writers {
+        writer.await.unwrap();
+    }
+    assert!(outcome.is_ok(), "{ddl}: {outcome:?}");
+}
+
+/// Checks that the index `i` on `a` has exactly the entries of the rows.
+async fn check_index(c: &mut Client) {
+    c.sql("SET enable_seqscan = off").await;
+    let by_index = "SELECT a, id FROM t WHERE a >= 0 ORDER BY a";
+    let plan = c.sql(&format!("EXPLAIN {by_index}")).await;
+    assert!(plan.contains("using i on t"), "{plan}");
+    let rows = c.sql("SELECT a, id FROM t ORDER BY a + 0").await;
+    c.check(by_index, &rows).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_built_under_writes_matches_the_rows() {
+    for create in ["INDEX", "INDEX CONCURRENTLY", "UNIQUE INDEX CONCURRENTLY"] {
+        let (engine, mut c) = with_table().await;
+        under_writes(&engine, &mut c, &format!("CREATE {create} i ON t (a)")).await;
+        check_index(&mut c).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writers_fail_no_change_that_reads_the_table() {
+    let (engine, mut c) = with_table().await;
+    for ddl in [
+        "ALTER TABLE t ADD CHECK (a >= 0)",
+        "ALTER TABLE t ALTER a SET NOT NULL",
+        "ALTER DOMAIN d ADD CHECK (VALUE > 0)",
+        "ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES known",
+        "ALTER TABLE p ATTACH PARTITION t FOR VALUES FROM (0) TO (1000)",
+        "ALTER TABLE p ALTER a TYPE bigint",
+    ] {
+        under_writes(&engine, &mut c, ddl).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_waits_for_an_open_writer_and_sees_its_rows() {
+    for (write, ddl, state) in [
+        (
+            "INSERT INTO t VALUES (0, 0, 0)",
+            "ALTER DOMAIN d ADD CHECK (VALUE > 0)",
+            "23514",
+        ),
+        (
+            "COPY t FROM STDIN",
+            "ALTER TABLE t ADD CHECK (v > 0)",
+            "23514",
+        ),
+        (
+            "UPDATE t SET a = 1 WHERE id = 2",
+            "CREATE UNIQUE INDEX i ON t (a)",
+            "23505",
+        ),
+        (
+            "UPDATE t SET a = 1 WHERE id = 99",
+            "CREATE UNIQUE INDEX CONCURRENTLY i ON t (a)",
+            "23505",
+        ),
+    ] {
+        let (engine, mut c) = with_table().await;
+        let mut writer = connect(&engine);
+        writer.check("BEGIN", "BEGIN").await;
+        writer.try_sql(write, "0\t0\t0\n").await.unwrap();
+        let commit = async {
+            sleep(Duration::from_millis(100)).await;
+            writer.check("COMMIT", "COMMIT").await;
+        };
+        let (outcome, ()) = tokio::join!(c.sql(ddl), commit);
+        assert!(outcome.starts_with(state), "{ddl}: {outcome}");
+        c.check("SELECT to_regclass('i')", "NULL\nSELECT 1").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_timeout_ends_the_wait_for_a_writer() {
+    let (engine, mut c) = with_table().await;
+    let mut writer = connect(&engine);
+    writer.sql("BEGIN; DELETE FROM t WHERE id = 1").await;
+    c.sql("SET lock_timeout = 50").await;
+    for ddl in [
+        "CREATE INDEX ON t (a)",
+        "CREATE INDEX CONCURRENTLY ON t (a)",
+    ] {
+        c.check(ddl, "55P03 canceling statement due to lock timeout")
+            .await;
+    }
+    writer
+        .check("DELETE FROM t WHERE id = 2; COMMIT", "DELETE 1\nCOMMIT")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_build_is_unused_until_a_node_finishes_it() {
+    let (engine, mut c) = with_table().await;
+    let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('i')";
+    // A row lock stops the build in the middle. Dropping the statement there is what a crash does.
+    let mut holder = connect(&engine);
+    holder
+        .sql("BEGIN; SELECT FROM t WHERE id = 400 FOR UPDATE")
+        .await;
+    let mut builder = connect(&engine);
+    let progress = "SELECT tuples_done >= 384 FROM pg_stat_progress_create_index";
+    let is_stopped = async {
+        while c.sql(progress).await != "t\nSELECT 1" {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        outcome = builder.sql("CREATE INDEX CONCURRENTLY i ON t (a)") => panic!("{outcome}"),
+        waited = timeout(Duration::from_secs(60), is_stopped) => waited.unwrap(),
+    }
+    drop(builder);
+    holder.check("COMMIT", "COMMIT").await;
+    c.check(is_valid, "f\nSELECT 1").await;
+    c.check(
+        "SET enable_seqscan = off; SELECT id FROM t WHERE a = 500",
+        "SET\n500\nSELECT 1",
+    )
+    .await;
+    c.check("UPDATE t SET a = a + 1000 WHERE id IN (5, 505)", "UPDATE 2")
+        .await;
+
+    engine.start_resuming_index_builds();
+    let is_finished = async {
+        while c.sql(is_valid).await != "t\nSELECT 1" {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), is_finished).await.unwrap();
+    check_index(&mut c).await;
+}
