@@ -222,6 +222,23 @@ def explain_takes_parameters(connection: psycopg.Connection) -> None:
     assert any("137" in line for (line,) in plan), plan
 
 
+@check
+def text_travels_in_the_client_encoding(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE py_c (v text)")
+    # The second byte of ソ in SJIS is a backslash.
+    for encoding, text in [("LATIN1", "naïve"), ("WIN1251", "щука"), ("SJIS", "ソ")]:
+        with psycopg.connect(autocommit=True, client_encoding=encoding) as other:
+            other.execute(f"INSERT INTO py_c VALUES ('{text}'), (%t), (%b)", [text, text])
+            with other.cursor().copy("COPY py_c FROM STDIN") as copy:
+                copy.write(f"{text}\n")
+            assert connection.execute("TABLE py_c").fetchall() == [(text,)] * 4
+            for binary in (False, True):
+                cursor = other.execute(f'SELECT DISTINCT v AS "{text}" FROM py_c', binary=binary)
+                assert cursor.fetchall() == [(text,)] and cursor.description[0].name == text
+            fails_with(psycopg.errors.UntranslatableCharacter, other, "SELECT chr(8365)")
+        connection.execute("DELETE FROM py_c")
+
+
 def clean(connection):
     for letter in "bmptrec":
         connection.execute(f"DROP TABLE IF EXISTS py_{letter}")

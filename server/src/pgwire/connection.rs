@@ -15,15 +15,15 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use pontoon_sql::error::Severity;
-use pontoon_sql::result::{Format, RowBatch, RowSource, RowsTag, TransactionStatus};
+use pontoon_sql::result::{Format, RowBatch, RowSource, RowsTag, SideMessage, TransactionStatus};
 use pontoon_sql::session::{CancelHandle, Session};
 use pontoon_sql::{SqlError, SqlState, scheduling};
 
 use super::admission::SessionSlot;
 use super::frames::{self, Frame, Frontend};
 use super::io::{Io, Stream, WaitOutcome};
-use super::out;
 use super::rows::RowEncoder;
+use super::{out, transcode};
 use crate::metrics::Metrics;
 
 /// How often an idle session checks that it still holds its advisory locks.
@@ -106,6 +106,7 @@ impl<S: Stream> Connection<S> {
     ) -> Self {
         let cancel = session.cancel_handle();
         io.termination = session.termination();
+        io.set_encoding(session.client_encoding());
         Self {
             io,
             session,
@@ -251,7 +252,18 @@ impl<S: Stream> Connection<S> {
         if self.skipping && !matches!(frame.kind, b'S' | b'X') {
             return Next::Continue;
         }
-        let message = match frame.read() {
+        let encoding = (!frame.body.is_ascii()).then(|| self.session.client_encoding());
+        let converted = encoding
+            .flatten()
+            .map(|encoding| transcode::incoming(frame, encoding));
+        let read = match &converted {
+            None => frame.read(),
+            Some(converted) => converted
+                .as_ref()
+                .map_err(Clone::clone)
+                .and_then(Frame::read),
+        };
+        let message = match read {
             Ok(message) => message,
             Err(e) if matches!(frame.kind, b'Q' | b'F') => {
                 self.report(e);
@@ -362,6 +374,9 @@ impl<S: Stream> Connection<S> {
     /// Notices and changed parameters that the session has gathered.
     pub(crate) fn write_notices_and_parameters(&mut self) {
         for message in self.session.take_messages() {
+            if matches!(message, SideMessage::Parameter("client_encoding", _)) {
+                self.io.set_encoding(self.session.client_encoding());
+            }
             out::side_message(&mut self.io.out, &message);
         }
     }

@@ -9,6 +9,7 @@ use std::pin::pin;
 use bytes::BytesMut;
 use pontoon_sql::engine::Termination;
 use pontoon_sql::session::CancelHandle;
+use pontoon_sql::types::encoding::Encoding;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
@@ -47,6 +48,10 @@ pub(crate) struct Io<S> {
     pub(crate) input: BytesMut,
     /// To be sent.
     pub(crate) out: Vec<u8>,
+    /// The client's encoding, unless that is UTF-8.
+    encoding: Option<Encoding>,
+    /// The length of the start of `out` that is already in the client's encoding.
+    converted: usize,
     shutdown: Shutdown,
     /// Signals that another session has terminated this one.
     pub(crate) termination: Termination,
@@ -61,6 +66,8 @@ impl<S: Stream> Io<S> {
             socket,
             input,
             out: Vec::new(),
+            encoding: None,
+            converted: 0,
             shutdown: Shutdown::new(shutdown),
             termination: Termination::default(),
             closed: false,
@@ -105,8 +112,19 @@ impl<S: Stream> Io<S> {
         }
     }
 
+    /// Converts the output so far to the encoding that was in effect, and sets the one for further output.
+    pub(crate) fn set_encoding(&mut self, encoding: Option<Encoding>) {
+        if let Some(earlier) = std::mem::replace(&mut self.encoding, encoding) {
+            let frames = self.out.split_off(self.converted.min(self.out.len()));
+            super::transcode::outgoing(&frames, earlier, &mut self.out);
+        }
+        self.converted = self.out.len();
+    }
+
     /// Writes all output.
     pub(crate) async fn flush(&mut self) {
+        self.set_encoding(self.encoding);
+        self.converted = 0;
         if !self.out.is_empty() {
             if !self.closed {
                 let sent = async {

@@ -11,7 +11,7 @@
 //! Frame lengths are validated before memory is reserved.
 //!
 //! `io` holds a connection's buffers, `socket` detects a disconnect during a statement, and `shutdown` is a
-//! connection's view of the node's shutdown signal.
+//! connection's view of the node's shutdown signal. `transcode` converts frames for a `client_encoding`.
 //!
 //! This module must not inspect the text of a statement.
 //!
@@ -36,3 +36,4 @@ pub(crate) mod startup;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tls;
+mod transcode;

@@ -13,11 +13,13 @@ use arrow::array::{
 };
 use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::result::{Format, RowBatch};
+use pontoon_sql::types::encoding::Encoding;
+use pontoon_sql::types::encoding::binary_is_text;
 use pontoon_sql::types::registry::EvalContext;
 use pontoon_sql::types::{Datum, Oid, PgType, io};
 use pontoon_sql::{SqlError, SqlState, memory_limit};
 
-use super::out;
+use super::{out, transcode};
 
 /// How the values of a column are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,6 +56,8 @@ fn column_encoding(ty: PgType, format: Format) -> ColumnEncoding {
 /// Writes the rows of one result.
 pub(crate) struct RowEncoder {
     columns: Vec<(ColumnEncoding, PgType)>,
+    /// The client's encoding, unless that is UTF-8.
+    encoding: Option<Encoding>,
     context: Arc<dyn EvalContext>,
 }
 
@@ -105,7 +109,31 @@ impl RowEncoder {
             .enumerate()
             .map(|(i, c)| (column_encoding(c.ty, out::format_of(formats, i)), c.ty))
             .collect();
-        Self { columns, context }
+        let encoding = context.client_encoding();
+        Self {
+            columns,
+            encoding,
+            context,
+        }
+    }
+
+    /// A value of a column, as it was written, in the client's encoding.
+    fn converted(
+        &self,
+        encoding: Encoding,
+        column: usize,
+        value: &[u8],
+    ) -> Result<Vec<u8>, SqlError> {
+        let is_text = match self.columns.get(column) {
+            Some((ColumnEncoding::Binary | ColumnEncoding::Fixed, ty)) => binary_is_text(ty.oid)?,
+            _ => true,
+        };
+        match is_text {
+            true => Ok(encoding
+                .encode(&String::from_utf8_lossy(value))?
+                .into_owned()),
+            false => Ok(value.to_vec()),
+        }
     }
 
     /// Writes the rows `range` of a batch; stops early, after a whole row, when `out` reaches
@@ -129,6 +157,12 @@ impl RowEncoder {
             let done = match batch {
                 RowBatch::Rows(rows) => self.datum_row(rows.get(row).map(Vec::as_slice), out),
                 RowBatch::Columns { .. } => self.column_row(&arrays, row, out),
+            };
+            let done = match (done, self.encoding) {
+                (Ok(()), Some(to)) => {
+                    transcode::data_row(out, start, |at, value| self.converted(to, at, value))
+                }
+                (done, _) => done,
             };
             if let Err(e) = done {
                 out.truncate(start);
