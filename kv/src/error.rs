@@ -31,8 +31,8 @@ pub enum Error {
     /// The transaction is over: committed, rolled back or failed.
     #[error("the transaction is no longer active")]
     Finished,
-    /// No leader answered in time, the node is shutting down, or the coordinator refused the request; the
-    /// operation did not happen (57P03).
+    /// No leader answered in time, the node is shutting down, or the cluster coordinator (the node that manages
+    /// membership and replica placement) refused the request; the operation did not happen (57P03).
     #[error("range is unavailable: {message}")]
     Unavailable {
         /// What is unavailable, and why.

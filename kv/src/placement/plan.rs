@@ -54,7 +54,7 @@ impl Default for PlacementConfig {
     }
 }
 
-/// The planner's input: the cluster state as the coordinator sees it.
+/// The planner's input: the cluster state as the cluster coordinator sees it.
 #[derive(Clone, Debug, Default)]
 pub struct PlannerInput {
     /// The nodes, with the time since each one's last heartbeat.

@@ -92,8 +92,8 @@ impl Router {
     /// Sends a request to the leader of a range, retrying until the deadline.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no attempt succeeded; [`Error::Ambiguous`] if a commit or decision was sent
-    /// and its outcome is unknown.
+    /// [`Error::Unavailable`] if no attempt succeeded; [`Error::Ambiguous`] if a request that commits a
+    /// transaction (a single-range commit, or the last step of a two-phase commit) has an unknown outcome.
     pub(crate) async fn send<R: RangeRequest>(
         &self,
         route: &Route,

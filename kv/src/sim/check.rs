@@ -92,6 +92,7 @@ fn check_register(history: &[Record], register: u64) -> Result<(), String> {
             Operation::Write { register, .. }
             | Operation::Read { register, .. }
             | Operation::Swap { register, .. } => register,
+            // It commits only if the catalog still has the version that it read, so it counts as a read of that.
             Operation::CatalogWrite { .. } => CATALOG,
             _ => continue,
         };

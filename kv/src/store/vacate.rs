@@ -1,5 +1,5 @@
-//! Logs progress while the coordinator moves the replicas off a node that no longer has the `data`
-//! role.
+//! Logs progress while the cluster coordinator, the node that plans replica placement, moves the replicas off a
+//! node that no longer has the `data` role.
 
 use std::sync::Weak;
 use std::time::Duration;

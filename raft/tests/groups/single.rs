@@ -191,7 +191,7 @@ fn acknowledged_commands_survive_loss_of_power() {
 }
 
 #[test]
-fn a_group_whose_core_died_is_reopened() {
+fn a_group_whose_openraft_task_panics_is_reopened() {
     simulate(async {
         let mut cluster = Cluster::start(2, 1, 2).await;
         cluster.initialize(&[1]).await;
@@ -203,7 +203,7 @@ fn a_group_whose_core_died_is_reopened() {
             matches!(died, Err(ProposeError::Ambiguous { .. })),
             "{died:?}"
         );
-        // The command kills every core that applies it, so the group stays down...
+        // Applying the command panics each time, so the group stays down...
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         assert_eq!(
             cluster.nodes[&1].events.down.lock().unwrap().first(),

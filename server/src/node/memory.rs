@@ -9,8 +9,8 @@ use pontoon_sql::engine::EngineConfig;
 
 use crate::allocator;
 
-/// Headroom for the SQL values that statements create, beside the column cache (scanned table rows in columnar
-/// form) and the memory for queries.
+/// Headroom for values that expressions build, such as long strings and arrays. Neither the column cache
+/// (scanned table rows in columnar form) nor the memory for query operators counts them.
 const VALUES_BYTES: usize = 2 << 30;
 /// The least headroom, even on a small machine.
 const VALUES_BYTES_MIN: usize = 256 << 20;

@@ -1,7 +1,7 @@
 //! CREATE TYPE ... AS (...) and its ALTER TYPE, and what follows when the row type of any relation changes.
 //!
 //! Invariant: a stored value has the attributes that its type has now. So at the end of a statement, the tables
-//! that hold values of a changed type are rewritten, and those of a dropped type lose their columns.
+//! that hold values of a changed type are rewritten, and columns whose type was dropped are dropped too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

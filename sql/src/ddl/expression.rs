@@ -1,6 +1,6 @@
 //! Expressions that descriptors hold as text: defaults, checks, generated columns. They are bound when they
-//! are declared, so that a wrong one is refused then. Also renames columns in such text, and finds column
-//! names in the queries of views.
+//! are declared, so that a wrong one is refused then. Also renames a column in such text, and finds the
+//! columns that it uses.
 
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;

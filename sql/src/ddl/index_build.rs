@@ -358,8 +358,8 @@ impl Engine {
     }
 }
 
-/// Reads the job rows at the start, and whenever a table was contended: every build begins with that. An idle
-/// cluster is not polled.
+/// Reads the job rows at startup, while jobs exist, and after a schema change has told this node that a table's
+/// writers must take its lock. Every build begins by telling all nodes that, so an idle cluster is not polled.
 async fn resume_builds(engine: Weak<Engine>) {
     let mut may_have_jobs = true;
     while let Some(engine) = engine.upgrade() {

@@ -40,7 +40,8 @@ const YIELD_FOR: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Queueing {
     /// New writers wait behind it. After [`BLOCKING_MS`] it goes on without the lock, so that a forgotten
-    /// transaction stops neither the change nor the table. Of the two, only one then commits as it is.
+    /// transaction stops neither the change nor the table. The change and that transaction then conflict:
+    /// the one that commits second is retried or fails with 40001.
     Blocking,
     /// It leaves the queue at intervals, so that a long transaction does not hold up all other writers.
     Yielding,

@@ -1,4 +1,5 @@
-//! Finds the condition that fixes a key column of a catalog table ([`crate::catalog::listing`]).
+//! Finds a condition such as `pg_class.oid = $1`, with which a catalog table computes the rows of a few objects
+//! instead of all ([`crate::catalog::listing`]). A column that allows this is a *key column*.
 
 use super::free;
 use super::node::CatalogKey;

@@ -168,7 +168,7 @@ pub static VARIABLES: &[Variable] = &[
     row("plan_cache_mode", Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "", "auto", Changeable::User, false, "Query Tuning / Other Planner Options", "Controls the planner's selection of custom or generic plan."),
     row("pontoon.broadcast_max", int(0, 32768), "kB", "8192", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Sets the maximum size of a join side that is broadcast; above it both sides are shuffled."),
     row("pontoon.distribute", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Runs fragments of large queries on the leaders of their ranges."),
-    row("pontoon.fast_path", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Runs key-access statements without the general planner."),
+    row("pontoon.fast_path", Kind::Bool, "", "on", Changeable::User, false, "Query Tuning / Planner Method Configuration", "Skips the planner for INSERT ... VALUES, and for statements that find their rows by a whole unique key."),
     row("port", int(1, 65535), "", "5432", Changeable::Restart, false, "Connections and Authentication / Connection Settings", "Sets the TCP port the server listens on."),
     row("quote_all_identifiers", Kind::Bool, "", "off", Changeable::User, false, "Version and Platform Compatibility / Previous PostgreSQL Versions", "When generating SQL fragments, quote all identifiers."),
     row("random_page_cost", Kind::Real { min: 0.0, max: f64::MAX }, "", "4", Changeable::User, false, "Query Tuning / Planner Cost Constants", "Sets the planner's estimate of the cost of a nonsequentially fetched disk page."),

@@ -295,6 +295,7 @@ fn length(args: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(argument(args, 0)?.len() as i32))
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 const FUNCTIONS: &[Scalar] = &[
     ("bit", |_, a| fit_argument(a, Oid::BIT)),
     ("varbit", |_, a| fit_argument(a, Oid::VARBIT)),

@@ -356,6 +356,7 @@ fn merge(args: &[Datum]) -> DatumResult {
     Ok(a.cidr())
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 const FUNCTIONS: &[Scalar] = &[
     ("network_sub", |_, args| {
         predicate(args, |a, b| b.contains_strictly(a))

@@ -84,6 +84,7 @@ fn distance(args: &[Datum]) -> DatumResult {
         .map(Datum::Numeric)
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 const FUNCTIONS: &[Scalar] = &[
     ("pg_lsn_send", send_function),
     ("numeric_pg_lsn", |_, a| from_numeric(&a.numeric(0)?)),

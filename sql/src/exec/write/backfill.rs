@@ -54,6 +54,9 @@ pub(crate) async fn backfill_rows(
 
 /// Takes those keys out of `removed` that belong to other rows. While a unique index is being built, a row
 /// without an entry can have the same values as a row with one. Its write must not remove or replace that entry.
+///
+/// `removed` has the keys that a write is about to delete. An entry of a unique index maps to the value that the
+/// written row would have there, which names the row; a row key maps to `None`.
 pub(super) async fn keep_entries_of_other_rows(
     table: &TableDesc,
     removed: &mut HashMap<Key, Option<Value>>,

@@ -1,4 +1,5 @@
-//! A condition on a key column of a catalog table changes no answer.
+//! For a condition such as `pg_class.oid = 5`, a catalog table computes only the rows of the matching objects; a
+//! column that allows this is a *key column*. Checks that this finds as many rows as a full scan.
 
 use super::{connect, engine};
 use crate::catalog::virtual_tables::VirtualRowSource;

@@ -110,6 +110,7 @@ fn to_polygon(path: Outline) -> Computed<Polygon> {
     }
 }
 
+/// Implementations by `pg_proc.prosrc`, or by `sql_<OID>` where PostgreSQL defines the function in SQL.
 pub(super) const FUNCTIONS: &[Scalar] = bodies! {
     [point_send line_send lseg_send box_send path_send poly_send circle_send]
     (x: f64, y: f64) {
