@@ -32,6 +32,8 @@ mod ranges;
 mod restart;
 #[path = "cluster/roles.rs"]
 mod roles;
+#[path = "cluster/row_versions.rs"]
+mod row_versions;
 #[path = "cluster/runaways.rs"]
 mod runaways;
 #[path = "cluster/sequences.rs"]

@@ -45,7 +45,7 @@ mod write;
 pub use changes::{Changes, KeyChange, rows_at};
 pub use gc::{GcProgress, collect};
 pub use intent::{CommitProtocolMark, Intent, Outcome, Record};
-pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored};
+pub use read::{committed_by, get, newest, newest_in_span, newest_of, newest_stored, version_at};
 pub use scan::VersionScan;
 #[cfg(test)]
 pub(crate) use version::decode_history_key;

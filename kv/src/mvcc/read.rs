@@ -12,18 +12,27 @@ use crate::storage::{Engine, EngineSnapshot, Lookup, Space};
 use crate::timestamp::Timestamp;
 
 /// The value of `key` as of `at`.
+pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Error> {
+    Ok(version_at(engine, key, at)?.and_then(Version::into_value))
+}
+
+/// The version of `key` that a read at `at` sees, which may be a tombstone.
 ///
 /// The common case, where the newest version is old enough, is one lookup outside of a snapshot.
 /// Otherwise both keyspaces are read in one engine snapshot. The newest version is read again because the
 /// first lookup may see a batch that snapshots do not see yet; the snapshot then still has the replaced
 /// version in `kv`, not in `history`.
-pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Error> {
+pub fn version_at(
+    engine: &dyn Engine,
+    key: &[u8],
+    at: Timestamp,
+) -> Result<Option<Version>, Error> {
     let Some(stored) = engine.get(Space::Newest, key)? else {
         return Ok(None);
     };
     let version = Version::decode(stored)?;
     if version.header.commit <= at {
-        return Ok(version.into_value());
+        return Ok(Some(version));
     }
     let snapshot = engine.snapshot();
     let Some(stored) = snapshot.get(Space::Newest, key)? else {
@@ -31,10 +40,9 @@ pub fn get(engine: &dyn Engine, key: &[u8], at: Timestamp) -> Result<Option<Byte
     };
     let version = Version::decode(stored)?;
     if version.header.commit <= at {
-        return Ok(version.into_value());
+        return Ok(Some(version));
     }
-    let old = older(&*snapshot, key, at, version.header)?;
-    Ok(old.and_then(Version::into_value))
+    older(&*snapshot, key, at, version.header)
 }
 
 /// The newest version of `key` in `history` at or below `at`. `newest` is the header of the version in

@@ -14,7 +14,7 @@ use crate::concurrency::{LatchGuard, LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
 use crate::keys::{self, ENGINE_KEY_BYTES_MAX, Span, after};
-use crate::mvcc::{self, VersionScan};
+use crate::mvcc::{self, Version, VersionScan};
 use crate::oracle::TimestampSource;
 use crate::range::command::{Body, Command, Outcome};
 use crate::range::evaluate::{self, Checked, CommitRequest, ReadEntry};
@@ -253,14 +253,26 @@ impl Replica {
 
     /// The value of `key` as of `at`.
     pub async fn get(&self, key: &[u8], at: Timestamp) -> Result<Option<Bytes>, Refusal> {
+        Ok(self
+            .version_at(key, at)
+            .await?
+            .and_then(Version::into_value))
+    }
+
+    /// The version of `key` that a read at `at` sees, which may be a tombstone.
+    pub(crate) async fn version_at(
+        &self,
+        key: &[u8],
+        at: Timestamp,
+    ) -> Result<Option<Version>, Refusal> {
         let span = ReadSpan::Point(Bytes::copy_from_slice(key));
         let epoch = self.rows_epoch();
         self.prepare_read(&span, NO_TXN, at).await?;
         self.state.load.note(key);
         self.check_history(at)?;
-        let value = mvcc::get(&*self.state.engine, key, at)?;
+        let version = mvcc::version_at(&*self.state.engine, key, at)?;
         self.check_rows_epoch(epoch)?;
-        Ok(value)
+        Ok(version)
     }
 
     /// An intent in `span` of a transaction other than `own_txn` that may have committed at or below `at`.

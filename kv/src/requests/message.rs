@@ -14,8 +14,9 @@ use crate::range::{
 };
 use crate::requests::{
     CloseTimestamp, CommitInRange, Decide, DecideMerge, FinishPrewrites, Freeze, Get, GetMany,
-    HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn, RaiseMinCommit,
-    ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, ScanPage, SplitRange, Unfreeze, Validate,
+    GetWriter, HeartbeatTxn, LastWritten, ListBlockers, MeasureSpan, ProbeKey, PushTxn,
+    RaiseMinCommit, ReleaseLocks, RemoveRecord, ResolveIntents, RowPage, ScanPage, SplitRange,
+    Unfreeze, Validate,
 };
 use crate::timestamp::Timestamp;
 
@@ -68,6 +69,7 @@ pub enum Request {
     ReleaseLocks(ReleaseLocks),
     ListBlockers(ListBlockers),
     MeasureSpan(MeasureSpan),
+    GetWriter(GetWriter),
 }
 
 /// Any reply of a range.
@@ -95,6 +97,7 @@ pub enum Response {
     Prefetched(Vec<PrefetchedRow>),
     Blockers(Vec<Owner>),
     Stored(StoredBytes),
+    Writer(Option<Timestamp>),
 }
 
 /// Pairs each variant of [`Request`] with the variant of [`Response`] that carries its reply.
@@ -152,6 +155,7 @@ replies! {
     ReleaseLocks(ReleaseLocks) -> Done,
     ListBlockers(ListBlockers) -> Blockers,
     MeasureSpan(MeasureSpan) -> Stored,
+    GetWriter(GetWriter) -> Writer,
 }
 
 impl Request {

@@ -24,6 +24,23 @@ impl Evaluate for Get {
     }
 }
 
+/// Reads the start timestamp of the transaction that wrote a key's value; `None` if it has no value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GetWriter {
+    pub(crate) key: Bytes,
+    pub(crate) at: Timestamp,
+}
+
+impl Evaluate for GetWriter {
+    type Reply = Option<Timestamp>;
+
+    async fn evaluate(self, leader: Leader<'_>) -> Result<Self::Reply, Refusal> {
+        let version = leader.replica.version_at(&self.key, self.at).await?;
+        let header = version.map(|version| version.header);
+        Ok(header.and_then(|header| (!header.tombstone).then_some(header.start)))
+    }
+}
+
 /// Reads `keys` in order. The reply may cover only the first ones: it ends before a key whose read fails.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GetMany {

@@ -8,6 +8,7 @@ use pontoon_raft::NodeId;
 use crate::error::Error;
 use crate::keys::{Key, Span, Value};
 use crate::range::{ReadEntry, Refusal, Watch};
+use crate::requests::GetWriter;
 use crate::routing::Deadline;
 use crate::routing::{Route, ScannedRows};
 use crate::timestamp::Timestamp;
@@ -42,6 +43,33 @@ impl Txn {
             self.inner.state.lock().reads.add_point(key, read);
         }
         Ok(value)
+    }
+
+    /// The value that this transaction has written to a key, if any. Reads no range.
+    pub fn written_value(&self, key: &[u8]) -> Result<Option<Value>, Error> {
+        let write = self.own_write(&self.inner.state.lock(), key)?;
+        Ok(write.and_then(|write| write.value))
+    }
+
+    /// The start timestamp of the transaction that wrote what [`Self::get`] finds. For a key that this one has
+    /// deleted, it is the writer of the stored value. The key does not count as read.
+    pub async fn writer_of(&self, key: &Key) -> Result<Option<Timestamp>, Error> {
+        let at = {
+            let state = self.inner.state.lock();
+            let own = self.own_write(&state, key)?;
+            if own.is_some_and(|write| write.value.is_some()) {
+                return Ok(Some(self.inner.start));
+            }
+            state.read
+        };
+        let router = &self.inner.txn_context.router;
+        let deadline = &router.deadline();
+        let found = || async {
+            let key = key.clone();
+            let route = router.route(&key)?;
+            router.send(&route, GetWriter { key, at }, deadline).await
+        };
+        router.retry_past_intents(at, deadline, found).boxed().await
     }
 
     async fn get_stored(&self, key: &[u8], read: Timestamp) -> Result<Option<Value>, Error> {

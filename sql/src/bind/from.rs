@@ -12,6 +12,7 @@ use super::index::BoundIndex;
 use super::lock::TableKey;
 use super::names::{Clause, Forbidden, Level, NamedColumn, NamedTable, Namespace};
 use super::position_of;
+use super::system_column::RowVersion;
 use super::table_oid::TABLEOID;
 use super::table_tree::TableTree;
 use super::tree::{Column, Expr, JoinKind, Rel};
@@ -546,21 +547,11 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
         let tree = self.tree_below(&t, hints.only)?;
-        let needs_key = !self.locked.is_empty() || hints.sample.is_some();
-        let (rel, columns) = self.scan(&t, tree.clone(), needs_key);
+        let (rel, columns) = self.scan(&t, tree.clone(), true);
         let named = scope_entry(&t, &t.name, &columns);
         self.note_sources(&named.columns);
         self.note_alias(alias, &named.columns);
         let mut ns = aliased_namespace(named.alias, named.schema, named.columns, alias, false)?;
-        let key_positions = tree
-            .as_ref()
-            .map_or(&t.storage_key, |tree| &tree.key_positions);
-        let at = |position: &usize| columns.iter().find(|(own, _)| own == position);
-        let key = key_positions
-            .iter()
-            .filter_map(at)
-            .map(|(_, column)| column.clone());
-        let key = key.collect();
         if tree.is_none() {
             self.reserve_table_oid(&mut ns, t.oid, &columns);
         }
@@ -568,12 +559,9 @@ impl Binder<'_> {
             if tree.is_some() {
                 first.table_oid = named.table_oid;
             }
-            first.table = Some(Arc::clone(&t));
-            first.lockable_keys = vec![TableKey {
-                table: t,
-                tree,
-                columns: key,
-            }];
+            first.lockable_keys = Vec::from_iter(TableKey::within(&t, tree.as_ref(), &columns));
+            first.row_version = Some(RowVersion::Read);
+            first.table = Some(t);
         }
         Ok((rel, ns))
     }
@@ -715,6 +703,7 @@ pub(super) fn aliased_namespace(
         lockable_keys: Vec::new(),
         is_scalar_function: scalar,
         table_oid: None,
+        row_version: None,
         match_marker: None,
     };
     if let Some(TableAlias {

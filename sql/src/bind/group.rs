@@ -12,6 +12,7 @@ use super::position_of;
 use super::query::output_position;
 use super::same::same;
 use super::select::TargetEntry;
+use super::system_column::is_system;
 use super::tree::{ColId, Column, Expr, Rel, SortKey};
 use super::walk::{children_mut, every_expr_mut, window_mut};
 use crate::error::{SqlError, SqlState};
@@ -482,6 +483,8 @@ impl Binder<'_> {
 /// The error for an ungrouped column. A table's *match marker*, the hidden column that is NULL in the unmatched
 /// rows of an outer join, is read by whole-row references, so it is reported as `t.*`.
 fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
+    let references = level.column_references.borrow();
+    let reference = references.iter().find(|(c, _, p)| *c == id && *p > 0);
     let name = level
         .ns
         .tables
@@ -490,18 +493,21 @@ fn ungrouped(id: ColId, level: &Level<'_>, within_subquery: bool) -> SqlError {
             if t.match_marker.as_ref().is_some_and(|p| p.id() == id) {
                 return Some(format!("{}.*", t.alias));
             }
+            // A system column reads the row's key.
+            let mut key = t.lockable_keys.iter().flat_map(|key| &key.columns);
+            if let Some((_, name, _)) = reference
+                && is_system(name)
+                && key.any(|column| column.id == id)
+            {
+                return Some(format!("{}.{name}", t.alias));
+            }
             t.columns
                 .iter()
                 .find(|c| matches!(&c.expr, Expr::Column(i, _) if *i == id))
                 .map(|c| format!("{}.{}", t.alias, c.name))
         })
         .unwrap_or_else(|| "?".to_owned());
-    let position = level
-        .column_references
-        .borrow()
-        .iter()
-        .find(|(c, _, p)| *c == id && *p > 0)
-        .map_or(0, |(_, _, p)| *p);
+    let position = reference.map_or(0, |(_, _, p)| *p);
     let message = if within_subquery {
         format!("subquery uses ungrouped column \"{name}\" from outer query")
     } else {

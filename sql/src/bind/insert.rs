@@ -8,9 +8,11 @@ use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
 use super::coerce::Assignee;
 use super::context::Binder;
+use super::lock::TableKey;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::subscript::Source;
+use super::system_column::RowVersion;
 use super::table_oid::TableOid;
 use super::tree::{BoundInsert, CastKind, Column, Expr, Rel};
 use super::view_write::{Destination, Write};
@@ -190,6 +192,15 @@ impl Binder<'_> {
             row.table_oid = Some(TableOid::of_column(&table_oid, t.oid));
             insert.table_oid = Some(table_oid);
         }
+        let mut version = RowVersion::Written;
+        if on_conflict.is_some() && !returning.is_empty() {
+            let existed = self.new_column("existed", PgType::new(Oid::BOOL));
+            insert.existed = Some(existed.clone());
+            version = RowVersion::Upserted(existed);
+        }
+        // A partition may have another key than its table.
+        let key = TableKey::within(&t, None, &insert.columns).filter(|_| !t.is_partitioned());
+        let row = row.with_system_columns(version, key);
         insert.returning = self.returning(returning, Namespace::of_table(row))?;
         Ok(insert)
     }
@@ -253,6 +264,7 @@ impl Binder<'_> {
             source,
             columns,
             table_oid: None,
+            existed: None,
             on_conflict: None,
             returning: None,
         })

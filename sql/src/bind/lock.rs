@@ -26,6 +26,28 @@ pub(crate) struct TableKey {
     pub(crate) columns: Vec<Column>,
 }
 
+impl TableKey {
+    /// The positions of the key's columns in a scanned row.
+    pub(super) fn positions<'t>(table: &'t TableDesc, tree: Option<&'t TableTree>) -> &'t [usize] {
+        tree.map_or(&table.storage_key, |tree| &tree.key_positions)
+    }
+
+    /// The key within `row`, whose columns come with their positions; `None` if the row lacks a part of it.
+    pub(super) fn within(
+        table: &Arc<TableDesc>,
+        tree: Option<&Arc<TableTree>>,
+        row: &[(usize, Column)],
+    ) -> Option<Self> {
+        let at = |position: &usize| Some(row.iter().find(|(own, _)| own == position)?.1.clone());
+        let positions = Self::positions(table, tree.map(Arc::as_ref));
+        Some(Self {
+            table: Arc::clone(table),
+            tree: tree.cloned(),
+            columns: positions.iter().map(at).collect::<Option<_>>()?,
+        })
+    }
+}
+
 /// The items of one FROM that are locked, by name; `None` stands for all.
 #[derive(Default)]
 pub(crate) struct LockedItems(Vec<Option<String>>);
@@ -38,10 +60,6 @@ impl LockedItems {
             .iter()
             .map(|clause| Some(name_of(clause)?.value.clone()));
         Self(named.chain(tail.is_locked.then_some(None)).collect())
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
     }
 
     pub(crate) fn contains(&self, item: &str) -> bool {

@@ -8,6 +8,7 @@ use sqlparser::ast::{Ident, NamedWindowDefinition};
 
 use super::lock::TableKey;
 use super::match_marker::MatchMarker;
+use super::system_column::{RowVersion, is_system};
 use super::table_oid::{TABLEOID, TableOid};
 use super::tree::{AggCall, ColId, Column, Expr, WindowCall};
 use crate::catalog::desc::TableDesc;
@@ -35,12 +36,15 @@ pub(crate) struct NamedTable {
     pub(crate) columns: Vec<NamedColumn>,
     /// The descriptor, if the item is a stored table.
     pub(crate) table: Option<Arc<TableDesc>>,
-    /// For row locks: the keys of the stored table, or of those within a subquery, view or join.
+    /// For row locks and system columns: the keys of the stored table, or of those within a subquery, view or
+    /// join.
     pub(crate) lockable_keys: Vec<TableKey>,
     /// A function of one scalar column: the alias alone means that column.
     pub(crate) is_scalar_function: bool,
     /// The `tableoid` column of a stored table or catalog table; a view has none.
     pub(crate) table_oid: Option<TableOid>,
+    /// Set if the item has the other system columns.
+    pub(crate) row_version: Option<RowVersion>,
     /// On the nullable side of an outer join: the marker column that is NULL in unmatched rows.
     pub(crate) match_marker: Option<MatchMarker>,
 }
@@ -86,6 +90,7 @@ impl Namespace {
             lockable_keys: Vec::new(),
             is_scalar_function: false,
             table_oid: None,
+            row_version: None,
             match_marker: None,
         })
     }
@@ -192,6 +197,13 @@ impl<'p> Level<'p> {
         for t in ns.tables.iter().filter_map(|t| t.table_oid.as_ref()) {
             own_columns.extend(t.column.expr.columns());
         }
+        for t in &ns.tables {
+            let keys = t.lockable_keys.iter().flat_map(|key| &key.columns);
+            own_columns.extend(keys.map(|column| column.id));
+            if let Some(RowVersion::Upserted(existed)) = &t.row_version {
+                own_columns.insert(existed.id);
+            }
+        }
         own_columns.extend(
             ns.tables
                 .iter()
@@ -279,8 +291,21 @@ impl<'p> Level<'p> {
         match found {
             Some(c) => Ok(Some(self.use_column(c, position))),
             None if name == TABLEOID => self.table_oid(position),
+            None if is_system(name) => {
+                let mut tables = self.ns.tables.iter().filter(|t| t.has_system_columns());
+                match (tables.next(), tables.next()) {
+                    (Some(one), None) => self.system_column(one, name, position).map(Some),
+                    (Some(_), Some(_)) => Err(ambiguous(name, position)),
+                    (None, _) => Ok(None),
+                }
+            }
             None => Ok(None),
         }
+    }
+
+    fn system_column(&self, t: &NamedTable, name: &str, position: usize) -> Result<Expr, SqlError> {
+        let column = t.system_column(name).map_err(|e| e.at(position))?;
+        Ok(self.use_column(&column, position))
     }
 
     fn table_oid(&self, position: usize) -> Result<Option<Expr>, SqlError> {
@@ -386,16 +411,14 @@ impl<'p> Level<'p> {
                 return match (found.next(), found.next()) {
                     (Some(c), None) => Ok(l.use_column(c, position)),
                     (Some(_), Some(_)) => Err(ambiguous(&column.value, position)),
+                    (None, _) if is_system(&column.value) && t.has_system_columns() => {
+                        l.system_column(t, &column.value, position)
+                    }
                     (None, _) => match &t.table_oid {
                         Some(oid) if column.value == TABLEOID => {
                             oid.mark_used();
                             Ok(l.use_column(&oid.column, position))
                         }
-                        Some(_) if is_system(&column.value) => Err(SqlError::unsupported(format!(
-                            "system column \"{}\"",
-                            column.value
-                        ))
-                        .at(position)),
                         _ => Err(self.missing(Some(&table.value), &column.value, position)),
                     },
                 };
@@ -466,10 +489,6 @@ impl<'p> Level<'p> {
     }
 
     fn missing(&self, table: Option<&str>, name: &str, position: usize) -> SqlError {
-        let stored = |t: &NamedTable| t.table_oid.is_some();
-        if table.is_none() && is_system(name) && self.ns.tables.iter().any(stored) {
-            return SqlError::unsupported(format!("system column \"{name}\"")).at(position);
-        }
         let message = match table {
             Some(t) => format!("column {t}.{name} does not exist"),
             None => format!("column \"{name}\" does not exist"),
@@ -516,11 +535,6 @@ fn ambiguous(name: &str, position: usize) -> SqlError {
         format!("column reference \"{name}\" is ambiguous"),
     )
     .at(position)
-}
-
-/// Whether this is one of PostgreSQL's system columns that are not supported: all but `tableoid`.
-fn is_system(name: &str) -> bool {
-    matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
 }
 
 fn edit_distance(a: &str, b: &str) -> usize {

@@ -193,10 +193,10 @@ impl Binder<'_> {
     /// If RETURNING has a subquery, moves its whole list to a separate query. The write then returns the
     /// columns that this query needs, as a new CTE. Returns the id of the CTE, and the query.
     fn split_returning(&mut self, write: &mut BoundStatement) -> Option<(u32, BoundStatement)> {
-        let mut table_oid = None;
+        let mut beside_row = Vec::new();
         let (returning, source, row) = match write {
             BoundStatement::Insert(i) => {
-                table_oid.clone_from(&i.table_oid);
+                beside_row.extend(i.table_oid.iter().chain(&i.existed).cloned());
                 (&mut i.returning, &Rel::Unit, i.columns.as_slice())
             }
             BoundStatement::Update(u) => (&mut u.returning, &u.source, u.returning_row.as_slice()),
@@ -223,7 +223,7 @@ impl Binder<'_> {
         inputs.extend(
             row.iter()
                 .map(|(_, column)| column.clone())
-                .chain(table_oid),
+                .chain(beside_row),
         );
         inputs.retain(|column| used.contains(&column.id));
         let exprs = inputs.iter().map(|c| Expr::Column(c.id, c.ty)).collect();

@@ -573,6 +573,8 @@ pub struct BoundInsert {
     pub columns: Vec<(usize, Column)>,
     /// For a partitioned table: the column that stands for the partition's OID in RETURNING.
     pub table_oid: Option<Column>,
+    /// With ON CONFLICT: the column that tells RETURNING whether a row was updated rather than inserted.
+    pub existed: Option<Column>,
     /// ON CONFLICT.
     pub on_conflict: Option<OnConflict>,
     /// RETURNING, over `columns` (the row as inserted, or as updated by ON CONFLICT).

@@ -8,13 +8,15 @@ use sqlparser::ast::{Expr as Ast, Ident, Query, TableWithJoins};
 use super::coerce::Assignee;
 use super::context::Binder;
 use super::expr::row_items;
+use super::lock::TableKey;
 use super::names::{Clause, Level, Namespace};
 use super::position::strip_parens;
 use super::position_of;
 use super::subscript::Source;
+use super::system_column::RowVersion;
 use super::table_tree::TableTree;
 use super::tree::{BoundDelete, BoundUpdate, Column, Expr, JoinKind, Rel, Returning};
-use super::view_write::Write;
+use super::view_write::{Destination, Write};
 use super::write::{column, column_position, is_default};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
@@ -33,6 +35,11 @@ pub(super) struct Target {
 }
 
 impl Target {
+    /// The key within a row of the target.
+    fn key_within(&self, row: &[(usize, Column)]) -> Option<TableKey> {
+        TableKey::within(&self.table, self.tree.as_ref(), row)
+    }
+
     pub(super) fn delete(self, source: Rel, returning: Option<Returning>) -> BoundDelete {
         let Self { table, tree, old } = self;
         BoundDelete {
@@ -214,7 +221,7 @@ impl Binder<'_> {
         let (t, alias) = (&to.table, to.alias(alias.as_ref()));
         let (rel, target) = self.target_scan(t, to.only)?;
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
-        let mut ns = Namespace::of_table(self.scope_of(&to, alias, &target.old)?);
+        let mut ns = self.target_namespace(&to, alias, &target)?;
         let mut others = Namespace::default();
         if !from.is_empty() {
             (rel, others) = self.joined_with(rel, &mut ns, from)?;
@@ -230,7 +237,9 @@ impl Binder<'_> {
         if target.tree.is_some() {
             returning_row.push(self.new_oid_column(t));
         }
-        let mut ns = Namespace::of_table(self.scope_of(&to, alias, &returning_row)?);
+        let new_row = self.scope_of(&to, alias, &returning_row)?;
+        let key = target.key_within(&returning_row);
+        let mut ns = Namespace::of_table(new_row.with_system_columns(RowVersion::Written, key));
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
         let mut update = self.update_rows(target, rel, &to.assignments(set)?, &level)?;
@@ -243,6 +252,20 @@ impl Binder<'_> {
             returning_row,
             ..update
         })
+    }
+
+    /// The names of the target's rows before the write.
+    fn target_namespace(
+        &mut self,
+        to: &Destination,
+        alias: &str,
+        target: &Target,
+    ) -> Result<Namespace, SqlError> {
+        let names = self.scope_of(to, alias, &target.old)?;
+        let key = target.key_within(&target.old);
+        Ok(Namespace::of_table(
+            names.with_system_columns(RowVersion::Read, key),
+        ))
     }
 
     /// An update of the target's rows that `rel` produces.
@@ -368,8 +391,7 @@ impl Binder<'_> {
         let to = self.destination(table, *only, Write::Delete)?;
         let (rel, target) = self.target_scan(&to.table, to.only)?;
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
-        let mut ns =
-            Namespace::of_table(self.scope_of(&to, to.alias(alias.as_ref()), &target.old)?);
+        let mut ns = self.target_namespace(&to, to.alias(alias.as_ref()), &target)?;
         if !using.is_empty() {
             (rel, _) = self.joined_with(rel, &mut ns, using)?;
         }

@@ -76,6 +76,7 @@ pub(super) fn scope_entry(
             Some((_, column)) => Some(TableOid::of_column(column, t.oid)),
             None => (!t.is_partitioned()).then(|| TableOid::constant(t.oid)),
         },
+        row_version: None,
         match_marker: None,
     }
 }

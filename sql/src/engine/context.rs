@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_kv::concurrency::blocking_sessions;
-use pontoon_kv::{IsolationLevel, StoredBytes, Timestamp};
+use pontoon_kv::{IsolationLevel, Key, StoredBytes, Timestamp, Txn};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
@@ -31,6 +31,7 @@ use crate::exec::write::table_lock::WrittenTables;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
+use crate::table::key;
 use crate::types::UserTypes;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Progress, Signal};
@@ -258,13 +259,24 @@ pub(crate) struct StatementContext {
     pub(crate) statement_time: i64,
     pub(crate) isolation: IsolationLevel,
     pub(crate) read_only: bool,
-    /// The read timestamp.
-    pub(crate) read_at: Timestamp,
-    /// The start timestamp of the transaction.
-    pub(crate) started_at: Timestamp,
+    /// `None` where values are only converted, as the parameters and results of the extended protocol are.
+    pub(crate) txn: Option<Txn>,
+}
+
+/// The id of the transaction that started at a timestamp. Ids ascend with timestamps.
+///
+/// `xmin` has only the low 32 bits, in which a timestamp repeats every 16 seconds. Adding the milliseconds makes
+/// them repeat no more often than random bits.
+fn transaction_id(start: Timestamp) -> Result<i64, SqlError> {
+    i64::try_from(start.0 + start.millis()).map_err(SqlError::internal)
 }
 
 impl StatementContext {
+    fn txn(&self) -> Result<&Txn, SqlError> {
+        let txn = self.txn.as_ref();
+        txn.ok_or_else(|| SqlError::unsupported("a function of the transaction here"))
+    }
+
     fn sequence(&self, oid: Oid) -> Result<Arc<SequenceDesc>, SqlError> {
         match self.catalog.relation(oid) {
             Some(Relation::Sequence(sequence)) => Ok(sequence),
@@ -487,7 +499,18 @@ impl EvalContext for StatementContext {
     }
 
     fn transaction_id(&self) -> Result<i64, SqlError> {
-        i64::try_from(self.started_at.0).map_err(SqlError::internal)
+        transaction_id(self.txn()?.start_timestamp())
+    }
+
+    fn row_writer(&self, table: Oid, key: &[u8]) -> Result<Option<i64>, SqlError> {
+        let Some(table) = self.catalog.tables.get(&table) else {
+            return Ok(None);
+        };
+        let (txn, prefix) = (self.txn()?, key::prefix(table.storage, key::PRIMARY));
+        let key = Key::from([&prefix[..], key].concat());
+        let writer = async { Ok(txn.writer_of(&key).await?) };
+        let start = wait_blocking(self.interrupts.run(writer))?;
+        start.map(transaction_id).transpose()
     }
 
     fn client_encoding(&self) -> Option<Encoding> {
@@ -495,7 +518,7 @@ impl EvalContext for StatementContext {
     }
 
     fn export_snapshot(&self) -> Result<String, SqlError> {
-        Ok(snapshot_name(self.read_at))
+        Ok(snapshot_name(self.txn()?.read_timestamp()))
     }
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {

@@ -77,8 +77,7 @@ impl Runner {
             statement_time: self.statement_time,
             isolation: self.isolation,
             read_only: self.read_only,
-            read_at: self.txn.read_timestamp(),
-            started_at: self.txn.start_timestamp(),
+            txn: Some(self.txn.clone()),
         })
     }
 

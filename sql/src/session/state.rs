@@ -268,8 +268,7 @@ impl Session {
             statement_time: self.statement_time,
             isolation: pontoon_kv::IsolationLevel::Serializable,
             read_only: false,
-            read_at: Timestamp::ZERO,
-            started_at: Timestamp::ZERO,
+            txn: None,
         })
     }
 

@@ -13,7 +13,7 @@
 //! * `opclass`: index methods and operator classes. `terms`: splits values into the byte strings under which
 //!   an inverted index lists a row.
 //! * `geometry`: points, boxes and other shapes. `checked_float`: float arithmetic that fails on overflow.
-//! * `hash`: the hash functions of SQL.
+//! * `hash`: the hash functions of SQL. `tid`: the type of `ctid`, and the functions behind system columns.
 //! * `elements`: hash lookup in a constant array. `search`: text search. `errors`: common errors.
 //! * `backend`, `statistics`: the rows of `pg_stat_activity` and `pg_stat_statements`.
 //! * `stored`: identifies an object, such as a table, whose storage size the catalog reports.
@@ -92,6 +92,7 @@ pub mod terms;
 #[cfg(test)]
 pub(crate) mod testing;
 mod text;
+mod tid;
 pub mod typmod;
 mod user;
 mod vector;

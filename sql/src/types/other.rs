@@ -38,6 +38,7 @@ const TYPES: &[&TypeOps] = &[
     &super::bit::VARBIT,
     &super::money::MONEY,
     &super::lsn::PG_LSN,
+    &super::tid::TID,
     &geometry::POINT,
     &geometry::LINE,
     &geometry::LSEG,

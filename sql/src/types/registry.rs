@@ -148,6 +148,10 @@ pub trait EvalContext: Send + Sync {
     fn transaction_id(&self) -> Result<i64, SqlError> {
         Err(SqlError::unsupported("txid_current here"))
     }
+    /// The id of the transaction that wrote a row, if that exists. `key` encodes the row's key columns.
+    fn row_writer(&self, _table: Oid, _key: &[u8]) -> Result<Option<i64>, SqlError> {
+        Err(SqlError::unsupported("xmin here"))
+    }
     /// `client_encoding`, unless that needs no conversion.
     fn client_encoding(&self) -> Option<super::encoding::Encoding> {
         None

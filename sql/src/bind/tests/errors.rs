@@ -214,9 +214,9 @@ fn errors_are_postgresqls() {
             0,
         ),
         (
-            "select ctid from t",
+            "select cmin from t",
             "0A000",
-            "system column \"ctid\" is not supported",
+            "system column \"cmin\" here is not supported",
             8,
         ),
         (

@@ -18,6 +18,7 @@ pub(crate) fn insert(table: &Arc<TableDesc>, rows: Vec<Vec<Expr>>) -> BoundInser
         .collect();
     BoundInsert {
         table_oid: None,
+        existed: None,
         table: Arc::clone(table),
         source: Rel::Values {
             rows,

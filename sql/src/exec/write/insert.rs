@@ -136,14 +136,16 @@ pub(super) fn return_inserted(
     let Some(returning) = &insert.returning else {
         return Ok(Vec::new());
     };
-    let columns: Vec<_> = insert.columns.iter().map(|(_, c)| c.clone()).collect();
-    let slots = Slots::new(&columns);
+    let columns = insert.columns.iter().map(|(_, c)| c).chain(&insert.existed);
+    let slots = Slots::new(&columns.cloned().collect::<Vec<_>>());
     let mut rows = Vec::with_capacity(changes.len());
-    for new in changes.iter().flat_map(|change| &change.new) {
+    for RowChange { old, new } in changes {
+        let Some(new) = new else { continue };
         let row: Vec<Datum> = insert
             .columns
             .iter()
             .map(|(p, _)| new.get(*p).cloned().unwrap_or_default())
+            .chain(insert.existed.iter().map(|_| Datum::Bool(old.is_some())))
             .collect();
         let env = Env::new(&slots, &row, None);
         let exprs = returning.exprs.iter();

@@ -53,6 +53,7 @@ fn insert_into(
         source: Rel::Unit,
         columns: insert.columns.clone(),
         table_oid: None,
+        existed: insert.existed.clone(),
         on_conflict: insert.on_conflict.clone(),
         returning: insert.returning.clone(),
     };
