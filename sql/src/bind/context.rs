@@ -161,6 +161,9 @@ impl<'a> Binder<'a> {
         if let Statement::Query(query) = statement {
             return self.query(query).map(BoundStatement::Query);
         }
+        if let Statement::CursorQuery(query) = statement {
+            return self.cursor_query(query).map(BoundStatement::Query);
+        }
         crate::parse::depth::with_stack(|| {
             let mut bound = self.write_statement(statement)?;
             if self.fold {
@@ -170,7 +173,7 @@ impl<'a> Binder<'a> {
         })
     }
 
-    /// Binds the query of CREATE VIEW, CREATE TABLE AS, DECLARE, COPY.
+    /// Binds the query of CREATE VIEW, CREATE TABLE AS, COPY.
     pub fn query(&mut self, query: &ast::Query) -> Result<super::tree::BoundQuery, SqlError> {
         crate::parse::depth::with_stack(|| {
             let mut bound = self.top_query(query)?;

@@ -15,7 +15,7 @@
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
-//! * `system_column`: `ctid`, `xmin` and `xmax`.
+//! * `system_column`: `ctid`, `xmin` and `xmax`. `current_of`: WHERE CURRENT OF a cursor.
 //! * `view_rename`: rewrites that text after a relation or column is renamed. `view_write`: writes through
 //!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
 //! * `from_record`: functions in FROM with a column definition list. `sample`: TABLESAMPLE.
@@ -32,6 +32,7 @@ mod composite;
 mod conflict;
 mod context;
 mod cte;
+mod current_of;
 mod deparse;
 pub(crate) mod domain;
 mod expr;

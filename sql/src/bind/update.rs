@@ -21,7 +21,7 @@ use super::write::{column, column_position, is_default};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::parse::statement::{Delete, SetClause, Update};
+use crate::parse::statement::{Delete, SetClause, Update, WriteFilter};
 use crate::types::Datum;
 
 /// The rows that an UPDATE, DELETE or MERGE changes.
@@ -341,18 +341,30 @@ impl Binder<'_> {
         Ok((rel, others))
     }
 
-    /// The rows for which WHERE is true.
+    /// The rows that WHERE selects. The target is the first table of `level`.
     fn filtered(
         &mut self,
         rel: Rel,
-        filter: Option<&Ast>,
+        filter: Option<&WriteFilter>,
         level: &Level<'_>,
     ) -> Result<Rel, SqlError> {
-        let Some(filter) = filter else {
-            return Ok(rel);
+        let predicate = match filter {
+            None => return Ok(rel),
+            Some(WriteFilter::Condition(condition)) => {
+                let bound = level.within(Clause::Plain("WHERE"), || self.expr(condition, level))?;
+                self.coerce_to_bool(bound, "WHERE", position_of(condition))?
+            }
+            Some(WriteFilter::CurrentOf(cursor)) => {
+                let key = level
+                    .ns
+                    .tables
+                    .first()
+                    .and_then(|t| t.lockable_keys.first());
+                let message = "WHERE CURRENT OF on a view is not implemented";
+                let of_view = || SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+                self.current_of(cursor, key.ok_or_else(of_view)?)?
+            }
         };
-        let bound = level.within(Clause::Plain("WHERE"), || self.expr(filter, level))?;
-        let predicate = self.coerce_to_bool(bound, "WHERE", position_of(filter))?;
         Ok(Rel::Filter {
             input: Box::new(rel),
             predicate,

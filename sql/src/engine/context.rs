@@ -15,6 +15,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
+use super::cursor_keys::CursorKeys;
 use super::sequences::{Position, Sequences};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
@@ -66,6 +67,7 @@ pub(crate) struct SharedSession {
     /// The tables from which its schema changes keep writers out.
     pub(crate) marked_tables: MarkedTables,
     pub(crate) temporary: TemporaryObjects,
+    pub(crate) cursor_keys: CursorKeys,
     /// Notices queued for the client.
     messages: Mutex<Vec<SideMessage>>,
     sequences: Mutex<SessionSequenceValues>,
@@ -126,6 +128,7 @@ impl SharedSession {
             written_tables: Arc::default(),
             marked_tables: MarkedTables::default(),
             temporary: TemporaryObjects::default(),
+            cursor_keys: CursorKeys::default(),
             messages: Mutex::default(),
             sequences: Mutex::default(),
             random: Mutex::new(SmallRng::from_os_rng()),
@@ -511,6 +514,11 @@ impl EvalContext for StatementContext {
         let writer = async { Ok(txn.writer_of(&key).await?) };
         let start = wait_blocking(self.interrupts.run(writer))?;
         start.map(transaction_id).transpose()
+    }
+
+    fn cursor_key(&self, cursor: &str, table: Oid, at: i16) -> Result<Option<Datum>, SqlError> {
+        let name = self.catalog.tables.get(&table).map_or("", |t| &t.name);
+        self.shared.cursor_keys.value(cursor, (table, at), name)
     }
 
     fn client_encoding(&self) -> Option<Encoding> {

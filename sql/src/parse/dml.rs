@@ -10,7 +10,7 @@ use super::keywords;
 use super::query::{query, target_list};
 use super::statement::{
     ConflictTarget, Delete, Insert, InsertTarget, OnConflict, Overriding, SetClause, Statement,
-    Update,
+    Update, WriteFilter,
 };
 use crate::error::SqlError;
 
@@ -197,16 +197,14 @@ pub(super) fn set_clause(p: &mut Parser<'_>) -> Parse<SetClause> {
     })
 }
 
-fn where_clause(p: &mut Parser<'_>) -> Parse<Option<Expr>> {
+fn where_clause(p: &mut Parser<'_>) -> Parse<Option<WriteFilter>> {
     if !p.eat(&["where"]) {
         return Ok(None);
     }
-    if p.at(&["current", "of"]) {
-        return Err(SqlError::unsupported("WHERE CURRENT OF")
-            .at(p.position())
-            .into());
-    }
-    Ok(Some(expr(p)?))
+    Ok(Some(match p.eat(&["current", "of"]) {
+        true => WriteFilter::CurrentOf(p.column_id()?),
+        false => WriteFilter::Condition(Box::new(expr(p)?)),
+    }))
 }
 
 /// Parses UPDATE after its WITH clause.

@@ -57,6 +57,9 @@ pub enum Statement {
     Empty,
     /// SELECT, VALUES, TABLE, WITH.
     Query(Box<Query>),
+    /// The query of DECLARE, which also returns the keys of its rows for WHERE CURRENT OF. The parser does not
+    /// produce it.
+    CursorQuery(Box<Query>),
     /// INSERT.
     Insert(Box<Insert>),
     /// UPDATE.
@@ -167,6 +170,7 @@ impl Statement {
     pub(crate) fn class(&self) -> StatementClass {
         match self {
             Self::Query(..)
+            | Self::CursorQuery(..)
             | Self::Insert(..)
             | Self::Update(..)
             | Self::Delete(..)
@@ -412,6 +416,15 @@ pub enum SetClause {
     Many(Vec<Ident>, Expr),
 }
 
+/// The WHERE clause of UPDATE and DELETE.
+#[derive(Debug, Clone)]
+pub enum WriteFilter {
+    /// A condition.
+    Condition(Box<Expr>),
+    /// CURRENT OF this cursor.
+    CurrentOf(Ident),
+}
+
 /// UPDATE.
 #[derive(Debug, Clone)]
 pub struct Update {
@@ -428,7 +441,7 @@ pub struct Update {
     /// FROM.
     pub from: Vec<TableWithJoins>,
     /// WHERE.
-    pub filter: Option<Expr>,
+    pub filter: Option<WriteFilter>,
     /// RETURNING.
     pub returning: Vec<SelectItem>,
 }
@@ -447,7 +460,7 @@ pub struct Delete {
     /// USING.
     pub using: Vec<TableWithJoins>,
     /// WHERE.
-    pub filter: Option<Expr>,
+    pub filter: Option<WriteFilter>,
     /// RETURNING.
     pub returning: Vec<SelectItem>,
 }

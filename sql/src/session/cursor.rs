@@ -3,8 +3,11 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
+use crate::engine::cursor_keys::{CursorKey, no_cursor};
 use crate::engine::run::{ReadyRows, rows_of};
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
@@ -14,7 +17,12 @@ use crate::types::Datum;
 
 /// A cursor.
 pub(crate) struct Cursor {
+    /// The columns that FETCH returns.
     pub(crate) columns: Arc<[OutputColumn]>,
+    /// The columns of `source` and `rows`: `columns`, then those of `key`.
+    source_columns: Arc<[OutputColumn]>,
+    /// The key of the current row, for WHERE CURRENT OF.
+    key: Arc<Mutex<CursorKey>>,
     /// WITH HOLD: outlives its transaction, if that commits.
     with_hold: bool,
     /// How many savepoints the transaction had set before DECLARE. `None` for a WITH HOLD cursor whose
@@ -40,6 +48,7 @@ impl Cursor {
     /// Detaches a WITH HOLD cursor from its committed transaction.
     pub(super) fn commit(&mut self) {
         self.savepoints_before.take_if(|_| self.with_hold);
+        self.key.lock().is_held = true;
     }
 
     /// Reads until row `number` is there (from 1) or the source ends.
@@ -49,7 +58,7 @@ impl Cursor {
                 return Ok(());
             };
             match source.next().await? {
-                Some(batch) => self.rows.extend(rows_of(batch, &self.columns)),
+                Some(batch) => self.rows.extend(rows_of(batch, &self.source_columns)),
                 None => self.source = None,
             }
         }
@@ -61,9 +70,14 @@ impl Cursor {
         self.start + i64::try_from(self.rows.len()).unwrap_or(i64::MAX)
     }
 
-    fn row(&self, number: i64) -> Option<Vec<Datum>> {
+    /// The visible values of a row, and its key.
+    fn row_and_key(&self, number: i64) -> Option<(&[Datum], &[Datum])> {
         let index = usize::try_from(number - self.start - 1).ok()?;
-        self.rows.get(index).cloned()
+        self.rows.get(index)?.split_at_checked(self.columns.len())
+    }
+
+    fn row(&self, number: i64) -> Option<Vec<Datum>> {
+        self.row_and_key(number).map(|(row, _)| row.to_vec())
     }
 
     /// Discards the rows that a forward-only cursor has passed.
@@ -131,6 +145,7 @@ impl Cursor {
                 self.jump(target, &mut out).await?;
             }
         }
+        self.key.lock().values = self.row_and_key(self.at).map(|(_, key)| key.to_vec());
         self.forget_passed();
         Ok(out)
     }
@@ -168,7 +183,7 @@ impl Session {
                 format!("cursor \"{}\" already exists", declare.name),
             ));
         }
-        let statement = Statement::Query(declare.query.clone());
+        let statement = Statement::CursorQuery(declare.query.clone());
         self.clear_deadline();
         let outcome = self
             .run_bound(&work.inner(&statement), params, false)
@@ -179,8 +194,16 @@ impl Session {
         else {
             return Err(SqlError::internal("a query without rows"));
         };
+        // A replay cannot move the cursor, so WHERE CURRENT OF would find other rows.
+        if let Some(tx) = &mut self.transaction {
+            tx.replay_log = None;
+        }
+        let (keys, visible): (Vec<_>, _) = columns.iter().cloned().partition(|c| c.name.is_empty());
+        let keys = keys.iter().filter_map(|column| column.origin).collect();
         let mut cursor = Cursor {
-            columns,
+            columns: visible.into(),
+            source_columns: columns,
+            key: self.shared.cursor_keys.declare(&declare.name, keys),
             with_hold: declare.hold,
             savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
             scroll: declare.scroll != Some(false),
@@ -235,11 +258,4 @@ impl Session {
             },
         }
     }
-}
-
-fn no_cursor(name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::INVALID_CURSOR_NAME,
-        format!("cursor \"{name}\" does not exist"),
-    )
 }

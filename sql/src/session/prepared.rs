@@ -43,7 +43,7 @@ pub(crate) fn explained_or_declared_statement(parsed: &Parsed) -> Option<Parsed>
         return None;
     }
     let statement = match &parsed.statement {
-        Statement::Declare(declare) => Statement::Query(declare.query.clone()),
+        Statement::Declare(declare) => Statement::CursorQuery(declare.query.clone()),
         Statement::Explain(explain) if is_query_or_dml(&explain.statement) => {
             explain.statement.clone()
         }

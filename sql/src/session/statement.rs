@@ -51,6 +51,7 @@ impl Session {
         }
         match statement {
             Statement::Query(..)
+            | Statement::CursorQuery(..)
             | Statement::Insert(..)
             | Statement::Update(..)
             | Statement::Delete(..)

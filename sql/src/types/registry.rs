@@ -152,6 +152,10 @@ pub trait EvalContext: Send + Sync {
     fn row_writer(&self, _table: Oid, _key: &[u8]) -> Result<Option<i64>, SqlError> {
         Err(SqlError::unsupported("xmin here"))
     }
+    /// The key column at a position of a table's scanned row, in the row that a cursor is on.
+    fn cursor_key(&self, _cursor: &str, _table: Oid, _at: i16) -> Result<Option<Datum>, SqlError> {
+        Err(SqlError::unsupported("WHERE CURRENT OF here"))
+    }
     /// `client_encoding`, unless that needs no conversion.
     fn client_encoding(&self) -> Option<super::encoding::Encoding> {
         None

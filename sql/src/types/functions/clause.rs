@@ -1,4 +1,4 @@
-//! The functions that implement clauses: WITH CHECK OPTION and TABLESAMPLE.
+//! The functions that implement clauses: WITH CHECK OPTION, TABLESAMPLE and WHERE CURRENT OF.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -65,7 +65,18 @@ fn sample(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     ))
 }
 
+/// A key column of the row that a cursor is on. The arguments are the cursor, the table, the column's position
+/// in the scanned row, and the result if the cursor lacks that column.
+fn cursor_key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (Some(cursor), Datum::Int2(position)) = (a.datum(0).as_str(), a.datum(2)) else {
+        return Ok(Datum::Null);
+    };
+    let value = cx.cursor_key(cursor, a.oid(1)?, *position)?;
+    Ok(value.unwrap_or_else(|| a.datum(3).clone()))
+}
+
 pub(super) const SCALARS: &[Scalar] = &[
+    ("pontoon_cursor_key", cursor_key),
     ("pontoon_check_option", check_option),
     ("pontoon_sample", sample),
 ];

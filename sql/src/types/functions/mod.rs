@@ -4,7 +4,8 @@
 //!
 //! * `access`: ACL functions. `array_sets`: set-returning functions such as `unnest`.
 //! * `assignment`: assignment through subscripts, as in `SET a[1] = x`.
-//! * `clause`: WITH CHECK OPTION and TABLESAMPLE. `formatting`: `to_char` and its family, `date_bin`, OVERLAPS.
+//! * `clause`: WITH CHECK OPTION, TABLESAMPLE and WHERE CURRENT OF.
+//! * `formatting`: `to_char` and its family, `date_bin`, OVERLAPS.
 //! * `cluster`: Pontoon's functions that query the cluster.
 //! * `number_read`, `number_write`: `to_number`, and `to_char` for numbers.
 //! * `locale`: rejects format strings and amounts of money that depend on a locale other than `C`.

@@ -1,0 +1,74 @@
+//! [`CursorKeys`]: the keys of the rows that a session's cursors are on, for WHERE CURRENT OF.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::error::{SqlError, SqlState};
+use crate::types::{Datum, Oid};
+
+/// The keys of the rows that one cursor is on, one for each table that it can update.
+pub(crate) struct CursorKey {
+    /// For each key column its table, and its position in the scanned row.
+    pub(crate) columns: Vec<(Oid, i16)>,
+    /// The values of `columns`; `None` before the first row and after the last.
+    pub(crate) values: Option<Vec<Datum>>,
+    /// The cursor has outlived its transaction.
+    pub(crate) is_held: bool,
+}
+
+/// By cursor name. A cursor owns its entry, which ends with it.
+#[derive(Default)]
+pub(crate) struct CursorKeys(Mutex<HashMap<String, Weak<Mutex<CursorKey>>>>);
+
+/// The error for a name that is no cursor's.
+pub(crate) fn no_cursor(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_CURSOR_NAME,
+        format!("cursor \"{name}\" does not exist"),
+    )
+}
+
+impl CursorKeys {
+    /// Adds a cursor that is before its first row.
+    pub(crate) fn declare(&self, name: &str, columns: Vec<(Oid, i16)>) -> Arc<Mutex<CursorKey>> {
+        let key = Arc::new(Mutex::new(CursorKey {
+            columns,
+            values: None,
+            is_held: false,
+        }));
+        let mut keys = self.0.lock();
+        keys.retain(|_, key| key.strong_count() > 0);
+        keys.insert(name.to_owned(), Arc::downgrade(&key));
+        key
+    }
+
+    /// The value of a key column, given by table and position, in the row that a cursor is on. `None` if the
+    /// cursor can update the table but lacks that column.
+    pub(crate) fn value(
+        &self,
+        cursor: &str,
+        column: (Oid, i16),
+        table_name: &str,
+    ) -> Result<Option<Datum>, SqlError> {
+        let key = self.0.lock().get(cursor).and_then(Weak::upgrade);
+        let key = key.ok_or_else(|| no_cursor(cursor))?;
+        let key = key.lock();
+        let invalid = |why: &str| {
+            let message = format!("cursor \"{cursor}\" {why}");
+            SqlError::new(SqlState::INVALID_CURSOR_STATE, message)
+        };
+        if key.is_held {
+            return Err(invalid("is held from a previous transaction"));
+        }
+        if !key.columns.iter().any(|(table, _)| *table == column.0) {
+            let why = format!("is not a simply updatable scan of table \"{table_name}\"");
+            return Err(invalid(&why));
+        }
+        let values = key.values.as_ref();
+        let values = values.ok_or_else(|| invalid("is not positioned on a row"))?;
+        let at = key.columns.iter().position(|own| *own == column);
+        Ok(at.and_then(|at| values.get(at).cloned()))
+    }
+}
