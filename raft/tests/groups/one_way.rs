@@ -9,7 +9,8 @@ use crate::support::{Cluster, simulate};
 use tokio::time::{sleep, timeout};
 
 const GROUP: GroupId = GroupId(1);
-/// The last append arrives within 1.25 s; votes are refused for 1.5 s; the election timer adds up to 1.6 s.
+/// A leader that gets no replies stops sending appends within 1.25 s. Followers refuse votes for 1.5 s after the
+/// last one, and their election timer adds up to 1.6 s.
 const REPLACED_WITHIN: Duration = Duration::from_millis(4_400);
 
 /// Three members whose leader receives no message from now on; returns the leader.
