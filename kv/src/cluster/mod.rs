@@ -19,7 +19,7 @@
 //! * `row`, `NodeRow`: the rows of the system range; a node's row holds its addresses, locality and roles.
 //! * `NodeState`: a node's lifecycle state. `NodeStatus`: the coordinator's view of a node.
 //! * `Usage`: a node's disk capacity and usage.
-//! * `Address`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.
+//! * `RangeLocation`: a range's bounds and members. `Peer`: a replica with its `NodeAndStore`.
 //! * `Peers`: the transport to other nodes.
 //! * `Constraint`: the locality that a placement `Rule` requires of a node.
 //! * `Blocked`: a session that waits for a row lock.
@@ -42,7 +42,7 @@ pub use message::{
     RunningChange, Secret, TokenHash,
 };
 pub use peers::{PeerError, Peers, Recipient};
-pub use row::{Address, NodeRow, NodeState, NodeStatus, Report, Roles, Usage, View};
+pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usage, View};
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;

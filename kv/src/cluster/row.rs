@@ -1,4 +1,4 @@
-//! Node rows, range addresses, heartbeat reports and the cluster view, with their encoding.
+//! Node rows, range locations, heartbeat reports and the cluster view, with their encoding.
 //!
 //! Range 1, the system range, stores the cluster metadata; the node that leads it is the coordinator.
 
@@ -191,7 +191,7 @@ pub struct View {
 
 /// The location of a range, stored in the system range under its start key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Address {
+pub struct RangeLocation {
     /// Its bounds.
     pub descriptor: Descriptor,
     /// Its members.
@@ -200,8 +200,8 @@ pub struct Address {
     pub position: Option<LogPosition>,
 }
 
-impl Address {
-    /// Whether it is newer than another address of the same range.
+impl RangeLocation {
+    /// Whether it is newer than another location of the same range.
     pub(crate) fn is_newer_than(&self, other: &Self) -> bool {
         (self.descriptor.generation, self.position) > (other.descriptor.generation, other.position)
     }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::row::decode_row;
-use crate::cluster::{Address, Constraint, NodeRow, NodeState, Rule};
+use crate::cluster::{Constraint, NodeRow, NodeState, RangeLocation, Rule};
 use crate::error::Error;
 use crate::keys::{self, Span};
 use crate::timestamp::Timestamp;
@@ -24,7 +24,7 @@ use crate::timestamp::Timestamp;
 pub enum Topic {
     /// Node rows: identity, addresses and lifecycle state.
     Nodes,
-    /// Range addresses: bounds and members.
+    /// Range locations: bounds and members.
     Ranges,
     /// Cluster settings.
     Settings,
@@ -64,7 +64,7 @@ impl Topic {
     pub(crate) fn span(self) -> Span {
         match self {
             Self::Nodes => keys::node_span(),
-            Self::Ranges => keys::address_span(),
+            Self::Ranges => keys::location_span(),
             Self::Settings => keys::setting_span(),
             Self::Splits => keys::pinned_split_span(),
             Self::Rules => keys::placement_rule_span(),
@@ -150,7 +150,7 @@ pub enum Metadata {
     /// Of [`Topic::Nodes`].
     Node(NodeRow),
     /// Of [`Topic::Ranges`].
-    Range(Address),
+    Range(RangeLocation),
     /// Of [`Topic::Settings`].
     Setting(String),
     /// Of [`Topic::Splits`]: the split key.
@@ -229,7 +229,7 @@ impl Metadata {
     pub fn to_json(&self) -> serde_json::Value {
         match self {
             Self::Node(row) => node_json(row),
-            Self::Range(address) => range_json(address),
+            Self::Range(location) => range_json(location),
             Self::Setting(value) => value.as_str().into(),
             Self::Split(key) => serde_json::json!({ "start_key": key_text(key) }),
             Self::Rule(rule) => rule_json(rule),
@@ -267,9 +267,9 @@ fn rule_json(rule: &Rule) -> serde_json::Value {
     })
 }
 
-fn range_json(address: &Address) -> serde_json::Value {
-    let descriptor = &address.descriptor;
-    let members = address.members.iter().map(|member| {
+fn range_json(location: &RangeLocation) -> serde_json::Value {
+    let descriptor = &location.descriptor;
+    let members = location.members.iter().map(|member| {
         serde_json::json!({
             "replica_id": member.replica.0,
             "node_id": member.node_store.node.0,

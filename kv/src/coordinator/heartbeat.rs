@@ -1,7 +1,7 @@
 //! Sends this node's heartbeats to the coordinator (the leader of the system range), relays those of other
 //! nodes, and installs the cluster view in the response: the nodes, their addresses and their liveness.
 //!
-//! The same task publishes the addresses of the ranges that this node leads. A range's address is its bounds
+//! The same task publishes the locations of the ranges that this node leads. A range's location is its bounds
 //! and members, stored in the system range for routing.
 //!
 //! Every node has a [`Coordinator`] struct, whether or not that node is currently the coordinator.
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use pontoon_raft::LogPosition;
 
 use crate::cluster::{
-    Address, Call, CallAnswer, PeerError, Recipient, Report, View, decode_row, encode_row,
+    Call, CallAnswer, PeerError, RangeLocation, Recipient, Report, View, decode_row, encode_row,
 };
 use crate::coordinator::Coordinator;
 use crate::error::Error;
@@ -33,7 +33,7 @@ const RELAY_TIMEOUT: Duration = Duration::from_millis(700);
 /// By range id: the descriptor generation and the membership's log position that were last published.
 type PublishedVersions = BTreeMap<u64, (u64, Option<LogPosition>)>;
 
-/// Publishes addresses and sends heartbeats until the node is dropped.
+/// Publishes locations and sends heartbeats until the node is dropped.
 pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
     let mut published_versions = PublishedVersions::new();
     loop {
@@ -43,7 +43,7 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
             };
             let report = coordinator.store.report();
             if let Err(error) = coordinator
-                .publish_addresses(&report, &mut published_versions)
+                .publish_locations(&report, &mut published_versions)
                 .await
             {
                 tracing::debug!(%error, "could not publish range addresses");
@@ -63,8 +63,8 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
 }
 
 impl Coordinator {
-    /// Writes the changed addresses of the ranges that this node leads to the system range.
-    async fn publish_addresses(
+    /// Writes the changed locations of the ranges that this node leads to the system range.
+    async fn publish_locations(
         &self,
         node_report: &Report,
         published_versions: &mut PublishedVersions,
@@ -85,13 +85,13 @@ impl Coordinator {
             return Ok(());
         };
         for (report, _) in &changed {
-            let key = keys::address_key(&report.descriptor.span.start);
+            let key = keys::location_key(&report.descriptor.span.start);
             let members = report.membership.members.iter();
             let members = members.map(|(replica, node_store)| pontoon_raft::Peer {
                 replica: *replica,
                 node_store: *node_store,
             });
-            let address = Address {
+            let location = RangeLocation {
                 descriptor: report.descriptor.clone(),
                 members: members.collect(),
                 position: report.membership.position,
@@ -99,12 +99,12 @@ impl Coordinator {
             let stored = txn
                 .get(&key)
                 .await?
-                .map(|stored| decode_row::<Address>(&stored));
+                .map(|stored| decode_row::<RangeLocation>(&stored));
             let stored = stored.transpose()?;
-            if stored.is_none_or(|stored| address.is_newer_than(&stored)) {
-                txn.put(key.into(), encode_row(&address)?)?;
+            if stored.is_none_or(|stored| location.is_newer_than(&stored)) {
+                txn.put(key.into(), encode_row(&location)?)?;
             }
-            forget_merged(&txn, &address).await?;
+            forget_merged(&txn, &location).await?;
         }
         if txn.has_writes() {
             txn.commit().await?;
@@ -230,21 +230,21 @@ impl Coordinator {
     }
 }
 
-/// Deletes the addresses of ranges that were merged into `survivor`.
-async fn forget_merged(txn: &Txn, survivor: &Address) -> Result<(), Error> {
+/// Deletes the locations of ranges that were merged into `survivor`.
+async fn forget_merged(txn: &Txn, survivor: &RangeLocation) -> Result<(), Error> {
     let Descriptor {
         generation, span, ..
     } = &survivor.descriptor;
     let inner = Span {
-        start: keys::address_key(&after(&span.start)).into(),
-        end: keys::address_key(&span.end).into(),
+        start: keys::location_key(&after(&span.start)).into(),
+        end: keys::location_key(&span.end).into(),
     };
     let mut scan = txn.scan(inner, ScanOptions::default());
     let mut stale_keys = Vec::new();
     while let Some(batch) = scan.next_batch().await? {
         for (key, stored) in batch.iter() {
             // A range that was split off after the merge has the survivor's generation or a later one.
-            if decode_row::<Address>(stored)?.descriptor.generation < *generation {
+            if decode_row::<RangeLocation>(stored)?.descriptor.generation < *generation {
                 stale_keys.push(Bytes::copy_from_slice(key));
             }
         }

@@ -367,7 +367,7 @@ async fn a_store_without_its_log_does_not_serve() {
 #[tokio::test]
 async fn ranges_are_described_in_the_system_range() {
     let db = Db::in_memory();
-    let key = keys::address_key(&keys::user_span().start);
+    let key = keys::location_key(&keys::user_span().start);
     let stored = loop {
         let txn = db.begin(TxnOptions::default()).await.unwrap();
         match txn.get(&key).await.unwrap() {
@@ -375,10 +375,10 @@ async fn ranges_are_described_in_the_system_range() {
             None => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     };
-    let address: crate::cluster::Address = crate::cluster::decode_row(&stored).unwrap();
-    let descriptor = address.descriptor;
+    let location: crate::cluster::RangeLocation = crate::cluster::decode_row(&stored).unwrap();
+    let descriptor = location.descriptor;
     assert_eq!((descriptor.range, descriptor.span), (2, keys::user_span()));
-    assert_eq!(address.members.len(), 1);
+    assert_eq!(location.members.len(), 1);
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ pub const ENGINE_KEY_BYTES_MAX: usize = 65_535;
 /// Maximum bytes that a derived key adds to a system key, one below `USER_MIN`. The longest is the record of
 /// a range merge: a prefix byte, a terminator, a range id and a generation.
 const SYSTEM_KEY_HEADROOM: usize = 32;
-/// The same for user keys. It is twice that, since the address of a range embeds a user key in a system key.
+/// The same for user keys. It is twice that, since the location of a range embeds a user key in a system key.
 const USER_KEY_HEADROOM: usize = 64;
 
 /// Length of a key with its zeros escaped.
@@ -68,7 +68,7 @@ pub(crate) fn fits_with_intent_key(key: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::{address_key, meta};
+    use crate::keys::{location_key, meta};
     use crate::mvcc::history_key;
     use crate::timestamp::Timestamp;
 
@@ -82,8 +82,8 @@ mod tests {
             let refused = [&key[..], &[filler]].concat();
             let TooLong { bytes, limit } = check_key_length(&refused).unwrap_err();
             assert!(bytes > limit && bytes <= limit + 2, "{bytes} {limit}");
-            let address = address_key(&key);
-            assert!(is_within_limit(&address), "a range may begin there");
+            let location = location_key(&key);
+            assert!(is_within_limit(&location), "a range may begin there");
             let forms = |key: &[u8]| {
                 [
                     history_key(key, Timestamp::ZERO).len() + 1,
@@ -92,7 +92,7 @@ mod tests {
                     meta::merge_outcome(key, 1, 1).len(),
                 ]
             };
-            let longest = forms(&key).into_iter().chain(forms(&address)).max();
+            let longest = forms(&key).into_iter().chain(forms(&location)).max();
             assert!(longest.unwrap() <= ENGINE_KEY_BYTES_MAX, "{longest:?}");
         }
     }

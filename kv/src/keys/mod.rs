@@ -7,7 +7,7 @@
 //!  0x01    counter id (8)                             1      counter
 //!  0x02    node id (8)                                1      node
 //!  0x03    name                                       1      cluster setting
-//!  0x05    first key of a range                       1      range address: bounds and members
+//!  0x05    first key of a range                       1      range location: bounds and members
 //!  0x06    node id (8)                                1      health check that writes succeed
 //!  0x07                                               1      certificate authority of the cluster
 //!  0x08    hash of a join token (32)                  1      expiry of the token
@@ -61,14 +61,15 @@ pub(crate) use length::fits_with_intent_key;
 pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_key_length, is_within_limit};
 pub(crate) use space::is_watched;
 pub use space::{
-    ADDRESS, AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
-    NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK, SETTING, SQL_STATE,
-    SYSTEM_MIN, TABLE, USED_TOKEN, USER_MIN, address_key, address_span, authority_key,
-    catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span,
-    next_node_key, next_range_key, next_replica_key, node_key, node_span, pinned_split_key,
-    pinned_split_span, placement_rule_key, placement_rule_span, probe_key, session_lock_key,
-    session_lock_name, session_lock_span, setting_key, setting_span, sql_state_prefix, system_span,
-    table_prefix, table_span, used_token_key, used_token_span, user_span,
+    AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
+    LOCATION, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK, SETTING,
+    SQL_STATE, SYSTEM_MIN, TABLE, USED_TOKEN, USER_MIN, authority_key, catalog_prefix,
+    decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span, location_key,
+    location_span, next_node_key, next_range_key, next_replica_key, node_key, node_span,
+    pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span, probe_key,
+    session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
+    sql_state_prefix, system_span, table_prefix, table_span, used_token_key, used_token_span,
+    user_span,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

@@ -8,8 +8,8 @@ pub const COUNTER: u8 = 0x01;
 pub const NODE: u8 = 0x02;
 /// Cluster settings.
 pub const SETTING: u8 = 0x03;
-/// Range addresses (bounds and members), by start key.
-pub const ADDRESS: u8 = 0x05;
+/// Range locations (bounds and members), by start key.
+pub const LOCATION: u8 = 0x05;
 /// Probe rows, which nodes write to check that writes succeed.
 pub const PROBE: u8 = 0x06;
 /// The certificate authority of the cluster.
@@ -49,17 +49,17 @@ fn with_id(prefix: u8, id: u64) -> Vec<u8> {
     key
 }
 
-/// The address of the range that starts at `start`.
-pub fn address_key(start: &[u8]) -> Vec<u8> {
+/// The location of the range that starts at `start`.
+pub fn location_key(start: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + start.len());
-    key.push(ADDRESS);
+    key.push(LOCATION);
     key.extend_from_slice(start);
     key
 }
 
-/// All range addresses.
-pub fn address_span() -> Span {
-    Span::prefix(&[ADDRESS])
+/// All range locations.
+pub fn location_span() -> Span {
+    Span::prefix(&[LOCATION])
 }
 
 /// A request for a range boundary at `start`, regardless of range size.
@@ -113,7 +113,7 @@ pub fn node_span() -> Span {
 
 /// Whether a key belongs to cluster metadata that can be watched.
 pub(crate) fn is_watched(key: &[u8]) -> bool {
-    let watched = [NODE, SETTING, ADDRESS, PINNED_SPLIT, PLACEMENT_RULE];
+    let watched = [NODE, SETTING, LOCATION, PINNED_SPLIT, PLACEMENT_RULE];
     key.first().is_some_and(|first| watched.contains(first))
 }
 

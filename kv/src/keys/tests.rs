@@ -183,8 +183,8 @@ fn nulls_first_and_last() {
 
 #[test]
 fn keys_lie_in_the_spans_of_their_prefixes() {
-    assert!(system_span().contains(&address_key(&table_prefix(u32::MAX, 0))));
-    assert!(address_span().contains(&address_key(b"")));
+    assert!(system_span().contains(&location_key(&table_prefix(u32::MAX, 0))));
+    assert!(location_span().contains(&location_key(b"")));
     assert!(node_span().contains(&node_key(u64::MAX)));
     assert!(system_span().contains(&next_range_key()));
     assert!(system_span().contains(&setting_key("x")));

@@ -1,8 +1,8 @@
 //! [`MetadataCache`]: a node's copy of the cluster metadata, updated by a watch.
 //!
 //! The coordinator (the leader of range 1) plans replica placement from this copy, and garbage collection
-//! takes its retention from it. Every node learns range addresses (bounds and members) from the watch. A
-//! stale address is harmless: a misrouted request is rejected, and the sender looks the range up.
+//! takes its retention from it. Every node learns range locations (bounds and members) from the watch. A
+//! stale location is harmless: a misrouted request is rejected, and the sender looks the range up.
 //!
 //! Invariant: the copy equals the metadata at its revision; a response is applied only if it starts
 //! at that revision.
@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::cluster::{
-    Address, Metadata, NodeRow, Rule, Rules, Topic, WatchEvent, WatchRequest, WatchResponse,
+    Metadata, NodeRow, RangeLocation, Rule, Rules, Topic, WatchEvent, WatchRequest, WatchResponse,
     WatchedKind,
 };
 use crate::error::Error;
@@ -47,7 +47,7 @@ pub(crate) struct MetadataCache {
 }
 
 impl MetadataCache {
-    /// Applies the changes after `since` and returns the updated range addresses. Does nothing if a
+    /// Applies the changes after `since` and returns the updated range locations. Does nothing if a
     /// concurrent request has moved the copy to another revision. `metadata_writes` is the term and write
     /// count, sampled before a local read.
     fn apply_response(
@@ -55,7 +55,7 @@ impl MetadataCache {
         since: Timestamp,
         response: WatchResponse,
         metadata_writes: Option<(u64, u64)>,
-    ) -> Result<Vec<Address>, Error> {
+    ) -> Result<Vec<RangeLocation>, Error> {
         if since != self.revision {
             return Ok(Vec::new());
         }
@@ -67,16 +67,16 @@ impl MetadataCache {
         // Another page of changes may follow.
         let is_complete = response.kind != WatchedKind::Changes || response.events.is_empty();
         copy.metadata_writes = metadata_writes.filter(|_| is_complete);
-        let mut addresses = Vec::new();
+        let mut locations = Vec::new();
         for event in response.events {
-            addresses.extend(copy.apply(event)?);
+            locations.extend(copy.apply(event)?);
         }
         copy.revision = response.revision;
         *self = copy;
-        Ok(addresses)
+        Ok(locations)
     }
 
-    fn apply(&mut self, event: WatchEvent) -> Result<Option<Address>, Error> {
+    fn apply(&mut self, event: WatchEvent) -> Result<Option<RangeLocation>, Error> {
         match event.row()? {
             Some(Metadata::Node(row)) => {
                 self.nodes.insert(event.key, row);
@@ -87,7 +87,7 @@ impl MetadataCache {
             Some(Metadata::Rule(rule)) => {
                 self.rules.insert(event.table()?, rule);
             }
-            Some(Metadata::Range(address)) => return Ok(Some(address)),
+            Some(Metadata::Range(location)) => return Ok(Some(location)),
             Some(Metadata::Setting(_)) => {}
             None if event.topic == Topic::Nodes => {
                 self.nodes.remove(&event.key);
@@ -170,12 +170,12 @@ impl MetadataService {
         response: WatchResponse,
         metadata_writes: Option<(u64, u64)>,
     ) -> Result<(), Error> {
-        let addresses = self
+        let locations = self
             .cache
             .lock()
             .apply_response(since, response, metadata_writes);
-        for address in addresses? {
-            self.router.learn_address(address);
+        for location in locations? {
+            self.router.learn_location(location);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Watches of the cluster metadata: node rows, range addresses, settings, pinned splits and placement rules.
+//! Watches of the cluster metadata: node rows, range locations, settings, pinned splits and placement rules.
 //!
 //! The leader of range 1 serves watches (`serve`). Every node keeps a copy, updated by a watch, of
 //! everything except the settings (`cache`).

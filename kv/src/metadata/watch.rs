@@ -1,4 +1,4 @@
-//! [`MetadataService`]: a node's access to the cluster metadata: nodes, range addresses, settings and
+//! [`MetadataService`]: a node's access to the cluster metadata: nodes, range locations, settings and
 //! placement rules. A *watch* is a long poll for its changes, which the leader of range 1 answers.
 
 use std::sync::Arc;

@@ -140,7 +140,7 @@ fn encodings_are_as_pinned() {
         .write(&mut sink)
         .unwrap();
     for key in [
-        keys::address_key(b"k"),
+        keys::location_key(b"k"),
         keys::pinned_split_key(b"k"),
         keys::placement_rule_key(1),
         keys::session_lock_key(b"k"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Route;
-use crate::cluster::Address;
+use crate::cluster::RangeLocation;
 use crate::config::DbConfig;
 use crate::db::start_in_memory;
 use crate::keys;
@@ -27,7 +27,7 @@ async fn split_off_keys_are_not_routed_to_a_replica_that_lags_the_split() {
         .state()
         .descriptor();
     right.span.start = split_key.clone();
-    let address = |generation| Address {
+    let location = |generation| RangeLocation {
         descriptor: crate::range::Descriptor {
             range: right.range + 100,
             generation,
@@ -36,10 +36,10 @@ async fn split_off_keys_are_not_routed_to_a_replica_that_lags_the_split() {
         members: Vec::new(),
         position: None,
     };
-    // An address (a range's descriptor and members) is ignored unless it is newer than the local replica.
-    node.router.learn_address(address(right.generation));
+    // A location (a range's descriptor and members) is ignored unless it is newer than the local replica.
+    node.router.learn_location(location(right.generation));
     assert!(routes_locally(&left_key) && routes_locally(&right_key));
-    node.router.learn_address(address(right.generation + 1));
+    node.router.learn_location(location(right.generation + 1));
     assert!(routes_locally(&left_key) && !routes_locally(&right_key));
 
     // The local replica applies the split, and the new range is opened.

@@ -1,20 +1,20 @@
 //! Finds the range of a key and that range's leader, among the local replicas or in the range cache. The
-//! cache is filled from the system range, which stores each range's *address*: its bounds and members.
+//! cache is filled from the system range, which stores each range's *location*: its bounds and members.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use pontoon_raft::NodeId;
 
-use crate::cluster::{Address, decode_row};
+use crate::cluster::{RangeLocation, decode_row};
 use crate::keys::{self, Span, after};
 use crate::range::{Descriptor, Refusal, Replica, SYSTEM_RANGE};
 use crate::requests::{RowPage, ScanPage};
 use crate::routing::Router;
 use crate::routing::range_cache::{RemoteRange, Route};
 
-/// Range addresses per response.
-const ADDRESS_BATCH_ROWS: u64 = 1_024;
+/// Range locations per response.
+const LOCATION_BATCH_ROWS: u64 = 1_024;
 
 /// Whether the range cache was found to be newer than this replica.
 fn is_outdated(replica: &Replica) -> bool {
@@ -31,7 +31,7 @@ impl Router {
         }
         let system = keys::system_span();
         let remote = match system.contains(key) {
-            true => self.system_address(),
+            true => self.system_location(),
             false => self.range_cache.at(key),
         };
         match (remote, local) {
@@ -45,12 +45,12 @@ impl Router {
         }
     }
 
-    /// Caches a range address. A local replica with older information is no longer used for routing: a
+    /// Caches a range location. A local replica with older information is no longer used for routing: a
     /// lagging follower may have bounds from before a split.
-    pub(crate) fn learn_address(&self, address: Address) {
-        let local = self.ranges.at(&address.descriptor.span.start);
-        let local = local.filter(|local| RemoteRange::new(address.clone()).is_newer_than(local));
-        self.range_cache.learn(address);
+    pub(crate) fn learn_location(&self, location: RangeLocation) {
+        let local = self.ranges.at(&location.descriptor.span.start);
+        let local = local.filter(|local| RemoteRange::new(location.clone()).is_newer_than(local));
+        self.range_cache.learn(location);
         if let Some(local) = local {
             local.state().outdated.store(true, Ordering::Relaxed);
         }
@@ -95,13 +95,13 @@ impl Router {
         (span.end <= replica.state().descriptor().span.end).then_some(replica)
     }
 
-    /// The address of the system range, as reported by the coordinator (the node that leads it).
-    fn system_address(&self) -> Option<Arc<RemoteRange>> {
+    /// The location of the system range, as reported by the coordinator (the node that leads it).
+    fn system_location(&self) -> Option<Arc<RemoteRange>> {
         let members = self.view_cache.system_members();
         if members.is_empty() {
             return None;
         }
-        let address = Address {
+        let location = RangeLocation {
             descriptor: Descriptor {
                 range: SYSTEM_RANGE,
                 generation: 1,
@@ -111,7 +111,7 @@ impl Router {
             members,
             position: self.view_cache.system_position(),
         };
-        let remote = RemoteRange::new(address);
+        let remote = RemoteRange::new(location);
         remote.try_other_node(self.view_cache.coordinator());
         Some(Arc::new(remote))
     }
@@ -140,12 +140,12 @@ impl Router {
         }
     }
 
-    /// Reloads all range addresses into the range cache.
+    /// Reloads all range locations into the range cache.
     pub(super) async fn look_up_ranges(&self) -> Result<(), Refusal> {
         if self.peers.is_none() {
             return Ok(());
         }
-        let mut unread = keys::address_span();
+        let mut unread = keys::location_span();
         let at = self.timestamps.now().await?;
         while unread.start < unread.end {
             let route = self.route(&unread.start)?;
@@ -153,12 +153,12 @@ impl Router {
                 span: unread.clone(),
                 reverse: false,
                 at,
-                rows_max: ADDRESS_BATCH_ROWS,
+                rows_max: LOCATION_BATCH_ROWS,
                 bytes_max: usize::MAX,
             };
             let RowPage { rows, more, .. } = self.send(&route, request, &self.deadline()).await?;
             for (_, stored) in &rows {
-                self.learn_address(decode_row::<Address>(stored)?);
+                self.learn_location(decode_row::<RangeLocation>(stored)?);
             }
             match rows.last() {
                 Some((last, _)) if more => unread.start = after(last),

@@ -11,7 +11,7 @@
 //! ([`Request::mark_retry`]).
 //!
 //! A range without a usable local replica is looked up in the system range and cached until it moves
-//! ([`Address`]). The system range is range 1; the node that leads it is the *coordinator*.
+//! ([`RangeLocation`]). The system range is range 1; the node that leads it is the *coordinator*.
 //!
 //! Row locks are requested the same way ([`crate::range::LockRequest`]). They are an optimization: a lost
 //! lock costs at most a conflict. The leader releases a transaction's locks if the node that runs it dies.

@@ -1,5 +1,5 @@
-//! [`Route`]: how a range is reached, through a local replica or through its address (its bounds and
-//! members). [`RangeCache`]: the addresses that this node has looked up.
+//! [`Route`]: how a range is reached, through a local replica or through its location (its bounds and
+//! members). [`RangeCache`]: the locations that this node has looked up.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,33 +10,33 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use pontoon_raft::NodeId;
 
-use crate::cluster::Address;
+use crate::cluster::RangeLocation;
 use crate::keys::Span;
 use crate::range::Replica;
 
-/// A range as its cached address describes it, for a node without an up-to-date replica of it.
+/// A range as its cached location describes it, for a node without an up-to-date replica of it.
 #[derive(Debug)]
 pub(crate) struct RemoteRange {
-    address: Address,
+    location: RangeLocation,
     leader: Mutex<Option<NodeId>>,
     /// The round-robin position among the members, used while no leader is presumed.
     next_member: AtomicUsize,
 }
 
 impl RemoteRange {
-    pub(crate) fn new(address: Address) -> Self {
+    pub(crate) fn new(location: RangeLocation) -> Self {
         Self {
-            address,
+            location,
             leader: Mutex::new(None),
             next_member: AtomicUsize::new(0),
         }
     }
 
-    /// Whether the address has newer bounds than a local replica, or the same bounds and a newer membership.
+    /// Whether the location has newer bounds than a local replica, or the same bounds and a newer membership.
     pub(crate) fn is_newer_than(&self, replica: &Replica) -> bool {
         let membership_position = replica.group().status().membership.position;
         let generation = replica.state().descriptor().generation;
-        (self.address.descriptor.generation, self.address.position)
+        (self.location.descriptor.generation, self.location.position)
             > (generation, membership_position)
     }
 
@@ -45,7 +45,7 @@ impl RemoteRange {
         if let Some(leader) = *self.leader.lock() {
             return Some(leader);
         }
-        let members = &self.address.members;
+        let members = &self.location.members;
         let next_member = self.next_member.load(Ordering::Relaxed) % members.len().max(1);
         members.get(next_member).map(|peer| peer.node_store.node)
     }
@@ -75,7 +75,7 @@ impl RemoteRange {
 pub(crate) enum Route {
     /// There is a replica on this node.
     Local(Arc<Replica>),
-    /// The range is reached through its cached address.
+    /// The range is reached through its cached location.
     Remote(Arc<RemoteRange>),
 }
 
@@ -84,7 +84,7 @@ impl Route {
     pub(crate) fn range(&self) -> u64 {
         match self {
             Self::Local(replica) => replica.state().range,
-            Self::Remote(remote) => remote.address.descriptor.range,
+            Self::Remote(remote) => remote.location.descriptor.range,
         }
     }
 
@@ -92,7 +92,7 @@ impl Route {
     pub(crate) fn span(&self) -> Span {
         match self {
             Self::Local(replica) => replica.state().descriptor().span,
-            Self::Remote(remote) => remote.address.descriptor.span.clone(),
+            Self::Remote(remote) => remote.location.descriptor.span.clone(),
         }
     }
 
@@ -127,29 +127,30 @@ pub(crate) struct RangeCache {
 }
 
 impl RangeCache {
-    /// Caches an address, replacing the older ones that it overlaps.
-    pub(crate) fn learn(&self, address: Address) {
+    /// Caches a location, replacing the older ones that it overlaps.
+    pub(crate) fn learn(&self, location: RangeLocation) {
         let mut by_start = self.by_start.write();
-        let span = &address.descriptor.span;
-        let overlapping =
-            |cached: &Arc<RemoteRange>| cached.address.descriptor.span.intersection(span).is_some();
+        let span = &location.descriptor.span;
+        let overlapping = |cached: &Arc<RemoteRange>| {
+            cached.location.descriptor.span.intersection(span).is_some()
+        };
         let newer = |cached: &&Arc<RemoteRange>| {
             overlapping(cached)
-                && (cached.address == address || cached.address.is_newer_than(&address))
+                && (cached.location == location || cached.location.is_newer_than(&location))
         };
         if by_start.values().find(newer).is_some() {
             return;
         }
         by_start.retain(|_, cached| !overlapping(cached));
-        by_start.insert(span.start.clone(), Arc::new(RemoteRange::new(address)));
+        by_start.insert(span.start.clone(), Arc::new(RemoteRange::new(location)));
     }
 
-    /// All addresses, in key order.
-    pub(crate) fn addresses(&self) -> Vec<Address> {
+    /// All locations, in key order.
+    pub(crate) fn locations(&self) -> Vec<RangeLocation> {
         let by_start = self.by_start.read();
         by_start
             .values()
-            .map(|remote| remote.address.clone())
+            .map(|remote| remote.location.clone())
             .collect()
     }
 
@@ -158,7 +159,7 @@ impl RangeCache {
         let by_start = self.by_start.read();
         let bounds = (Bound::Unbounded, Bound::Included(key));
         let (_, remote) = by_start.range::<[u8], _>(bounds).next_back()?;
-        let holds = remote.address.descriptor.span.contains(key);
+        let holds = remote.location.descriptor.span.contains(key);
         holds.then(|| Arc::clone(remote))
     }
 
@@ -167,7 +168,7 @@ impl RangeCache {
         let by_start = self.by_start.read();
         let bounds = (Bound::Unbounded, Bound::Excluded(end));
         let (_, remote) = by_start.range::<[u8], _>(bounds).next_back()?;
-        let holds = end <= remote.address.descriptor.span.end.as_ref();
+        let holds = end <= remote.location.descriptor.span.end.as_ref();
         holds.then(|| Arc::clone(remote))
     }
 }

@@ -33,7 +33,7 @@ pub struct Router {
     pub(crate) peers: Option<Arc<dyn Peers>>,
     /// The replicas on this node.
     pub(crate) ranges: LocalReplicas,
-    /// Addresses of remote ranges that have been looked up.
+    /// Locations of remote ranges that have been looked up.
     pub(crate) range_cache: RangeCache,
     /// The cluster's nodes and their liveness, as last reported by the coordinator (the leader of range 1).
     pub(crate) view_cache: Arc<ViewCache>,

@@ -33,8 +33,8 @@ pub(crate) fn voters_of(replica: &Replica) -> Vec<Vec<NodeId>> {
 }
 
 impl Router {
-    /// The ranges with a replica here, and the others by their last known addresses, in key order.
-    /// An address does not tell learners from voters, so all its members count as voters.
+    /// The voters of every known range in key order, from the local replica if initialized, otherwise from
+    /// the range cache, whose entries do not tell learners from voters.
     pub fn range_voters(&self) -> Vec<RangeVoters> {
         let replicas = self.replicas().into_iter();
         let initialized = replicas.filter(|replica| replica.state().is_initialized());
@@ -45,14 +45,14 @@ impl Router {
                 configs: voters_of(&replica),
             })
             .collect();
-        let remote = self.range_cache.addresses().into_iter().filter(|address| {
-            let local = self.ranges.at(&address.descriptor.span.start);
+        let remote = self.range_cache.locations().into_iter().filter(|location| {
+            let local = self.ranges.at(&location.descriptor.span.start);
             local.is_none_or(|replica| !replica.state().is_initialized())
         });
-        ranges.extend(remote.map(|address| RangeVoters {
-            range: address.descriptor.range,
-            span: address.descriptor.span,
-            configs: vec![address.members.iter().map(|peer| peer.node_store.node).collect()],
+        ranges.extend(remote.map(|location| RangeVoters {
+            range: location.descriptor.range,
+            span: location.descriptor.span,
+            configs: vec![location.members.iter().map(|peer| peer.node_store.node).collect()],
         }));
         ranges.sort_by(|a, b| a.span.start.cmp(&b.span.start));
         ranges
