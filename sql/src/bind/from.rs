@@ -615,10 +615,18 @@ impl Binder<'_> {
         &mut self,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
+        self.in_other_text(|binder| binder.in_stored_sql(bind))
+    }
+
+    /// Binds SQL that is not part of the statement's text, and sees none of its WITH queries.
+    pub(super) fn in_other_text<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
         let ctes = std::mem::take(&mut self.ctes);
         let view_edits = self.view_edits.take();
         self.view_depth += 1;
-        let bound = self.in_stored_sql(bind);
+        let bound = bind(self);
         self.view_depth -= 1;
         (self.view_edits, self.ctes) = (view_edits, ctes);
         bound.map_err(|mut e| {

@@ -16,6 +16,7 @@ use super::named_argument::WrittenArguments;
 use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::resolve::ResolvedCall;
+use super::table_function::is_table_function;
 use super::tree::{Column, Expr, JoinKind, Rel};
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::FunctionBody;
@@ -93,12 +94,15 @@ impl Binder<'_> {
         let label = ident.value.clone();
         let (function_name, position) = function_name(name)?;
         let asts = arguments(&function_name, args, position)?;
-        if record_function_input(&function_name).is_some() {
+        if record_function_input(&function_name).is_some() || is_table_function(&function_name) {
             if ordinality {
                 let message = "WITH ORDINALITY cannot be used with a column definition list";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position));
             }
-            return self.record_item(&function_name, &asts, alias, outer);
+            return match is_table_function(&function_name) {
+                true => self.table_function_item((&function_name, position), &asts, alias, outer),
+                false => self.record_item(&function_name, &asts, alias, outer),
+            };
         }
         if let Some(a) = alias
             && a.columns.iter().any(|c| c.data_type.is_some())

@@ -10,13 +10,21 @@ use super::from::{BoundFromItem, aliased_namespace};
 use super::names::{Level, NamedColumn};
 use super::position_of;
 use super::resolve::undefined_function;
-use super::tree::{Column, Expr, Rel};
+use super::tree::{Expr, Rel};
 use crate::error::{SqlError, SqlState};
-use crate::types::registry::registry;
+use crate::types::registry::{Function, registry};
 use crate::types::{Datum, Oid, PgType};
 
 /// Maximum number of entries in a column definition list, the same as of columns in a table.
 const COLUMNS_MAX: usize = 1_600;
+
+/// An entry of a column definition list.
+pub(super) struct DefinedColumn {
+    name: Arc<str>,
+    /// For a domain, its base type.
+    pub(super) ty: PgType,
+    domain: Option<Oid>,
+}
 
 /// The argument type of a function that needs a column definition list.
 pub(super) fn record_function_input(name: &str) -> Option<Oid> {
@@ -36,7 +44,7 @@ fn list_required() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
-fn check_new_column(columns: &[Column], name: &str) -> Result<(), SqlError> {
+fn check_new_column(columns: &[DefinedColumn], name: &str) -> Result<(), SqlError> {
     if columns.len() >= COLUMNS_MAX {
         let message = format!("column definition lists can have at most {COLUMNS_MAX} entries");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
@@ -58,54 +66,70 @@ impl Binder<'_> {
         outer: &Level<'_>,
     ) -> Result<BoundFromItem, SqlError> {
         let mut args = vec![self.record_argument(name, args, outer)?, text(name)];
-        let alias = alias
-            .filter(|alias| !alias.columns.is_empty())
-            .ok_or_else(list_required)?;
+        let columns = self.defined_columns(alias)?;
+        for column in &columns {
+            let ty = Expr::Const(Datum::Oid(column.ty.oid), PgType::new(Oid::OID));
+            args.extend([text(&column.name), ty]);
+        }
+        let function = registry().functions_named("json_to_recordset").first();
+        let function = function.ok_or_else(|| SqlError::internal("json_to_recordset"))?;
+        let parsed = |ty: PgType| PgType::new(ty.oid);
+        self.record_scan((*function, args), columns, parsed, alias, name)
+    }
+
+    /// The entries of a column definition list, which the alias must have.
+    pub(super) fn defined_columns(
+        &mut self,
+        alias: Option<&TableAlias>,
+    ) -> Result<Vec<DefinedColumn>, SqlError> {
+        let alias = alias.filter(|alias| !alias.columns.is_empty());
+        let mut columns = Vec::new();
+        for definition in &alias.ok_or_else(list_required)?.columns {
+            let name = definition.name.value.as_str();
+            check_new_column(&columns, name)?;
+            let written = definition.data_type.as_ref().ok_or_else(list_required)?;
+            let (ty, domain) = self.cast_target(written, true)?;
+            let name = Arc::from(name);
+            columns.push(DefinedColumn { name, ty, domain });
+        }
+        Ok(columns)
+    }
+
+    /// A FROM item that casts the results of a call to the defined columns. `produced` gives the type in which
+    /// the function returns a column of a defined type.
+    pub(super) fn record_scan(
+        &mut self,
+        (function, args): (&'static Function, Vec<Expr>),
+        defined: Vec<DefinedColumn>,
+        produced: fn(PgType) -> PgType,
+        alias: Option<&TableAlias>,
+        default_alias: &str,
+    ) -> Result<BoundFromItem, SqlError> {
         let (mut columns, mut exprs, mut names) = (Vec::new(), Vec::new(), Vec::new());
-        for definition in &alias.columns {
-            let key = definition.name.value.as_str();
-            check_new_column(&columns, key)?;
-            let (ty, domain) = self.cast_target(
-                definition.data_type.as_ref().ok_or_else(list_required)?,
-                true,
-            )?;
-            args.extend([
-                text(key),
-                Expr::Const(Datum::Oid(ty.oid), PgType::new(Oid::OID)),
-            ]);
-            let (parsed, result) = (
-                self.new_column(key, PgType::new(ty.oid)),
-                self.new_column(key, ty),
-            );
-            let mut value = self.coerce(
-                Expr::Column(parsed.id, parsed.ty),
-                ty,
-                Context::Assignment,
-                0,
-            )?;
+        for DefinedColumn { name, ty, domain } in defined {
+            let returned = self.new_column(Arc::clone(&name), produced(ty));
+            let result = self.new_column(Arc::clone(&name), ty);
+            let value = Expr::Column(returned.id, returned.ty);
+            let value = self.coerce(value, PgType::new(ty.oid), Context::Explicit, 0)?;
+            let mut value = self.coerce(value, ty, Context::Assignment, 0)?;
             if let Some(domain) = domain {
                 value = self.cast_to_domain(value, domain)?;
             }
             names.push(NamedColumn {
-                name: Arc::from(key),
+                name,
                 expr: Expr::Column(result.id, ty),
                 origin: None,
             });
-            columns.push(parsed);
+            columns.push(returned);
             exprs.push((value, result));
         }
-        let function = registry()
-            .functions_named("json_to_recordset")
-            .first()
-            .copied();
-        let function = function.ok_or_else(|| SqlError::internal("json_to_recordset"))?;
         let input = Box::new(Rel::FunctionScan {
             function,
             args,
             columns,
             ordinality: None,
         });
-        let label = super::from_function::alias_name(Some(alias)).unwrap_or(name);
+        let label = super::from_function::alias_name(alias).unwrap_or(default_alias);
         Ok((
             Rel::Project { input, exprs },
             aliased_namespace(label.to_owned(), None, names, None, false)?,

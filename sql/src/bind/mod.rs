@@ -19,6 +19,7 @@
 //! * `view_rename`: rewrites that text after a relation or column is renamed. `view_write`: writes through
 //!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
 //! * `from_record`: functions in FROM with a column definition list. `sample`: TABLESAMPLE.
+//! * `table_function`: `crosstab` and `connectby`, whose arguments are SQL.
 //! * `extension`: finds functions and operators by name, including those of extensions.
 //! * `position`: where an expression starts in the statement's text. `statement`: accessors common to all
 //!   kinds of bound statements.
@@ -64,6 +65,7 @@ pub(crate) mod stored;
 mod subquery;
 mod subscript;
 mod system_column;
+mod table_function;
 mod table_oid;
 pub mod table_tree;
 mod traversal;

@@ -16,7 +16,6 @@ use crate::types::registry::registry;
 
 fn not_available(name: &str) -> SqlError {
     let hint = match name {
-        "tablefunc" => "Pivot with aggregates and FILTER, and walk trees with WITH RECURSIVE.",
         "postgis" | "cube" | "earthdistance" => {
             "Store coordinates in numeric columns, or shapes as GeoJSON in jsonb."
         }

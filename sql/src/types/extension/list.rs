@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use super::{
-    citext, distance, fuzzystrmatch, hstore, intarray, ltree, pgcrypto, trigram, unaccent,
-    uuid_ossp,
+    citext, distance, fuzzystrmatch, hstore, intarray, ltree, pgcrypto, tablefunc, trigram,
+    unaccent, uuid_ossp,
 };
 use crate::types::body::{Scalar, SetReturning};
 use crate::types::load::{number, rows};
@@ -73,6 +73,7 @@ impl Extension {
             "ltree" => (ltree::SCALARS, &[]),
             "pg_trgm" => (trigram::SCALARS, &[]),
             "pgcrypto" => (pgcrypto::SCALARS, &[]),
+            "tablefunc" => (&[], tablefunc::SET_FUNCTIONS),
             "unaccent" => (unaccent::SCALARS, &[]),
             "uuid-ossp" => (uuid_ossp::SCALARS, &[]),
             _ => return None,

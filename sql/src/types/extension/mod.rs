@@ -26,6 +26,7 @@ mod list;
 pub(super) mod lquery;
 pub(super) mod ltree;
 mod pgcrypto;
+mod tablefunc;
 pub(super) mod trigram;
 mod unaccent;
 mod uuid_ossp;
