@@ -46,7 +46,7 @@ pub(crate) async fn send_heartbeats(coordinator: Weak<Coordinator>) {
                 .publish_locations(&report, &mut published_versions)
                 .await
             {
-                tracing::debug!(%error, "could not publish range addresses");
+                tracing::debug!(%error, "could not publish range locations");
             }
             coordinator.send_heartbeat(report).await;
         }

@@ -1,7 +1,8 @@
 //! Samples free disk space a few times a second, so that commits are rejected before the disk is full.
 //!
 //! The *floor* is the space that commits leave free. The *ballast* is a preallocated file that is deleted
-//! when the disk is full, to make space for writes that cannot be rejected.
+//! when the disk is full, to make space for the Raft log entries and flushes of commits that were already
+//! accepted.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

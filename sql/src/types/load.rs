@@ -321,8 +321,8 @@ impl Bodies {
             .chain(search::scalars())
             .chain(super::hash::SCALARS.iter().copied())
             .chain(super::binary::SCALARS.iter().copied())
-            .chain(json::OP_SCALARS.iter().copied())
-            .chain(json::BUILD_SCALARS.iter().copied());
+            .chain(json::OPERATOR_FUNCTIONS.iter().copied())
+            .chain(json::BUILD_FUNCTIONS.iter().copied());
         let sets = functions::sets()
             .into_iter()
             .chain(text::sets())

@@ -8,7 +8,7 @@ use crate::memory_limit;
 use crate::types::array::{ARRAY_FILL_ITEMS_MAX, ArrayValue, check_bounds};
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
-use crate::types::json::{Json, key_order, parse_value};
+use crate::types::json::{Json, compare_object_keys, parse_value};
 use crate::types::registry::EvalContext;
 
 /// The first and the last index in one dimension.
@@ -170,7 +170,7 @@ fn member<'j>(
     match container {
         Json::Object(pairs) => {
             let at = pairs
-                .binary_search_by(|(own, _)| key_order(own, key))
+                .binary_search_by(|(own, _)| compare_object_keys(own, key))
                 .unwrap_or_else(|at| {
                     pairs.insert(at, (key.to_owned(), missing));
                     at

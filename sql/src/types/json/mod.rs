@@ -8,7 +8,9 @@
 //! `parse_structure` is `parse_raw` without decoding Unicode escapes; `key_text` formats an SQL value as the
 //! key of a JSON object.
 //!
-//! `build` converts SQL values to JSON; `record` has `json_to_record` and its family.
+//! `build` converts SQL values to JSON; `record` has `json_to_record` and its family. The constants list the
+//! implementations of SQL functions, `SET_FUNCTIONS` those that return sets. `existing_keys` are the strings
+//! that the operator `?` finds in a value.
 
 mod build;
 mod ops;
@@ -16,11 +18,11 @@ mod parse;
 mod record;
 mod value;
 
-pub(super) use build::{SCALARS as BUILD_SCALARS, append_datum, datum_to_value, key_text, quote};
-pub(super) use ops::{SCALARS as OP_SCALARS, SET_FUNCTIONS, key_set};
+pub(super) use build::{SCALARS as BUILD_FUNCTIONS, append_datum, datum_to_value, key_text, quote};
+pub(super) use ops::{SCALARS as OPERATOR_FUNCTIONS, SET_FUNCTIONS, existing_keys};
 pub use parse::{Raw, RawKind, parse_raw, parse_structure, parse_value};
 pub use value::Json;
-pub(super) use value::key_order;
+pub(super) use value::compare_object_keys;
 
 use std::cmp::Ordering;
 

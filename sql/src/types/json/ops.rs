@@ -164,7 +164,7 @@ fn contained(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(jsonb_arg(a, 1)?.contains(&jsonb_arg(a, 0)?)?))
 }
 /// The keys of an object, the strings among the elements of an array, or a string.
-pub(in crate::types) fn key_set(value: &Json) -> HashSet<&str> {
+pub(in crate::types) fn existing_keys(value: &Json) -> HashSet<&str> {
     match value {
         Json::Object(pairs) => pairs.iter().map(|(key, _)| key.as_str()).collect(),
         Json::Array(items) => items.iter().filter_map(string_of).collect(),
@@ -181,18 +181,18 @@ fn exists(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let (value, key) = (jsonb_arg(a, 0)?, a.text(1)?);
     Ok(Datum::Bool(match &value {
         Json::Object(_) => value.get(key).is_some(),
-        other => key_set(other).contains(key),
+        other => existing_keys(other).contains(key),
     }))
 }
 fn exists_any(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let value = jsonb_arg(a, 0)?;
-    let keys = key_set(&value);
+    let keys = existing_keys(&value);
     let mut wanted = a.array(1)?.items.iter().filter_map(Datum::as_str);
     Ok(Datum::Bool(wanted.any(|key| keys.contains(key))))
 }
 fn exists_all(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let value = jsonb_arg(a, 0)?;
-    let keys = key_set(&value);
+    let keys = existing_keys(&value);
     let mut wanted = a.array(1)?.items.iter().filter_map(Datum::as_str);
     Ok(Datum::Bool(wanted.all(|key| keys.contains(key))))
 }

@@ -28,7 +28,7 @@ pub enum Json {
 }
 
 /// The order in which jsonb keeps keys.
-pub(in crate::types) fn key_order(a: &str, b: &str) -> Ordering {
+pub(in crate::types) fn compare_object_keys(a: &str, b: &str) -> Ordering {
     a.len()
         .cmp(&b.len())
         .then_with(|| a.as_bytes().cmp(b.as_bytes()))
@@ -38,7 +38,7 @@ impl Json {
     /// Builds an object from pairs in any order; the last duplicate key wins.
     pub fn object(mut pairs: Vec<(String, Self)>) -> Self {
         pairs.reverse();
-        pairs.sort_by(|(a, _), (b, _)| key_order(a, b));
+        pairs.sort_by(|(a, _), (b, _)| compare_object_keys(a, b));
         pairs.dedup_by(|(a, _), (b, _)| a == b);
         Self::Object(pairs)
     }
@@ -47,7 +47,7 @@ impl Json {
     pub fn get(&self, key: &str) -> Option<&Self> {
         match self {
             Self::Object(pairs) => pairs
-                .binary_search_by(|(k, _)| key_order(k, key))
+                .binary_search_by(|(k, _)| compare_object_keys(k, key))
                 .ok()
                 .and_then(|i| pairs.get(i))
                 .map(|(_, v)| v),

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::moment::Moment;
 use crate::parse::depth::with_stack;
-use crate::types::json::{Json, key_order};
+use crate::types::json::{Json, compare_object_keys};
 use crate::types::numeric::Numeric;
 
 /// The distance between the bases of the object ids of two consecutive documents.
@@ -111,7 +111,7 @@ impl Item {
         let Self::Object(pairs, _) = self else {
             return None;
         };
-        let index = pairs.binary_search_by(|(known, _)| key_order(known, key));
+        let index = pairs.binary_search_by(|(known, _)| compare_object_keys(known, key));
         pairs.get(index.ok()?).map(|(_, value)| value)
     }
 

@@ -177,7 +177,7 @@ impl TermKind {
                 add_json_scalars(&json, 0, &mut terms);
                 if self == Self::JsonScalarsAndKeys {
                     terms.extend(
-                        crate::types::json::key_set(&json)
+                        crate::types::json::existing_keys(&json)
                             .into_iter()
                             .map(json_key_term),
                     );
