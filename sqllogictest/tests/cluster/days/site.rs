@@ -1,4 +1,4 @@
-//! [`Site`]: the machines of a cluster, and what an operator does with them. The `days` tests run
+//! [`Site`]: the machines of a cluster, and what an operator does with them. The tests of this module run
 //! operational fault scenarios on a site, in random order and under write load.
 
 use std::collections::BTreeSet;
@@ -21,6 +21,7 @@ pub(super) struct Machine {
     pub(super) node: PontoonNode,
     pub(super) disk: SmallDisk,
     pub(super) clock: Clock,
+    /// How the node's processes are started, so that they see `clock`.
     host: NodeHost,
 }
 
@@ -31,6 +32,7 @@ pub(super) struct Site {
     pub(super) ahead: i64,
     /// The number of machines created so far, including removed ones.
     made: usize,
+    /// The path of the shared library that is preloaded into each node to shift its clock.
     clock_library: String,
     folder: tempfile::TempDir,
 }
