@@ -88,7 +88,7 @@ pub enum Call {
         /// The token's time to live.
         ttl_ms: u64,
     },
-    /// An operator's request to the coordinator to change a range. For a move, the response only
+    /// An admin request to the coordinator to change a range. For a move, the response only
     /// means that it is scheduled.
     Operate(OperatorRequest),
     /// Requests changes to the cluster metadata. Other nodes redirect this to the coordinator.
@@ -281,7 +281,7 @@ impl ChangeKind {
     }
 }
 
-/// An operator's request to change a range.
+/// An admin request to change a range.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OperatorRequest {
     /// The range.

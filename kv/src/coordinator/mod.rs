@@ -1,6 +1,6 @@
 //! Cluster coordination. Every node sends heartbeats to the leader of range 1, the system range that holds
 //! the cluster metadata. That node's [`Coordinator`] tracks liveness, admits nodes, and sends range leaders
-//! the changes that [`crate::placement`] plans or that an operator requests.
+//! the changes that [`crate::placement`] plans or that an administrator requests.
 //!
 //! * `rounds`, `coordinate`: the periodic planning loop.
 //! * `reports`, `TermState`: the in-memory state for one Raft term of range 1: the nodes' last heartbeats and

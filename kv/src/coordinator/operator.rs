@@ -1,4 +1,4 @@
-//! The coordinator's handling of operator requests to change ranges.
+//! The coordinator's handling of admin requests to change ranges.
 //!
 //! A leadership transfer or a merge is one change, executed immediately. Moving a replica to another node
 //! takes several steps, which [`crate::placement`] plans along with repairs and rebalancing, so the request
@@ -98,7 +98,7 @@ fn refuse(message: impl Into<String>) -> Refusal {
 }
 
 impl Coordinator {
-    /// Adds operator requests to the planner's input.
+    /// Adds admin requests to the planner's input.
     pub(super) fn apply_operator_requests(&self, planner_input: &mut PlannerInput, now: Duration) {
         let placement_config = &self.router.config.placement;
         self.term_state.operator_requests(|operator_requests| {
@@ -106,7 +106,7 @@ impl Coordinator {
         });
     }
 
-    /// Executes an operator request, if this node is the coordinator. A move is only scheduled.
+    /// Executes an admin request, if this node is the coordinator. A move is only scheduled.
     ///
     /// Invariant: the range changes only if it still has the membership that the operator saw.
     pub(crate) async fn operate_range(

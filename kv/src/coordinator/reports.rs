@@ -67,7 +67,7 @@ struct ReportState {
     bounds: BTreeMap<u64, (u64, Duration)>,
     /// The load of each range.
     load: LoadHistory,
-    /// Operator requests for ranges.
+    /// Admin requests for ranges.
     operator_requests: OperatorRequests,
 }
 
@@ -213,7 +213,7 @@ impl TermState {
         }
     }
 
-    /// Runs `access` on the operator requests, under the lock.
+    /// Runs `access` on the admin requests, under the lock.
     pub(super) fn operator_requests<T>(
         &self,
         access: impl FnOnce(&mut OperatorRequests) -> T,

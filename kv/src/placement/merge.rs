@@ -13,7 +13,7 @@ use crate::range::SYSTEM_RANGE;
 pub(super) type Pair<'r> = (&'r RangeReport, &'r RangeReport);
 
 /// Merge candidates, wherever their replicas are: small, lightly loaded neighbours whose bounds
-/// have been stable, and whose boundary is not pinned by a split request or a rule.
+/// have been stable, and whose boundary is not pinned by SPLIT AT or by a placement rule.
 pub(super) fn pairs<'r>(
     plan: &PlanningState<'_>,
     planner_input: &'r PlannerInput,

@@ -18,7 +18,7 @@
 //! Each of these runs only if the earlier ones have nothing to do. Beside them, one colocated pair is merged
 //! per round (`merge`).
 //!
-//! The module also validates operator requests (`operator`), explains violated rules (`unmet`), and decides
+//! The module also validates admin requests (`operator`), explains violated rules (`unmet`), and decides
 //! how a range reacts to full disks (`full`).
 //!
 //! By design, a range never reduces its voter count because nodes have died; it waits for
@@ -27,7 +27,7 @@
 //! * *Repairs* are the changes that a range needs regardless of balance, such as replacing a lost replica.
 //! * `rules`: applies placement rules in the planner. `voters`: promotes learners and removes surplus voters.
 //! * `hypothetical`: simulated range states, to check that the planner would not undo a move.
-//! * `objection`: the reason to reject an operator's request.
+//! * `objection`: the reason to reject an admin request.
 //! * `stuck`: explains an under-replicated range for which no node can take a replica.
 //! * `AVOIDED_FOR`: how long the planner avoids a node that reports a full disk (`FullNotice`).
 //! * `is_fulfilled`: whether a requested replica move is complete.

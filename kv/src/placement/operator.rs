@@ -1,4 +1,4 @@
-//! Validates operator requests for single ranges, and plans the steps of a requested move.
+//! Validates admin requests for single ranges, and plans the steps of a requested move.
 //!
 //! Invariant: a move or a transfer is rejected if the planner would undo it for a reason other than balance,
 //! which is checked by planning on the hypothetical result. Rebalancing skips the range while it is
@@ -16,7 +16,7 @@ use crate::range::SYSTEM_RANGE;
 
 const REASON: &str = "an operator requested it";
 
-/// The reason to reject an operator's request; `None` if it is valid.
+/// The reason to reject an admin request; `None` if it is valid.
 pub fn objection(
     planner_input: &PlannerInput,
     placement_config: &PlacementConfig,
@@ -46,7 +46,7 @@ pub(super) fn next(
     next_step(plan, range, replica_move).map(|what| (what, REASON))
 }
 
-/// Like [`next`], without the reason; also used for moves that no operator requested.
+/// Like [`next`], without the reason; also used for moves that no administrator requested.
 pub(super) fn next_step(
     plan: &PlanningState<'_>,
     range: &RangeReport,

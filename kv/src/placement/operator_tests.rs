@@ -1,4 +1,4 @@
-//! Tests of operator requests, on the cluster model of [`super::tests`].
+//! Tests of admin requests, on the cluster model of [`super::tests`].
 
 use std::time::Duration;
 

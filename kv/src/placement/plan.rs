@@ -76,7 +76,7 @@ pub struct PlannerInput {
     pub bounds_age: BTreeMap<u64, Duration>,
     /// Replica moves requested by operators, by range: source and target.
     pub requested_moves: BTreeMap<u64, (NodeId, NodeId)>,
-    /// Ranges pinned by a recent operator request; rebalancing skips them.
+    /// Ranges pinned by a recent admin request; rebalancing skips them.
     pub pinned_ranges: BTreeSet<u64>,
     /// The per-table placement rules.
     pub rules: Rules,

@@ -70,7 +70,7 @@ impl Network {
         }
     }
 
-    /// Sends an operator request to the node at `address`.
+    /// Sends an admin request to the node at `address`.
     ///
     /// # Errors
     /// A readable message, if the operation fails or gets no response.

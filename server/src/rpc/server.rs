@@ -61,7 +61,7 @@ pub(crate) trait Handler: Send + Sync + 'static {
     /// Handles a request of the SQL layer.
     fn sql(&self, rpc_request: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 
-    /// Handles an operator request.
+    /// Handles a command of an administrator, such as `pontoon node decommission`.
     fn operate(&self, operation: Operation) -> BoxFuture<'static, Result<OperationResult, String>>;
     /// Returns changes of the cluster's metadata; see [`pontoon_kv::Db::watch`].
     fn watch(
