@@ -204,6 +204,7 @@ async fn a_watch_from_a_compacted_or_future_revision_returns_the_current_rows() 
     assert!(fresh.revision < future);
 }
 
+/// A pinned split is a range boundary that an administrator has requested. No merge removes it.
 #[tokio::test(start_paused = true)]
 async fn nodes_ranges_and_pinned_splits_are_watched() {
     let (node, db) = db_with(DbConfig::default()).await;

@@ -18,8 +18,11 @@ type Map = BTreeMap<Bytes, Bytes>;
 
 #[derive(Clone, Default)]
 struct Maps {
+    /// The newest version of each key.
     kv: Arc<Map>,
+    /// Replaced versions.
     history: Arc<Map>,
+    /// The store's unversioned records, such as intents and range descriptors.
     meta: Arc<Map>,
 }
 
@@ -51,7 +54,8 @@ struct State {
 pub struct MemoryEngine {
     state: Mutex<State>,
     tracks_crashes: bool,
-    /// The value that [`Engine::may_stall`] and [`Engine::is_behind`] return.
+    /// Set by tests to report that flushes and compactions lag, through [`Engine::may_stall`] and
+    /// [`Engine::is_behind`]. No write blocks.
     #[cfg(test)]
     pub(crate) stalls: std::sync::atomic::AtomicBool,
 }

@@ -172,8 +172,8 @@ impl Runner {
     /// Waits while a schema change keeps writers out of `table`. Returns true if it has waited; the statement's
     /// catalog is then out of date, and it must start again.
     ///
-    /// Call it before the statement declares its catalog dependencies. A write that waits later, as it applies
-    /// its rows, conflicts with the schema change, and its whole transaction is retried.
+    /// Call it before the statement records the descriptors that must be unchanged at commit. A write that waits
+    /// later, as it applies its rows, conflicts with the schema change, and its whole transaction is retried.
     pub(crate) async fn wait_for_schema_change(&self, table: &TableDesc) -> Result<bool, SqlError> {
         let table = (self.shared.catalog.database, table.oid);
         if lock_as_writer(&self.txn, table, LockWait::NoWait)

@@ -49,8 +49,10 @@ pub(super) struct Relation {
 #[derive(Debug, Clone)]
 pub(super) struct Field {
     pub(super) name: String,
+    /// How a query refers to it, such as `t1.a`.
     pub(super) expression: Expression,
-    /// USING and NATURAL cannot match it: an earlier join has merged it, or it stands for the whole row.
+    /// USING and NATURAL cannot match it: an earlier join has merged it, or it is no column but a value computed
+    /// from the whole row of the item.
     pub(super) is_hidden_from_using: bool,
     /// Expressions may reference it. False for a column merged by USING whose bare name has become ambiguous.
     pub(super) is_nameable: bool,
