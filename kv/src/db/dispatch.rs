@@ -132,6 +132,8 @@ impl Node {
         Ok(opened.map_or(CallAnswer::Closed, CallAnswer::Opened))
     }
 
+    /// Stops a replica that is no longer a member of its range, and deletes its data. `removed_at` is the log
+    /// position of a membership that excludes it, if the sender knows one.
     async fn close_replica(
         &self,
         range: u64,

@@ -29,6 +29,7 @@ impl Evaluate for PrefetchRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReleaseLocks {
     pub(crate) txn: Timestamp,
+    /// All its locks in the range, those of some rows, or its place in the queue for a row.
     pub(crate) what: Unlock,
 }
 

@@ -1,4 +1,5 @@
-//! INSERT, UPDATE, DELETE and their constraints.
+//! INSERT, UPDATE, DELETE and their constraints. With `fast_path`, statements that find their rows by a unique key
+//! skip the planner.
 
 use std::sync::Arc;
 
