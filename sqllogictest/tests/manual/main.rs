@@ -5,6 +5,7 @@
 #[path = "../source/golden.rs"]
 mod golden;
 mod reference;
+mod unsupported;
 
 use std::fs;
 use std::path::{Path, PathBuf};
