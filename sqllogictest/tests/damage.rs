@@ -4,8 +4,8 @@
 //! `PONTOON_FLIPS=n` sets how many bits are flipped, each in a separate copy of the directory;
 //! `PONTOON_SEED=n` selects their positions.
 //!
-//! The last writes are not checked: a damaged final frame looks like an unacknowledged write that a power
-//! failure interrupted.
+//! The last writes are not checked: a damaged last record of the Raft log looks like an unacknowledged write
+//! that a power failure interrupted.
 
 #![cfg(test)]
 #![expect(clippy::cast_possible_truncation, reason = "tests cast small numbers")]

@@ -12,7 +12,7 @@
 //!  0x07                                               1      certificate authority of the cluster
 //!  0x08    hash of a join token (32)                  1      expiry of the token
 //!  0x09    random id of a node's store (8)            1      join token that the node used
-//!  0x0a    key                                        1      requested split point
+//!  0x0a    key                                        1      range boundary of SPLIT AT, which no merge removes
 //!  0x0b    table id (4)                               1      placement rule
 //!  0x10    'v'                                        2      version of the catalog
 //!  0x10    else chosen by the SQL layer               2..    catalog rows
@@ -27,8 +27,8 @@
 //! Sizes are in bytes. Range 1 is the system range; `2..` stands for range 2 and the ranges split off it.
 //!
 //! Except for placement rules, SQL transactions write only at or above [`USER_MIN`], so in a new cluster they
-//! touch one range. Replica-local state (applied position, membership) is stored separately, in the `meta`
-//! keyspace ([`meta`]).
+//! touch one range. Replica-local state (applied position, membership) is stored outside this space, in the
+//! storage engine's column family `meta` ([`meta`]).
 //!
 //! This module is pure and knows neither versions nor SQL types: the SQL layer encodes numerics and intervals
 //! as comparable bytes first.
@@ -39,7 +39,8 @@
 //! * `next_node_key`, `next_range_key`, `next_replica_key`: the keys of the id counters.
 //! * `is_watched`: whether a key is cluster metadata to whose changes nodes can subscribe.
 //! * `fits_with_intent_key`: whether a key and its intent key fit the storage engine's key length limit.
-//!   `is_within_limit`: the stricter test for new keys, which leaves room for a version or a system prefix.
+//!   `is_within_limit`: the stricter test for new keys, which leaves room for the keys derived from it, such as
+//!   that of an old version with its timestamp.
 //! * `..._fixed16`: sixteen bytes, a UUID.
 
 mod decode;
