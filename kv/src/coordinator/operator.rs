@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::placement::{self, PlacementConfig, PlannerInput};
 use crate::range::Refusal;
 
-/// How long a range that an operator has placed stays pinned.
+/// How long a range that an administrator has placed stays pinned.
 const PIN_DURATION: Duration = Duration::from_secs(600);
 /// Timeout for a requested move.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(3_600);

@@ -1,8 +1,8 @@
 //! Moves the replicas of small neighbouring ranges onto the same nodes, so that the ranges can be merged
 //! ([`super::merge`]).
 //!
-//! One replica moves at a time, by the same steps as an operator's move, and only when there is no
-//! other work. The pass is stateless: each round picks the pair that differs in the fewest nodes,
+//! One replica moves at a time, by the same steps as a move that an administrator requests, and only when
+//! there is no other work. The pass is stateless: each round picks the pair that differs in the fewest nodes,
 //! then the smallest. Each step reduces that difference and rebalancing skips the pair, so it stays
 //! chosen unless another pair gets closer.
 //!

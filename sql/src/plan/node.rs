@@ -57,7 +57,7 @@ pub enum JoinType {
 pub struct JoinKey {
     /// Over the left side.
     pub left: Expr,
-    /// Over the right side, of a type that shares its sort keys with the left one's.
+    /// Over the right side, of a type that encodes equal values as the same bytes as the left one's.
     pub right: Expr,
 }
 
@@ -312,7 +312,7 @@ pub struct KeyRange {
 /// The values that a key column of a catalog table can have in the rows that a query needs.
 #[derive(Clone, Debug)]
 pub struct CatalogKey {
-    /// The kind of the column.
+    /// What the column's values identify, such as a relation by its OID or by its name.
     pub kind: KeyKind,
     /// One value or an array of them, computed from constants, parameters and enclosing rows.
     pub values: Expr,
@@ -321,18 +321,18 @@ pub struct CatalogKey {
 /// A search of inverted indexes.
 #[derive(Clone, Debug)]
 pub struct InvertedAccess {
-    /// The searches of single keys, combined as the conditions are.
+    /// One search for each condition, combined as the conditions are.
     pub search: TermQuery<TermSearch>,
     /// The conditions that it serves, for EXPLAIN. The scan's filter has them too.
     pub conditions: Vec<Expr>,
 }
 
-/// The search for one condition `key operator operand`.
+/// The search for one condition `indexed_column operator operand`.
 #[derive(Clone, Debug)]
 pub struct TermSearch {
     /// The inverted index.
     pub index: Arc<IndexDesc>,
-    /// The number of the key in it, from 0.
+    /// The position of the searched column or expression among those of the index, from 0.
     pub key: u8,
     /// Computes, from the value of `operand`, the terms to search for: the byte strings under which the index
     /// lists rows.
