@@ -393,7 +393,7 @@ impl Binder<'_> {
             "current_date" if bare => ("now", Some(Oid::DATE)),
             "localtimestamp" => ("now", Some(Oid::TIMESTAMP)),
             "localtime" => ("now", Some(Oid::TIME)),
-            "current_time" => return Err(SqlError::unsupported("CURRENT_TIME").at(position)),
+            "current_time" => ("now", Some(Oid::TIMETZ)),
             "current_user" | "current_role" | "user" if bare => ("current_user", None),
             "session_user" if bare => ("session_user", None),
             "current_catalog" if bare => ("current_database", None),
