@@ -142,9 +142,9 @@ struct Writer<'a> {
     has_angle_brackets: bool,
     /// The leading sign is already written or is suppressed.
     sign_done: bool,
-    /// The position of the last digit, after which `closing_sign` writes: the number of digit patterns less one,
-    /// plus one if a sign is to be written and `pad` is 0. PostgreSQL's `num_count`.
-    count: usize,
+    /// How many digit and point patterns are written before the closing sign (`>` or a trailing `S`), unless FM
+    /// ends the number earlier. It is computed as in PostgreSQL, where a leading sign or padding counts as one.
+    closing_sign_after: usize,
     /// The number of digit and point patterns written so far.
     place: usize,
     /// The next index in `digits`.
@@ -178,10 +178,12 @@ impl<'a> Writer<'a> {
             anchor,
             has_angle_brackets: template.has_angle_brackets && (negative || !template.fill_mode),
             sign_done,
-            count: (template.integer_digits
+            closing_sign_after: (template.integer_digits
                 + template.fraction_digits
                 + usize::from(!sign_done && pad == 0))
-            .saturating_sub(1),
+            .saturating_sub(1)
+                + usize::from(pad > 0)
+                + usize::from(template.point),
             place: 0,
             next: 0,
             wrote_digit: false,
@@ -302,7 +304,7 @@ impl<'a> Writer<'a> {
     }
 
     fn closing_sign(&mut self) {
-        let mut end = self.count + usize::from(self.pad > 0) + usize::from(self.template.point);
+        let mut end = self.closing_sign_after;
         if self.last == Some(self.next) {
             end = self.place;
         }
