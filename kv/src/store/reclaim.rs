@@ -31,13 +31,14 @@ const FILLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// State shared by the jobs.
 #[derive(Debug, Default)]
 pub(crate) struct Reclaim {
-    /// Spans to erase, with the safe point that their replicas must have reached.
+    /// Spans to erase, each with a timestamp that a replica's GC safe point, the oldest readable timestamp, must
+    /// have reached first.
     to_erase: Mutex<BTreeMap<Span, Timestamp>>,
     erase_requested: Notify,
     file_removal_requested: Notify,
     /// Number of jobs inside `Store::with_space`.
     running: AtomicUsize,
-    /// Held while the engine compacts to free space: the spare space suffices for one rewrite.
+    /// Allows one compaction that frees space at a time, since each may use all free disk space for its output.
     shrinking: Mutex<()>,
 }
 
@@ -98,10 +99,10 @@ pub(super) async fn reclaim_on_low_space(store: Weak<Store>) {
         runtime.sleep(pause).await;
         let Some(store) = store.upgrade() else { return };
         let began = runtime.monotonic();
-        // Nearly full: commits are rejected, or one was and does not fit with a margin yet. Exhausted: the
-        // reserve that commits leave free is used up too, or another process has filled the disk. No
-        // collection if its writes do not fit then: the job would release the ballast, and such a process
-        // would take that space too.
+        // Nearly full: commits are rejected, or the last rejected one still lacks room. Exhausted: the reserve
+        // that commits leave free is used up too, or another process has filled the disk. Collection is then
+        // skipped if its own writes do not fit (`is_tight`): the job would release the ballast, and such a
+        // process would take that space too.
         let disk_stats = store.disk_budget.stats();
         if disk_stats.is_nearly_full && !(disk_stats.is_exhausted && store.disk_budget.is_tight()) {
             match store.with_space(Box::pin(store.free_expired())).await {

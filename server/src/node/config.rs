@@ -39,7 +39,7 @@ pub(crate) struct NodeConfig {
     pub(crate) locality: Option<Vec<(String, String)>>,
     /// Address of the admin pages, and whether the user chose it.
     pub(crate) listen_admin: (String, bool),
-    /// Other machines may connect without a password.
+    /// SQL clients on other machines may connect without a password. `peers` secures the connections of nodes.
     pub(crate) insecure: bool,
     /// How the node communicates with other nodes.
     pub(crate) peers: PeerMode,
