@@ -25,6 +25,7 @@
 //! * `sweep_abandoned`: the task that cleans up abandoned intents and row locks.
 //! * `HolderEntryId`: identifies one stored holder of a `SessionLock`. `KvBatch`: scanned rows in one buffer.
 
+mod absent;
 mod active;
 mod api;
 mod backlog;

@@ -13,6 +13,7 @@ use crate::range::Unlock;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
+use crate::txn::absent::AbsentKeys;
 use crate::txn::api::TxnOptions;
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::catalog_dependencies::CatalogDependencies;
@@ -66,32 +67,6 @@ pub(super) struct State {
     /// Unused row ids for tables without a primary key.
     pub(super) row_ids: UnusedRowIds,
     pub(super) finished: bool,
-}
-
-/// Maximum number of recently locked keys cached as absent. The cache only saves lookups.
-const ABSENT_KEYS_MAX: usize = 32_768;
-
-/// Keys that had no version when they were locked. The locks were taken after the read timestamp, so reads
-/// of these keys find nothing, and writes replace nothing.
-#[derive(Default)]
-pub(super) struct AbsentKeys {
-    /// The read timestamp for which `keys` is valid.
-    pub(super) read: Timestamp,
-    pub(super) keys: BTreeSet<Bytes>,
-}
-
-impl AbsentKeys {
-    pub(super) fn add(&mut self, read: Timestamp, key: Key) {
-        if self.read != read || self.keys.len() >= ABSENT_KEYS_MAX {
-            self.keys.clear();
-            self.read = read;
-        }
-        self.keys.insert(key);
-    }
-
-    pub(super) fn holds(&self, read: Timestamp, key: &[u8]) -> bool {
-        self.read == read && self.keys.contains(key)
-    }
 }
 
 impl State {

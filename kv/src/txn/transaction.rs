@@ -18,6 +18,7 @@ use crate::range::{VALUE_BYTES_MAX, WriteEntry};
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
+use crate::txn::absent::AbsentKeys;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
 use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
@@ -27,7 +28,7 @@ use crate::txn::reads::ReadSet;
 use crate::txn::request_stats::RequestCounters;
 use crate::txn::row_ids::UnusedRowIds;
 use crate::txn::run::Run;
-use crate::txn::state::{AbsentKeys, HeldLocks, Inner, SavepointState, State};
+use crate::txn::state::{HeldLocks, Inner, SavepointState, State};
 
 /// Minimum age of a read timestamp for follower reads.
 const FOLLOWER_READ_AGE_MIN_MS: u64 = 100;
