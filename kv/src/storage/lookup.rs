@@ -2,6 +2,7 @@
 //!
 //! A point lookup costs several times as much as a cursor step, because it probes every table file
 //! that may hold the key. So dense keys are found by one scan, and sparse keys by point lookups.
+//! After a gap between dense keys, as between two tables, a new scan starts.
 
 use bytes::Bytes;
 
@@ -21,8 +22,12 @@ const SKIPS_PER_KEY: usize = if cfg!(test) { 1 } else { 4 };
 pub struct Lookup<'a> {
     engine: &'a dyn Engine,
     space: Space,
-    /// The number of keys still expected; set to 0 when the scan is abandoned, so that no other starts.
+    /// The number of keys still expected.
     left: usize,
+    /// The number of point lookups before the next scan.
+    pause: usize,
+    /// The last such pause. It doubles with each scan that ends early, so sparse keys start few scans.
+    backoff: usize,
     /// The greatest key expected.
     last: &'a [u8],
     pass: Option<Pass>,
@@ -37,6 +42,8 @@ struct Pass {
     at: Vec<u8>,
     /// The remaining budget of rows to skip.
     credit: usize,
+    /// The number of lookups that it has served.
+    served: usize,
 }
 
 impl<'a> Lookup<'a> {
@@ -46,6 +53,8 @@ impl<'a> Lookup<'a> {
             engine,
             space,
             left: count,
+            pause: 0,
+            backoff: 0,
             last,
             pass: None,
         }
@@ -58,17 +67,24 @@ impl<'a> Lookup<'a> {
 
     /// The value of a key. Cheapest if keys are requested in ascending order.
     pub fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        if self.pass.is_none() && self.left >= SCAN_KEYS_MIN && key <= self.last {
+        if self.pass.is_none() && self.pause == 0 && self.left >= SCAN_KEYS_MIN && key <= self.last
+        {
             self.pass = Some(self.begin(key)?);
         }
         self.left = self.left.saturating_sub(1);
+        self.pause = self.pause.saturating_sub(1);
         if let Some(pass) = &mut self.pass {
             if key >= &*pass.at && key <= self.last && pass.reach(key)? {
+                pass.served += 1;
                 let found = pass.next.as_ref().filter(|(at, _)| at == key);
                 return Ok(found.map(|(_, value)| value.clone()));
             }
             // The keys are sparse or unsorted: fall back to point lookups.
-            (self.pass, self.left) = (None, 0);
+            self.backoff = match pass.served < SCAN_KEYS_MIN {
+                true => (self.backoff * 2).max(SCAN_KEYS_MIN),
+                false => 0,
+            };
+            (self.pass, self.pause) = (None, self.backoff);
         }
         self.engine.get(self.space, key)
     }
@@ -81,6 +97,7 @@ impl<'a> Lookup<'a> {
             rows,
             at: key.to_vec(),
             credit: SKIPS_INITIAL,
+            served: 0,
         })
     }
 }
