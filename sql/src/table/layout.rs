@@ -244,6 +244,22 @@ impl Layout {
             .collect()
     }
 
+    /// Sets the values at `positions` of `row`, and leaves the others.
+    pub fn read_into(
+        &self,
+        bytes: &[u8],
+        positions: &[usize],
+        row: &mut [Datum],
+    ) -> Result<(), SqlError> {
+        let view = self.view(bytes)?;
+        for position in positions {
+            if let Some(place) = row.get_mut(*position) {
+                *place = self.datum(&view, *position)?;
+            }
+        }
+        Ok(())
+    }
+
     /// The bytes of the slot number `slot`.
     pub(super) fn field<'a>(
         &'a self,

@@ -102,8 +102,12 @@ pub async fn backfill_index(
         key::index_span(table.storage, key::PRIMARY),
         ScanOptions::default(),
     );
-    let (mut seen, exclusion) = (HashSet::new(), Exclusion::new(table, index, cx));
-    let mut rows = 0;
+    // The values seen in a deferrable unique index. In other unique indexes, duplicates have the same entry.
+    let mut seen = HashSet::new();
+    let exclusion = Exclusion::new(table, index, cx);
+    let is_read = |at: &usize| index.is_partial_or_has_expressions() || index.depends_on(*at);
+    let read: Vec<usize> = (0..layout.width()).filter(is_read).collect();
+    let (mut row, mut rows) = (vec![Datum::Null; layout.width()], 0);
     while let Some(batch) = scan.next_batch().await? {
         cx.eval.check_cancelled()?;
         cx.eval.report_progress(Some(Progress::Index {
@@ -114,7 +118,7 @@ pub async fn backfill_index(
         }));
         for (row_key, value) in batch.iter() {
             rows += 1;
-            let row = layout.datums(value)?;
+            layout.read_into(value, &read, &mut row)?;
             let Some(indexed) = indexed_row(table, index, &row, cx)? else {
                 continue;
             };
@@ -122,11 +126,18 @@ pub async fn backfill_index(
                 let values: Vec<Datum> = indexed.values().cloned().collect();
                 Box::pin(exclusion.check_existing(row_key, &values)).await?;
             }
-            if indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?) {
-                let values: Vec<Datum> = indexed.values().cloned().collect();
-                return Err(duplicated_error(table, index, &values, cx));
-            }
             indexed.for_each_entry(table, row_key, |entry, value| {
+                let is_duplicate = match indexed.omits_row_key() {
+                    true => cx
+                        .txn
+                        .written_value(&entry)?
+                        .is_some_and(|other| other != value),
+                    false => indexed.must_be_unique() && !seen.insert(indexed.prefix(table)?),
+                };
+                if is_duplicate {
+                    let values: Vec<Datum> = indexed.values().cloned().collect();
+                    return Err(duplicated_error(table, index, &values, cx));
+                }
                 key::check_length(table, Some(index), &entry)?;
                 Ok(cx.txn.put(entry, value)?)
             })?;
