@@ -40,6 +40,15 @@ pub struct Slot {
     at: usize,
     /// The value in rows that have no such slot.
     missing: Datum,
+    /// The position of its column.
+    position: usize,
+}
+
+impl Slot {
+    /// Its value in a row whose values are in the order of the descriptor's columns.
+    fn value_in<'r>(&self, row: &'r [Datum]) -> &'r Datum {
+        row.get(self.position).unwrap_or(&Datum::Null)
+    }
 }
 
 /// The physical layout of a table's rows. Cached per table version.
@@ -107,6 +116,7 @@ impl Layout {
                 representation: stored,
                 at,
                 missing,
+                position,
             });
             sections.push((fixed, variable));
         }
@@ -133,63 +143,67 @@ impl Layout {
         let (fixed, variable) = self.sections.last().copied().unwrap_or_default();
         let count = self.slots.len();
         let slots_u16 = u16::try_from(count).map_err(|_| SqlError::internal("too many columns"))?;
-        let mut by_slot: Vec<&Datum> = vec![&Datum::Null; count];
-        for (position, value) in row.iter().enumerate() {
-            if let Some(Some(slot)) = self.slot_by_position.get(position)
-                && let Some(place) = by_slot.get_mut(*slot)
-            {
-                *place = value;
-            }
-        }
-        let mut out = Vec::with_capacity(16 + count / 8 + fixed + variable * 12);
+        let text_bytes: usize = row.iter().filter_map(Datum::as_str).map(str::len).sum();
+        let mut out = Vec::with_capacity(12 + count / 8 + fixed + variable * 12 + text_bytes);
         out.push(VERSION);
         out.extend_from_slice(&slots_u16.to_le_bytes());
         if let Some(Datum::Int8(id)) = self.row_id.and_then(|p| row.get(p)) {
             set_flag(&mut out, ROW_ID);
             out.extend_from_slice(&id.to_le_bytes());
         }
-        for eight in by_slot.chunks(8) {
-            let bits = eight
-                .iter()
-                .enumerate()
-                .map(|(i, v)| u8::from(v.is_null()) << i)
-                .sum();
-            out.push(bits);
+        for eight in self.slots.chunks(8) {
+            let is_null = |(i, slot): (usize, &Slot)| u8::from(slot.value_in(row).is_null()) << i;
+            out.push(eight.iter().enumerate().map(is_null).sum());
         }
-        for (slot, value) in self.slots.iter().zip(&by_slot) {
-            match slot.representation.width() {
-                Some(width) if value.is_null() => out.resize(out.len() + width, 0),
-                Some(_) => slot.representation.append(value, &mut out)?,
-                None => {}
+        for slot in &self.slots {
+            match (slot.representation.width(), slot.value_in(row)) {
+                (Some(width), Datum::Null) => out.resize(out.len() + width, 0),
+                (Some(_), value) => slot.representation.append(value, &mut out)?,
+                (None, _) => {}
             }
         }
-        if variable == 0 {
+        let offsets = out.len();
+        if text_bytes <= usize::from(u16::MAX) && self.append_variable(row, 2, &mut out)? {
             return Ok(out);
         }
-        let (mut ends, mut data) = (Vec::with_capacity(variable), Vec::new());
-        for (slot, value) in self.slots.iter().zip(&by_slot) {
-            if slot.representation.width().is_none() {
-                if !value.is_null() {
-                    slot.representation.append(value, &mut data)?;
-                }
-                ends.push(data.len());
+        out.truncate(offsets);
+        set_flag(&mut out, WIDE);
+        let too_big = || SqlError::new(crate::SqlState::PROGRAM_LIMIT_EXCEEDED, "row is too big");
+        self.append_variable(row, 4, &mut out)?
+            .then_some(out)
+            .ok_or_else(too_big)
+    }
+
+    /// Appends the end offsets of the variable-length columns, of `width` bytes each, and then their values.
+    /// Returns false as soon as an offset does not fit.
+    fn append_variable(
+        &self,
+        row: &[Datum],
+        width: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, SqlError> {
+        let (_, variable) = self.sections.last().copied().unwrap_or_default();
+        let offsets = out.len();
+        let data = offsets + variable * width;
+        out.resize(data, 0);
+        for slot in self
+            .slots
+            .iter()
+            .filter(|slot| slot.representation.width().is_none())
+        {
+            let value = slot.value_in(row);
+            if !value.is_null() {
+                slot.representation.append(value, out)?;
+            }
+            let end = ((out.len() - data) as u64).to_le_bytes();
+            let (low, high) = end.split_at(width);
+            let at = offsets + slot.at * width;
+            match out.get_mut(at..at + width) {
+                Some(place) if high.iter().all(|byte| *byte == 0) => place.copy_from_slice(low),
+                _ => return Ok(false),
             }
         }
-        if data.len() > usize::from(u16::MAX) {
-            set_flag(&mut out, WIDE);
-            for end in ends {
-                let end = u32::try_from(end).map_err(|_| {
-                    SqlError::new(crate::SqlState::PROGRAM_LIMIT_EXCEEDED, "row is too big")
-                })?;
-                out.extend_from_slice(&end.to_le_bytes());
-            }
-        } else {
-            for end in ends {
-                out.extend_from_slice(&u16::try_from(end).unwrap_or(u16::MAX).to_le_bytes());
-            }
-        }
-        out.extend_from_slice(&data);
-        Ok(out)
+        Ok(true)
     }
 
     /// Finds the sections of a row.
