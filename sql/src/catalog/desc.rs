@@ -91,6 +91,11 @@ pub struct ColumnDesc {
 }
 
 impl ColumnDesc {
+    /// Whether it is neither dropped nor the hidden row id.
+    pub fn is_live(&self) -> bool {
+        !self.dropped && self.attnum != 0
+    }
+
     /// A nullable column without a default or other properties.
     pub fn plain(attnum: i16, name: impl Into<String>, ty: PgType) -> Self {
         Self {
@@ -338,10 +343,7 @@ impl TableDesc {
 
     /// The columns that statements see, with their positions.
     pub fn live_columns(&self) -> impl Iterator<Item = (usize, &ColumnDesc)> {
-        self.columns
-            .iter()
-            .enumerate()
-            .filter(|(_, c)| !c.dropped && c.attnum != 0)
+        self.columns.iter().enumerate().filter(|(_, c)| c.is_live())
     }
 
     /// Position of the hidden row id.

@@ -10,7 +10,7 @@ use super::options::{CopyFormat, CopyOptions, Header};
 use crate::bind::stored::position_columns;
 use crate::bind::tree::{Column, Expr};
 use crate::bind::{BindContext, Binder};
-use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, TableDesc};
 use crate::catalog::names;
 
 use crate::ddl::column_default;
@@ -275,20 +275,17 @@ impl CopyIn {
             self.excluded += 1;
             return Ok(());
         }
-        let live = self
-            .table
-            .live_columns()
-            .map(|(p, _)| row.get_mut(p).map(std::mem::take).unwrap_or_default());
-        let live: Vec<Datum> = live.collect();
-        self.rows_bytes += live.iter().map(Datum::memory).sum::<usize>();
-        self.rows.push(live);
+        let mut columns = self.table.columns.iter();
+        row.retain(|_| columns.next().is_some_and(ColumnDesc::is_live));
+        self.rows_bytes += row.iter().map(Datum::memory).sum::<usize>();
+        self.rows.push(row);
         self.lines.push((line, raw));
         Ok(())
     }
 
     async fn insert(&mut self, rows: &[Vec<Datum>]) -> Result<u64, SqlError> {
         loop {
-            let attempt = exec::insert_rows(&self.table, rows.to_vec(), &self.context);
+            let attempt = exec::insert_rows(&self.table, rows, &self.context);
             match self.interrupts.run(Box::pin(attempt)).await {
                 // The read timestamp advanced and nothing was written: retry with the same rows.
                 Err(error) if exec::is_rerun(&error) => {}

@@ -25,7 +25,7 @@ use super::row_id::RowIds;
 /// and of the column's type. Returns the row count.
 pub async fn insert_rows(
     table: &Arc<TableDesc>,
-    rows: Vec<Vec<Datum>>,
+    rows: &[Vec<Datum>],
     cx: &ExecContext,
 ) -> Result<u64, SqlError> {
     let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
@@ -33,13 +33,13 @@ pub async fn insert_rows(
         return insert_at(table, &positions, rows, cx).await;
     }
     let (tree, count) = (cx.tree(table)?, rows.len() as u64);
-    let groups = grouped(&tree, rows, cx)?.into_iter();
+    let groups = grouped(&tree, rows.to_vec(), cx)?.into_iter();
     let groups = groups.filter_map(|(number, (_, rows))| Some((tree.members.get(number)?, rows)));
     let groups: Vec<_> = groups.collect();
     let write = async {
         for (partition, rows) in groups {
             let own = partition.table.positions_like(table, &positions);
-            insert_at(&partition.table, &own, rows, cx).await?;
+            insert_at(&partition.table, &own, &rows, cx).await?;
         }
         Ok(count)
     };
@@ -50,7 +50,7 @@ pub async fn insert_rows(
 async fn insert_at(
     table: &Arc<TableDesc>,
     positions: &[usize],
-    rows: Vec<Vec<Datum>>,
+    rows: &[Vec<Datum>],
     cx: &ExecContext,
 ) -> Result<u64, SqlError> {
     let checks = cx.node_resources.checks(table, cx)?;
@@ -58,9 +58,9 @@ async fn insert_at(
     let mut changes = Vec::with_capacity(rows.len());
     for source in rows {
         let mut row = vec![Datum::Null; table.columns.len()];
-        for (value, position) in source.into_iter().zip(positions) {
+        for (value, position) in source.iter().zip(positions) {
             if let Some(place) = row.get_mut(*position) {
-                *place = value;
+                place.clone_from(value);
             }
         }
         ids.assign(&mut row)?;
@@ -83,7 +83,8 @@ pub async fn insert_in_batches(
     let (mut rows, mut inserted) = (rows.into_iter(), 0);
     while rows.len() > 0 {
         let count = next_batch_length(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
-        inserted += insert_rows(table, rows.by_ref().take(count).collect(), cx).await?;
+        let batch: Vec<_> = rows.by_ref().take(count).collect();
+        inserted += insert_rows(table, &batch, cx).await?;
     }
     Ok(inserted)
 }
