@@ -47,7 +47,7 @@ struct ReportState {
     changes: u64,
     /// Counts the updates that affect planning: changed reports, range changes and lost members.
     report_changes: u64,
-    /// The nodes as stored in the system range.
+    /// The nodes as stored in the system range, which is range 1 and holds the cluster metadata.
     rows: BTreeMap<NodeId, NodeRow>,
     /// Each node's last heartbeat, and when it arrived.
     reports: BTreeMap<NodeId, (Report, Duration)>,

@@ -1,7 +1,8 @@
 //! The encoding of each type within a row: fixed-width or variable-length bytes.
 //!
 //! Little endian, because rows are decoded far more often than they are compared; keys use a separate
-//! encoding. Intervals, timetz and variable-length values have their Arrow form, which may be big endian.
+//! encoding. Intervals, timetz and variable-length values have the bytes by which Pontoon represents them in
+//! Arrow's binary arrays, which may be big endian.
 
 use std::sync::Arc;
 
