@@ -3,7 +3,9 @@
 //! A component calls [`Planted::has`] at the place of the fault. Outside tests [`Planted`] is zero-sized and
 //! `has` is always false, so the compiler removes the faulty branch.
 //!
-//! The *coordinator* is the leader of range 1, which runs the timestamp oracle.
+//! The *coordinator* is the leader of range 1, which runs the timestamp oracle. With each timestamp it *announces*
+//! the last change of the SQL catalog. A range is *frozen* before a merge: it stops serving requests. A *metadata
+//! watch* is a subscription to changes of the cluster's nodes, ranges and placement rules.
 
 #[cfg(test)]
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -25,7 +27,8 @@ pub(crate) enum Fault {
     UnvalidatedRefresh,
     /// Garbage collection removes versions that are still readable.
     CollectsEarly,
-    /// The session locks (advisory locks) of an unresponsive node are taken over before its lease expires.
+    /// The session locks (advisory locks) of an unresponsive node are taken over before that node's liveness lease
+    /// expires.
     EarlyLockTakeover,
     /// A late intent is written despite a rollback record.
     IntentAfterRollback,
@@ -36,19 +39,19 @@ pub(crate) enum Fault {
     ClosesEarly,
     /// Async commit recovery checks only the primary intent.
     SkipsProbes,
-    /// Foreign keys: the commit of a child row does not validate that its parent was not removed.
+    /// Foreign keys: the commit of a child row does not validate that its parent's key was not deleted or changed.
     IgnoresRemovals,
     /// Foreign keys: the commit that removes a parent row does not validate that it has no new children.
     IgnoresChildren,
     /// A split or merge does not wait for another change of the same range's bounds.
     OverlapsSplits,
-    /// A new coordinator ignores its predecessors' catalog changes.
+    /// A new coordinator does not load the catalog change that its predecessor announced.
     ForgetCatalogChange,
-    /// Readers do not wait for commits that are under way.
+    /// Readers do not wait for the latches of commits that are not applied yet.
     SkipWaits,
     /// The timestamp oracle does not announce catalog changes, so nodes keep stale cached catalogs.
     UnreportedCatalogChange,
-    /// Ranges are merged before they are frozen on all nodes.
+    /// Ranges are merged before all their replicas are frozen.
     SkipFreezeWait,
     /// Commits over several ranges take their timestamps before their intents are in place.
     EarlyTimestamps,
@@ -61,7 +64,8 @@ pub(crate) enum Fault {
     SkipTerms,
     /// Ranges are merged without being frozen.
     SkipFreeze,
-    /// A transaction's earlier lookup of a key that it inserts is trusted despite later writes.
+    /// A commit trusts an earlier lookup that found no version of an inserted key, though another transaction
+    /// may have written the key since.
     SkipsInsertCheck,
     /// Commits do not validate reads.
     SkipValidation,

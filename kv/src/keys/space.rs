@@ -24,7 +24,8 @@ pub const PINNED_SPLIT: u8 = 0x0a;
 pub const PLACEMENT_RULE: u8 = 0x0b;
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
-/// The SQL layer's pending background work: markers of dropped tables and indexes that still have old versions.
+/// The SQL layer's pending background work: markers of dropped tables and indexes whose rows are
+/// still to be deleted from the store.
 pub const JOBS: u8 = 0x11;
 /// Other state of the SQL layer (roles, comments, statistics).
 pub const SQL_STATE: u8 = 0x12;

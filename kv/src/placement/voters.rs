@@ -9,8 +9,8 @@ use crate::placement::plan::{Members, PlanningState, has_caught_up};
 
 impl PlanningState<'_> {
     /// The next step towards `target` voters, and its reason: promotes learners, and removes surplus voters
-    /// and misplaced ones (their node has deleted them, or may no longer hold them). The leader is never
-    /// removed: leadership is transferred first.
+    /// and misplaced ones (their node has deleted them, or is no longer allowed to hold them). The leader is
+    /// never removed: leadership is transferred first.
     pub(super) fn change_voters(
         &self,
         range: &RangeReport,

@@ -31,6 +31,7 @@ fn retries_after_a_range_move_and_a_quorum_loss_share_one_deadline() {
         let (began, deadline) = (Instant::now(), &router.deadline());
         let read = || async {
             if began.elapsed() < timeout * 3 / 4 {
+                // As if the range had moved to another node.
                 return Err(Refusal::NotServed);
             }
             cluster.isolate(node);

@@ -1,4 +1,5 @@
-//! Tests of session locks (named advisory locks) in a simulated cluster with crashes and partitions.
+//! Tests of session locks (the locks behind `pg_advisory_lock`, each named by a byte string) in a simulated
+//! cluster with crashes and partitions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,6 +1,6 @@
 //! [`Engine`] on fjall, an LSM tree. Here a *table* is an SSTable, and the *journal* is fjall's WAL.
 //!
-//! Batches are written without a sync or a flush, because the Raft log replays writes lost in a
+//! A write leaves its batch in the journal's buffer, unsynced, because the Raft log replays writes lost in a
 //! crash. [`Engine::persist`] syncs. Snapshots are fjall's.
 //!
 //! Disk: running out of space in a write, flush or compaction poisons fjall. So journal blocks are
@@ -137,9 +137,9 @@ const ESTIMATED_BYTES_MIN: u64 = 2 << 20;
 
 /// Level-0 tables at which writes may stall: fjall throttles writers at 20, and each flush adds one.
 const L0_TABLES_STALL: usize = 16;
-/// Level-0 tables at which large writers are throttled. The margin up to 20 is for small ones.
+/// Level-0 tables at which [`Engine::is_behind`] makes bulk writes wait. The margin up to 20 is for other writes.
 const L0_TABLES_BEHIND: usize = 10;
-/// Sealed memtables of a keyspace at which large writers are throttled; at four every write stalls.
+/// Sealed memtables of a keyspace at which it does so too; at four every write stalls.
 const SEALED_BEHIND: usize = 2;
 
 #[derive(Clone)]

@@ -104,6 +104,7 @@ impl CatalogSnapshot {
     }
 }
 
+/// The types of the b-tree operator family `integer_ops`.
 pub(crate) const INTEGERS: &[Oid] = &[Oid::INT2, Oid::INT4, Oid::INT8];
 /// The b-tree operator families that compare different types.
 const FAMILIES: [&[Oid]; 4] = [

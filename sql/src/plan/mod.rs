@@ -3,8 +3,9 @@
 //!
 //! [`node`] defines the operators, [`build`] builds plans, `join` plans joins, [`semi`] turns subqueries into
 //! semi joins, [`access`] selects access paths, `inverted` those through `gin` and `gist` indexes,
-//! [`append`] prunes partitions, `disjunction` factors ORs, and [`free`] finds outer references. Afterwards `empty` removes joins without
-//! rows, [`prune`] unused columns, and [`order`] redundant sorts. A plan keeps parameters and outer
+//! `catalog_key` lookups by OID or name in catalog tables. [`append`] prunes partitions, `disjunction` factors
+//! ORs, and [`free`] finds outer references. Afterwards `empty` replaces provably empty joins by an empty result,
+//! [`prune`] removes unused columns, and [`order`] redundant sorts. A plan keeps parameters and outer
 //! references as expressions, so it can be cached and run many times. Two engines run it: `exec::rows` row by
 //! row, and [`crate::exec::vector`] through DataFusion.
 

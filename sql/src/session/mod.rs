@@ -2,7 +2,8 @@
 //! prepared statements and portals. [`crate::result`] defines the types they exchange.
 //!
 //! * `activity`: reports statements to `pg_stat_activity`, `pg_stat_statements` and the log.
-//! * `operator`: serves the administrative tools. `ranges`: statements that split and merge ranges.
+//! * `operator`: serves the command `pontoon range`, which has no SQL connection.
+//! * `ranges`: statements that split and merge the key ranges of the store.
 //! * `past`: reads at a past timestamp. `prefetch`: reads rows ahead for pipelined statements.
 //! * `replay`: runs a transaction's statements again after a conflict.
 //! * `constraints`: SET CONSTRAINTS and deferred checks. `maintenance`: VACUUM and ANALYZE.

@@ -1,6 +1,7 @@
 //! Tests of bound trees and binder errors over a small catalog.
 //!
-//! * `slow_calls`: slow functions are constant-folded on the pool for long statements, not on a session thread.
+//! * `slow_calls`: slow functions are constant-folded on the thread pool that runs long-running statements, so
+//!   that they do not block a session thread.
 //! * `shapes`: output names and types, parameter types, and the stored text of expressions and views.
 //! * `corpus`: on request, binds every statement of sqllogictest files and prints the unexpected errors.
 

@@ -24,7 +24,7 @@ async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[
     let mut by_rows: Vec<String> = rows.iter().map(|r| row_text(r)).collect();
     by_rows.sort();
     assert_eq!(by_rows, expected, "row engine: {plan:#?}");
-    // A fresh runtime does not know that the tables are small, which would send the plan to the row engine.
+    // Fresh node resources have no table sizes. Sizes known to be small would send the plan to the row engine.
     let mut cx = cx.clone();
     cx.node_resources = Database::new().node_resources;
     let executor = Executor::new(cx);
@@ -46,7 +46,8 @@ async fn check_engines(db: &Database, rel: Rel, columns: &[Column], expected: &[
     assert_eq!(by_vector, expected, "vector engine: {plan:#?}");
 }
 
-/// `t(a int4 primary key, b text, c int8, d numeric)` and `h(x int4, y text)`, with four rows each.
+/// `t(a int4 primary key, b text, c int8, d numeric)` with indexes on `b` and `c`, and `h(x int4, y text)`, with
+/// four rows each.
 async fn two_tables() -> (Database, Arc<TableDesc>, Arc<TableDesc>) {
     let (db, t) = filled().await;
     let h = heap();

@@ -1,6 +1,6 @@
 //! The extension citext: text that compares without regard to case. A value holds its lower case, by which it
-//! compares, and its original spelling. The functions call their built-in namesakes, with the flag that
-//! ignores case.
+//! compares, and its original spelling. The functions call built-in text functions, with the flag that
+//! ignores case or on converted arguments.
 
 use crate::error::SqlError;
 use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
