@@ -36,6 +36,8 @@ mod roles;
 mod row_versions;
 #[path = "cluster/runaways.rs"]
 mod runaways;
+#[path = "cluster/schema_changes.rs"]
+mod schema_changes;
 #[path = "cluster/sequences.rs"]
 mod sequences;
 #[path = "cluster/sessions.rs"]
