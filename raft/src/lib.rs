@@ -17,7 +17,7 @@
 //!
 //! * `Host`: runs the replicas of one store (a data directory).
 //! * `Peer`: a replica with its `NodeAndStore`.
-//! * `Committed`: a committed command. `Proposed`: a command that is also applied.
+//! * `Committed`, `Proposed`: what a proposal returns once it is committed, and once it is also applied.
 //! * `SnapshotSpool`: holds the chunks of an incoming snapshot.
 //! * `Link`: the properties of a one-way connection in the simulated `MemoryNetwork`.
 //! * `HostCounts`: event counters for monitoring. `HostEvents`: a host's callbacks to the process.

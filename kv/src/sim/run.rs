@@ -36,7 +36,7 @@ pub(super) struct Report {
     pub(super) quiescent_samples: usize,
     /// Completed merges.
     pub(super) merged: usize,
-    /// Metadata changes that the watcher received.
+    /// Changes of the cluster's nodes, ranges and placement rules that a simulated subscriber received.
     pub(super) watched: usize,
 }
 

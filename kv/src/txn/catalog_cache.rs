@@ -37,7 +37,8 @@ impl<T> Default for CatalogCacheEntry<T> {
 }
 
 impl<T> CatalogCacheEntry<T> {
-    /// The cached value, if valid for the transaction. Counts as a catalog read.
+    /// The cached value, if valid for the transaction. Where reads are validated, the commit then checks
+    /// that the catalog is unchanged.
     pub fn get(&self, txn: &Txn) -> Option<Arc<T>> {
         self.at(txn.catalog_reading()?)
     }

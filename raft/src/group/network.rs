@@ -67,7 +67,7 @@ pub(crate) struct Network {
     /// Limits the number of snapshots that this store sends at a time.
     pub(crate) snapshot_permits: Arc<Semaphore>,
     pub(crate) counters: Arc<Counters>,
-    /// Delays appends that no commit waits for, in order to batch them.
+    /// Delays appends to followers that the quorum does not need, in order to batch them.
     pub(super) pacer: Arc<AppendPacer>,
     /// What each peer has acknowledged, to detect one that has lost entries.
     pub(super) acknowledged: Arc<Acknowledged>,

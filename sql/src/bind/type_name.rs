@@ -85,7 +85,7 @@ fn built_in(name: &str) -> Option<Oid> {
 }
 
 /// The type of that name. Also accepts `pg_type."<oid>"` and `pg_value."<oid>"`, by which SQL stored in the
-/// catalog names a user-defined type.
+/// catalog names a user-defined type, the latter in the cast of a constant that is written in its stored form.
 pub(crate) fn type_named(name: &ObjectName, scope: &dyn UserTypes) -> Result<Oid, SqlError> {
     let idents = name.0.iter().filter_map(|part| part.as_ident());
     let parts: Vec<&str> = idents.map(|ident| &*ident.value).collect();

@@ -35,7 +35,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// The key within a row of the target.
+    /// The columns of `row` that identify a stored row of the target; `None` if it lacks the hidden row id.
     fn key_within(&self, row: &[(usize, Column)]) -> Option<TableKey> {
         TableKey::within(&self.table, self.tree.as_ref(), row)
     }
@@ -53,8 +53,9 @@ impl Target {
 }
 
 impl Binder<'_> {
-    /// Prepares `names` for clauses that see only a projection of `rel`: hides `tableoid`, and keeps the match
-    /// markers, the hidden columns that are NULL in the unmatched rows of outer joins.
+    /// Prepares `names` for RETURNING and the actions of MERGE, which see only the columns that `rel` outputs.
+    /// Hides `tableoid`, which is not among them. Keeps the match markers among them: the hidden columns that are
+    /// NULL in the unmatched rows of outer joins, which make a whole-row reference NULL there.
     pub(super) fn restrict_to_output(&self, rel: &Rel, names: &mut Namespace) {
         for table in &mut names.tables {
             table.table_oid = None;

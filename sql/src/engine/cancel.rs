@@ -53,7 +53,7 @@ fn ambiguous_commit_error() -> SqlError {
 }
 
 /// Blocks on a future from synchronous code (functions called by the executors). This thread's other tasks
-/// move to another thread meanwhile.
+/// move to another thread meanwhile; the calling statement cannot.
 pub(crate) fn wait_blocking<F: Future>(future: F) -> F::Output {
     use tokio::runtime::{Handle, RuntimeFlavor};
     scheduling::with_moves_disabled(|| match Handle::try_current() {

@@ -14,6 +14,7 @@ use crate::result::{Format, Outcome, RowsTag, SideMessage, WireValue};
 use crate::types::io;
 
 mod catalog_cache;
+/// Lookups by OID or name in the tables of `pg_catalog`.
 mod catalog_keys;
 mod concurrent;
 mod copy_input;
@@ -23,6 +24,7 @@ mod limits;
 mod memory;
 mod online;
 mod partitions;
+/// AS OF SYSTEM TIME and UNDROP.
 mod past;
 
 async fn engine() -> Arc<Engine> {

@@ -1,4 +1,5 @@
-//! [`Worker`]: a client of a checker, with its connection, its clock and its random numbers.
+//! [`Worker`]: one of the concurrent SQL sessions of a *checker*, a workload whose results are checked for
+//! consistency, with its connection, its clock and its random numbers.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;

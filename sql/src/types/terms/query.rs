@@ -199,7 +199,7 @@ fn containing(operand: &Datum, _: &dyn EvalContext) -> QueryResult {
 
 impl TermKind {
     /// The query for `key operator operand`; `None` if the terms say nothing about that operator. For
-    /// [`Self::Value`], the operand must have the sort keys of the key's type.
+    /// [`Self::Value`], the operand must have the byte encoding of the indexed type.
     #[rustfmt::skip]
     pub(crate) fn query(self, operator: &str) -> Option<QueryFn> {
         Some(match (self, operator) {

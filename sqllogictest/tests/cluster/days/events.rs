@@ -10,7 +10,8 @@ use super::disks;
 use super::site::Site;
 
 const DAY_SECONDS: i64 = 86_400;
-/// The size of each disk. Logs, journals and the space that commits leave free take half of it.
+/// The size of each disk. The Raft log, the storage engine's journal and the reserve that
+/// commits may not use take half of it.
 pub(super) const DISK_MB: u32 = 600;
 
 /// The context of one fault scenario.
