@@ -25,7 +25,6 @@ use pontoon_raft::NodeId;
 use crate::cluster::{Blocked, Call, CallAnswer};
 use crate::concurrency::{LockInfo, Owner, WaitsFor};
 use crate::error::Error;
-use crate::keys::session_lock_name;
 use crate::requests::ListBlockers;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
@@ -190,9 +189,10 @@ impl TxnContext {
             Vec::new()
         });
         let mut locks = self.row_locks().boxed().await;
-        let is_held_session_lock =
-            |lock: &LockInfo| lock.granted && session_lock_name(&lock.key).is_some();
-        locks.retain(|lock| !is_held_session_lock(lock));
+        // A session lock is held by a row lock too, which is not listed again.
+        let held = |lock: &LockInfo| (lock.key.clone(), lock.owner.txn);
+        let listed: BTreeSet<_> = session_locks.iter().map(held).collect();
+        locks.retain(|lock| !lock.granted || !listed.contains(&held(lock)));
         session_locks.append(&mut locks);
         session_locks
     }
