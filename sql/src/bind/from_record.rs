@@ -71,10 +71,9 @@ impl Binder<'_> {
             let ty = Expr::Const(Datum::Oid(column.ty.oid), PgType::new(Oid::OID));
             args.extend([text(&column.name), ty]);
         }
-        let function = registry().functions_named("json_to_recordset").first();
-        let function = function.ok_or_else(|| SqlError::internal("json_to_recordset"))?;
+        let function = registry().sole_function("json_to_recordset")?;
         let parsed = |ty: PgType| PgType::new(ty.oid);
-        self.record_scan((*function, args), columns, parsed, alias, name)
+        self.record_scan((function, args), columns, parsed, alias, name)
     }
 
     /// The entries of a column definition list, which the alias must have.

@@ -546,13 +546,7 @@ impl Binder<'_> {
         args: Vec<Expr>,
         ty: PgType,
     ) -> Result<Expr, SqlError> {
-        let function = registry().functions_named(name).first().copied();
-        Ok(self.make_call(
-            function.ok_or_else(|| SqlError::internal(name))?,
-            args,
-            ty,
-            None,
-        ))
+        Ok(self.make_call(registry().sole_function(name)?, args, ty, None))
     }
 
     /// Evaluates an immutable call with constant arguments; `None` for other calls and on error.

@@ -37,8 +37,7 @@ fn unsupported(name: &str) -> SqlError {
 
 /// A call of a built-in function whose name has one signature.
 fn call(name: &str, args: Vec<Expr>, comparison: Option<Comparison>) -> Result<Expr, SqlError> {
-    let function = registry().functions_named(name).first().copied();
-    let function = function.ok_or_else(|| SqlError::internal(name))?;
+    let function = registry().sole_function(name)?;
     Ok(Expr::Call {
         function,
         args,

@@ -13,6 +13,7 @@ use super::registry::{
     TypeInfo, VectorFn, Volatility,
 };
 use super::{aggregate, functions, json, jsonpath, range, search, text, vector};
+use crate::error::SqlError;
 
 /// The types, functions, operators and casts, with lookup by name and OID.
 pub struct Registry {
@@ -103,6 +104,11 @@ impl Registry {
             .of_pg_catalog
             .get(name)
             .map_or(&[], Vec::as_slice)
+    }
+    /// The function of a name that has one signature, for calls that the binder makes up.
+    pub(crate) fn sole_function(&self, name: &str) -> Result<&'static Function, SqlError> {
+        let function = self.functions_named(name).first().copied();
+        function.ok_or_else(|| SqlError::internal(name))
     }
     /// Whether PostgreSQL has functions of this name and the registry has none.
     pub fn lacks_function(&self, name: &str) -> bool {
