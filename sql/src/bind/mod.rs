@@ -15,9 +15,9 @@
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
-//! * `system_column`: `ctid`, `xmin` and `xmax`. `current_of`: WHERE CURRENT OF a cursor.
 //! * `view_rename`: rewrites that text after a relation or column is renamed. `view_write`: writes through
 //!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
+//! * `system_column`: `ctid`, `xmin` and `xmax`. `current_of`: WHERE CURRENT OF a cursor.
 //! * `from_record`: functions in FROM with a column definition list. `sample`: TABLESAMPLE.
 //! * `table_function`: `crosstab` and `connectby`, whose arguments are SQL.
 //! * `extension`: finds functions and operators by name, including those of extensions.
