@@ -168,20 +168,27 @@ fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .max_memtable_size(memtable_bytes)
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
+        .data_block_size_policy(BlockSizePolicy::all(8 << 10))
+        .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(
+            BloomConstructionPolicy::BitsPerKey(10.0),
+        )))
+}
+
+/// The options of [`Space::Meta`]. Only the intents of a large transaction reach its deeper levels, and they
+/// are deleted soon, so compression does not pay.
+fn meta_options() -> KeyspaceCreateOptions {
+    keyspace_options(META_MEMTABLE_BYTES)
+        .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))
 }
 
 /// The options of the keyspaces of row versions, [`Space::Newest`] and [`Space::History`].
 fn rows_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
     keyspace_options(memtable_bytes)
-        .data_block_size_policy(BlockSizePolicy::all(8 << 10))
         .data_block_compression_policy(CompressionPolicy::new([
             CompressionType::None,
             CompressionType::None,
             CompressionType::Lz4,
         ]))
-        .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(
-            BloomConstructionPolicy::BitsPerKey(10.0),
-        )))
         .index_block_pinning_policy(PinningPolicy::all(true))
         .filter_block_pinning_policy(PinningPolicy::all(true))
 }
@@ -229,7 +236,7 @@ impl FjallEngine {
         };
         let synced = SyncedMark::open(path, sync).map_err(fail)?;
         let memtable_bytes = config.memtable_bytes.max(1 << 20);
-        let meta_options = keyspace_options(META_MEMTABLE_BYTES);
+
         let spaces = Spaces {
             kv: database
                 .keyspace("kv", || rows_options(memtable_bytes))
@@ -237,7 +244,7 @@ impl FjallEngine {
             history: database
                 .keyspace("history", || rows_options(memtable_bytes / 2))
                 .map_err(fail)?,
-            meta: database.keyspace("meta", || meta_options).map_err(fail)?,
+            meta: database.keyspace("meta", meta_options).map_err(fail)?,
         };
         let directory = path.to_path_buf();
         Ok(Self {
