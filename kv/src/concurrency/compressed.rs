@@ -76,14 +76,22 @@ impl CompressedLocks {
         self.0.get(&txn)?.strength(key)
     }
 
-    /// Length of the prefix of `keys` that no transaction other than `txn` holds.
+    /// Length of the prefix of the sorted `keys` that no transaction other than `txn` holds.
     pub(super) fn free_prefix_len(&self, txn: Timestamp, keys: &[Bytes]) -> usize {
-        let others = || self.0.iter().filter(|(other, _)| **other != txn);
-        if others().next().is_none() {
-            return keys.len();
-        }
-        let taken = |key: &Bytes| others().any(|(_, runs)| runs.strength(key).is_some());
-        keys.iter().take_while(|key| !taken(key)).count()
+        let others = self.0.iter().filter(|(other, _)| **other != txn);
+        let first_held = |key_run: &LockRun| {
+            let from = keys.partition_point(|key| *key < key_run.first);
+            let within = keys
+                .iter()
+                .skip(from)
+                .take_while(|key| **key <= key_run.last);
+            within
+                .map(|key| key_run.has(key))
+                .position(|is_held| is_held)
+                .map(|at| from + at)
+        };
+        let key_runs = others.flat_map(|(_, runs)| &runs.key_runs);
+        key_runs.filter_map(first_held).min().unwrap_or(keys.len())
     }
 
     /// Adds a run of sorted `keys`, unless the transaction already holds them all.

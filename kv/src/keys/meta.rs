@@ -38,10 +38,16 @@ pub const INTENT_PREFIX_LEN: usize = 1;
 
 /// The intent on a key; also a bound of the intents on a span.
 pub fn intent(key: &[u8]) -> Vec<u8> {
-    let mut to = Vec::with_capacity(1 + key.len());
+    let mut to = Vec::new();
+    put_intent(&mut to, key);
+    to
+}
+
+/// Appends [`intent`] of a key.
+pub fn put_intent(to: &mut Vec<u8>, key: &[u8]) {
+    to.reserve_exact(INTENT_PREFIX_LEN + key.len());
     to.push(INTENT);
     to.extend_from_slice(key);
-    to
 }
 
 /// The user key of an intent.

@@ -47,6 +47,7 @@ mod decode;
 mod encode;
 mod length;
 pub mod meta;
+mod packer;
 mod space;
 mod span;
 
@@ -60,6 +61,7 @@ pub use encode::{
 };
 pub(crate) use length::fits_with_intent_key;
 pub use length::{ENGINE_KEY_BYTES_MAX, TooLong, check_key_length, is_within_limit};
+pub use packer::Packer;
 pub(crate) use space::is_watched;
 pub use space::{
     AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,

@@ -168,15 +168,27 @@ impl Intent {
         value: Option<&[u8]>,
         mark: &CommitProtocolMark,
     ) -> Bytes {
+        let mut to = Vec::new();
+        Self::put(&mut to, start, primary, value, mark);
+        to.into()
+    }
+
+    /// Appends the stored form.
+    pub fn put(
+        to: &mut Vec<u8>,
+        start: Timestamp,
+        primary: &[u8],
+        value: Option<&[u8]>,
+        mark: &CommitProtocolMark,
+    ) {
         let bytes = value.unwrap_or_default();
-        let mut to = Vec::with_capacity(14 + primary.len() + bytes.len());
+        to.reserve_exact(14 + primary.len() + bytes.len());
         to.push(VERSION);
         to.put_u64(start.0);
         to.push((u8::from(value.is_none()) * TOMBSTONE) | mark.flag());
-        put_bytes(&mut to, primary);
-        mark.put_payload(&mut to);
+        put_bytes(to, primary);
+        mark.put_payload(to);
         to.extend_from_slice(bytes);
-        to.into()
     }
 
     /// Reads a stored intent without copying.

@@ -107,6 +107,7 @@ impl Version {
 
 /// Appends a version (`None`: a tombstone) as it is stored.
 pub fn encode_version(to: &mut Vec<u8>, commit: Timestamp, start: Timestamp, value: Option<&[u8]>) {
+    to.reserve_exact(HEADER_LEN + value.map_or(0, <[u8]>::len));
     Header {
         tombstone: value.is_none(),
         is_gc_marker: false,

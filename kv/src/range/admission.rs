@@ -8,8 +8,8 @@ use pontoon_raft::NodeId;
 
 use crate::error::Error;
 use crate::keys;
-use crate::range::evaluate::Writes;
 use crate::range::replica::Replica;
+use crate::range::writes::Writes;
 use crate::storage::{Lookup, ReserveUse, Space};
 
 impl Replica {
@@ -47,7 +47,7 @@ impl Replica {
             return Ok(None);
         }
         let is_row = |key: &[u8]| key.first() == Some(&keys::TABLE);
-        let Some(last) = writes.keys().next_back().filter(|key| is_row(key)) else {
+        let Some(last) = writes.last_key().filter(|key| is_row(key)) else {
             return Ok(Some(ReserveUse::Metadata));
         };
         let mut rows = Lookup::new(&*self.state().engine, Space::Newest, writes.len(), last);

@@ -254,8 +254,20 @@ impl Command {
             };
             9 + write.key.len() + write.stored.len() + old
         };
+        // Marks, records and removed keys are not counted: they are rare or short.
         let rows = match &self.body {
             Body::Commit(writes) => writes.iter().map(length).sum(),
+            Body::Prewrite(Prewrite {
+                primary, intents, ..
+            }) => {
+                let length = |(key, value): &(Bytes, Option<Bytes>)| {
+                    9 + key.len() + value.as_ref().map_or(0, Bytes::len)
+                };
+                13 + primary.len() + intents.iter().map(length).sum::<usize>()
+            }
+            Body::Resolve(Resolve {
+                primary, writes, ..
+            }) => 17 + primary.len() + writes.iter().map(length).sum::<usize>(),
             _ => 8,
         };
         let mut to = Vec::with_capacity(30 + rows);

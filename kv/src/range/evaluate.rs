@@ -4,7 +4,6 @@
 //! fails validation if its span has a version newer than the read. The module also defines the commit
 //! request, takes the commit timestamp, and encodes the versions to replicate.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -14,25 +13,13 @@ use serde::{Deserialize, Serialize};
 use crate::concurrency::ReadSpan;
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
+use crate::keys::Packer;
 use crate::mvcc::{self, Replaced, Write, encode_version};
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::state::RangeState;
+use crate::range::writes::{WriteEntry, Writes};
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
-
-/// A buffered write.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct WriteEntry {
-    /// The new value, `None` to delete.
-    pub value: Option<Bytes>,
-    /// The transaction's read timestamp at the time of the write; a newer version is a conflict.
-    pub base: Timestamp,
-    /// The transaction saw, at or after `base`, that the key had neither a version nor a tombstone.
-    pub is_new_key: bool,
-}
-
-/// The buffered writes of a transaction.
-pub type Writes = BTreeMap<Bytes, WriteEntry>;
 
 /// A span that a transaction has read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -105,8 +92,7 @@ pub(super) fn check_writes(
     let mut conflict = false;
     let commit_ceiling = commit_ceiling(state, request, timestamps);
     let skips_check = state.planted.has(Fault::SkipsInsertCheck);
-    let last = request.writes.last_key_value();
-    let last = last.map_or(&[][..], |(key, _)| key);
+    let last = request.writes.last_key().map_or(&[][..], |key| key);
     let mut versions = Lookup::new(&*state.engine, Space::Newest, request.writes.len(), last);
     for (key, write) in request.writes.iter() {
         let quiet = skips_check || commit_ceiling.is_some_and(|from| write.base >= from);
@@ -220,16 +206,11 @@ pub(super) fn rows(
     replaced: Vec<Replaced>,
     commit: Timestamp,
 ) -> Vec<Write> {
-    let stored = |write: &WriteEntry| {
-        let value = write.value.as_deref();
-        let mut to = Vec::with_capacity(mvcc::HEADER_LEN + value.map_or(0, <[u8]>::len));
-        encode_version(&mut to, commit, request.start, value);
-        Bytes::from(to)
-    };
+    let mut packer = Packer::new(request.writes.len());
     let rows = request.writes.iter().zip(replaced);
     rows.map(|((key, write), replaces)| Write {
         key: key.clone(),
-        stored: stored(write),
+        stored: packer.pack(|to| encode_version(to, commit, request.start, write.value.as_deref())),
         replaces,
     })
     .collect()

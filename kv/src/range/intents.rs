@@ -212,12 +212,12 @@ impl Intents {
             if keys.len() >= RUN_MAX
                 && let Some((primary, keys)) = rows.remove(&start)
             {
-                found.place(start, &primary, keys);
+                found.place(start, &primary, &keys.iter().collect::<Vec<_>>());
             }
             true
         })?;
         for (start, (primary, keys)) in rows {
-            found.place(start, &primary, keys);
+            found.place(start, &primary, &keys.iter().collect::<Vec<_>>());
         }
         let mut index_lock = self.index_lock.write();
         found.min_commits = std::mem::take(&mut index_lock.min_commits);
@@ -254,6 +254,21 @@ impl Intents {
         self.count.load(Ordering::SeqCst)
     }
 
+    /// False if no transaction has an intent from `first` to `last`, inclusive. Does not read the store.
+    pub(crate) fn may_have_any(&self, first: &Bytes, last: &Bytes) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let index = self.index_lock.read();
+        let mut runs = index.key_runs.values();
+        index
+            .by_key
+            .range::<Bytes, _>(first..=last)
+            .next()
+            .is_some()
+            || runs.any(|runs| runs.touching(first, last).is_some())
+    }
+
     /// Adds intents that are in the store by now; `keys` are in order.
     pub(crate) fn add<'a>(
         &self,
@@ -262,7 +277,7 @@ impl Intents {
         keys: impl Iterator<Item = &'a Bytes>,
     ) {
         let mut index_lock = self.index_lock.write();
-        index_lock.place(start, primary, keys.cloned().collect());
+        index_lock.place(start, primary, &keys.collect::<Vec<_>>());
         self.count.store(index_lock.len(), Ordering::SeqCst);
     }
 
@@ -535,12 +550,12 @@ impl Intents {
 
 impl IntentIndex {
     /// Indexes a sorted batch of one transaction's intents.
-    fn place(&mut self, start: Timestamp, primary: &Bytes, keys: Vec<Bytes>) {
+    fn place(&mut self, start: Timestamp, primary: &Bytes, keys: &[&Bytes]) {
         debug_assert!(keys.is_sorted(), "intents come in the order of their keys");
         // Copy the keys: a slice would pin its whole command in memory.
         let copy = |key: &Bytes| Bytes::copy_from_slice(key);
         let primary = &copy(primary);
-        if let [first, .., last] = keys.as_slice()
+        if let [first, .., last] = keys
             && keys.len() >= RUN_MIN
         {
             let ends = (copy(first), copy(last));
@@ -552,7 +567,7 @@ impl IntentIndex {
                 start,
                 primary: primary.clone(),
             };
-            let before = self.by_key.insert(copy(&key), head);
+            let before = self.by_key.insert(copy(key), head);
             debug_assert!(
                 before.is_none_or(|before| before.start == start),
                 "Invariant: a key has one intent"

@@ -18,9 +18,9 @@ use pontoon_raft::{
 
 use crate::error::Error;
 use crate::fault::Fault;
-use crate::keys::{self, Span, meta};
+use crate::keys::{self, Packer, Span, meta};
 use crate::mvcc::{self, Header, Intent, Replaced};
-use crate::range::command::{Body, Command, Merge, Outcome, RecordChange, Split};
+use crate::range::command::{Body, Command, Merge, Outcome, Prewrite, RecordChange, Split};
 use crate::range::descriptor::Descriptor;
 use crate::range::state::{RangeState, ReplicaEvent, encode_applied, read_applied};
 use crate::range::{install, snapshot};
@@ -152,16 +152,7 @@ impl RangeMachine {
                 effects.to_publish.push((commit, command));
             }
             Body::Prewrite(prewrite) => {
-                let (start, primary) = (prewrite.start, &prewrite.primary);
-                let secondary_mark = prewrite.mark.for_secondary();
-                for (key, value) in &prewrite.intents {
-                    let mark = match key == primary {
-                        true => &prewrite.mark,
-                        false => &secondary_mark,
-                    };
-                    let stored = Intent::encode(start, primary, value.as_deref(), mark);
-                    effects.batch.put(Space::Meta, meta::intent(key), stored);
-                }
+                stage_intents(prewrite, &mut effects.batch);
                 effects.to_publish.push((None, command));
             }
             Body::ClearOpenMark(clear) => {
@@ -170,8 +161,10 @@ impl RangeMachine {
             }
             Body::Resolve(resolve) => {
                 let commit = self.stage_writes(&resolve.writes, effects)?;
+                let mut packer = Packer::new(resolve.writes.len() + resolve.removed.len());
                 for key in resolve.keys() {
-                    effects.batch.remove(Space::Meta, meta::intent(key));
+                    let key = packer.pack(|to| meta::put_intent(to, key));
+                    effects.batch.remove(Space::Meta, key);
                 }
                 let record = meta::record(&resolve.primary, resolve.start);
                 match &resolve.record {
@@ -221,6 +214,7 @@ impl RangeMachine {
             .filter(|write| write.replaces == Replaced::Unknown)
             .count();
         let mut versions = Lookup::new(engine, Space::Newest, looked_up, last);
+        effects.batch.reserve(writes.len());
         for write in writes {
             let (staged, batch) = (effects.staged.as_mut(), &mut effects.batch);
             mvcc::stage(&mut versions, write, staged, batch).map_err(storage_error)?;
@@ -418,6 +412,27 @@ impl RangeMachine {
                 }
             }
         }
+    }
+}
+
+/// Adds the intents of a prewrite to the batch.
+fn stage_intents(prewrite: &Prewrite, batch: &mut WriteBatch) {
+    let (start, primary) = (prewrite.start, &prewrite.primary);
+    let secondary_mark = prewrite.mark.for_secondary();
+    let count = prewrite.intents.len();
+    let (mut keys, mut values) = (Packer::new(count), Packer::new(count));
+    batch.reserve(count);
+    for (key, value) in &prewrite.intents {
+        let mark = match key == primary {
+            true => &prewrite.mark,
+            false => &secondary_mark,
+        };
+        let stored = values.pack(|to| Intent::put(to, start, primary, value.as_deref(), mark));
+        batch.put(
+            Space::Meta,
+            keys.pack(|to| meta::put_intent(to, key)),
+            stored,
+        );
     }
 }
 

@@ -68,6 +68,7 @@ mod state;
 mod stored;
 mod two_phase;
 mod watch;
+mod writes;
 
 pub(crate) use changes::ChangePage;
 pub use command::{AbortMerge, Body, COMMAND_BYTES_MAX, Command, Outcome, VALUE_BYTES_MAX};
@@ -75,7 +76,7 @@ pub(crate) use descriptor::SYSTEM_RANGE;
 pub use descriptor::{Descriptor, Frozen};
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_reading;
-pub use evaluate::{CommitRequest, ReadEntry, WriteEntry, Writes};
+pub use evaluate::{CommitRequest, ReadEntry};
 pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
 pub(crate) use install::{
     ALL_REPLICAS_REMOVED, awaits_local_merge, finish as finish_installing, remove_rows,
@@ -96,6 +97,7 @@ pub use state::{InitialState, RangeState, ReplicaEvent};
 pub use stored::StoredBytes;
 pub use two_phase::{DecidedBy, PrewriteRequest, Prewritten};
 pub use watch::Watch;
+pub use writes::{WriteEntry, Writes};
 
 #[cfg(test)]
 mod encoding_tests;

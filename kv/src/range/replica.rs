@@ -691,7 +691,7 @@ impl Replica {
             return Ok(None);
         }
         // All of its writes are in one entry, so any of its keys will do.
-        let Some(key) = request.writes.keys().next() else {
+        let Some(key) = request.writes.first_key() else {
             return Ok(None);
         };
         mvcc::committed_by(&*self.state.engine, key, request.start)
@@ -743,15 +743,16 @@ async fn replicate(
     mut guard: LatchGuard,
     command: Command,
 ) -> Result<ProposalOutcome, Error> {
-    guard.in_flight(command.term);
-    let encoded = command.encode();
+    let (term, encoded) = (command.term, command.encode());
+    guard.in_flight(term);
     // A merge can be rejected on apply for reasons other than term and bounds.
     let waits_for_apply =
         matches!(command.body, Body::Merge(_)) || encoded.len() > EARLY_ACK_BYTES_MAX;
+    drop(command);
     let proposed = if waits_for_apply {
         group.propose(encoded).await.map(Committed::Applied)
     } else {
-        group.propose_unapplied(encoded, command.term).await
+        group.propose_unapplied(encoded, term).await
     };
     match proposed {
         // Invariant: a command acknowledged before apply takes effect. Its entry has the term of its

@@ -24,13 +24,13 @@ use serde::{Deserialize, Serialize};
 use crate::concurrency::{LatchRequest, ReadSpan};
 use crate::error::{ConflictReason, Error};
 use crate::fault::Fault;
-use crate::keys::{Span, after, meta};
+use crate::keys::{Packer, Span, after, meta};
 use crate::mvcc::{self, CommitProtocolMark, Outcome, Record, Replaced, Write, encode_version};
 use crate::oracle::{OracleReading, TimestampSource};
 use crate::range::command::{Body, Prewrite, RecordChange, Resolve};
-use crate::range::evaluate::{WriteEntry, Writes};
 use crate::range::intents::ForeignIntent;
 use crate::range::replica::{ATTEMPTS_MAX, ProposalOutcome, RETRY, Refusal, Replica};
+use crate::range::writes::{WriteEntry, Writes};
 use crate::storage::{Lookup, Space};
 use crate::timestamp::Timestamp;
 
@@ -234,14 +234,17 @@ impl Replica {
     ) -> Result<Evaluated<Prewritten>, Refusal> {
         let (state, start) = (self.state(), request.start);
         let writes = &request.writes;
-        self.check_serves_first_and_last(writes.keys().next(), writes.keys().next_back())?;
+        self.check_serves_first_and_last(writes.first_key(), writes.last_key())?;
         self.check_not_fenced(request)?;
         let mut min_commit = Timestamp::ZERO;
         let mut intents = Vec::with_capacity(request.writes.len());
-        let last = writes.last_key_value().map_or(&[][..], |(key, _)| key);
+        let ends = writes.first_key().zip(writes.last_key());
+        let may_meet_intent =
+            ends.is_some_and(|(first, last)| state.intents.may_have_any(first, last));
+        let last = writes.last_key().map_or(&[][..], |key| key);
         let mut versions = Lookup::new(&*state.engine, Space::Newest, writes.len(), last);
         for (key, write) in request.writes.iter() {
-            if let Some(intent) = state.intents.get(key, start)? {
+            if may_meet_intent && let Some(intent) = state.intents.get(key, start)? {
                 if let CommitProtocolMark::Async { from, .. } = intent.mark {
                     min_commit = min_commit.max(from);
                 }
@@ -251,8 +254,10 @@ impl Replica {
             if write.base < state.safe_point() {
                 return Err(conflict());
             }
-            let read = ReadSpan::Point(key.clone());
-            if let Some(foreign) = state.intents.foreign(&read, start, Timestamp::MAX)? {
+            let read = || ReadSpan::Point(key.clone());
+            if may_meet_intent
+                && let Some(foreign) = state.intents.foreign(&read(), start, Timestamp::MAX)?
+            {
                 return Ok(Evaluated::Done(Prewritten::Blocked(foreign)));
             }
             let newest = mvcc::newest_of(&mut versions, key)?;
@@ -363,7 +368,7 @@ impl Replica {
         mut bytes: usize,
     ) -> Result<Vec<Write>, Error> {
         let state = self.state();
-        let mut writes = Vec::with_capacity(keys.len());
+        let (mut writes, mut packer) = (Vec::with_capacity(keys.len()), Packer::new(keys.len()));
         let (engine, last) = (&*state.engine, keys.last().map_or(&[][..], |last| last));
         let last_intent = meta::intent(last);
         let mut stored = Lookup::new(engine, Space::Meta, keys.len(), &last_intent);
@@ -379,12 +384,12 @@ impl Replica {
                     .is_none_or(|(newest, _)| newest.commit < commit),
                 "Invariant: no other transaction writes a key that has an intent"
             );
-            let mut version = Vec::with_capacity(mvcc::HEADER_LEN + 16);
-            encode_version(&mut version, commit, start, intent.value.as_deref());
+            let version =
+                packer.pack(|to| encode_version(to, commit, start, intent.value.as_deref()));
             bytes = bytes.saturating_sub(key.len() + version.len());
             writes.push(Write {
                 key: key.clone(),
-                stored: version.into(),
+                stored: version,
                 replaces: Replaced::new(newest, keys.len()),
             });
             if bytes == 0 {

@@ -36,6 +36,11 @@ impl WriteBatch {
         self.changes.push((space, key.into(), None));
     }
 
+    /// Makes room for `changes` more changes, and a few of metadata.
+    pub(crate) fn reserve(&mut self, changes: usize) {
+        self.changes.reserve(changes + 4);
+    }
+
     /// Number of changes.
     pub fn len(&self) -> usize {
         self.changes.len()

@@ -2,12 +2,16 @@
 //!
 //! Writes that exceed the memory limit spill to files ([`Run`]), which are older than all layers.
 //!
-//! A view of the buffer (for a scan that must not see later writes, or for a savepoint) freezes
-//! the top layer and shares it; writes go on in a new one. Layers of similar size are merged, so
-//! that there are few, and a write is copied a logarithmic number of times however often views are
-//! taken.
+//! Single writes enter the top layer, a map; the other layers are sorted arrays, and a batch becomes one at
+//! once. A view of the buffer (for a scan that must not see later writes, or for a savepoint) freezes the top
+//! layer and shares it; writes go on in a new one. Layers of similar size are merged, so that there are few,
+//! and a write is copied a logarithmic number of times however often views are taken.
+//!
+//! A write does not look for earlier writes of its key: it takes over their `base` when they are merged. Until
+//! then a lookup may return a `base` that is too late, but never one that is too early.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -34,21 +38,15 @@ pub(crate) struct WriteView {
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffer {
     frozen: WriteView,
-    top: Writes,
+    top: BTreeMap<Bytes, WriteEntry>,
 }
 
 /// Memory of a write beside its key and value.
 const WRITE_OVERHEAD: usize = 64;
 
-/// Looks up a key in a layer. Keys often arrive in ascending order, so one beyond the last skips the search.
-fn find<'a>(layer: &'a Writes, key: &[u8]) -> Option<&'a WriteEntry> {
-    let (last, _) = layer.last_key_value()?;
-    (key <= &**last).then(|| layer.get(key)).flatten()
-}
-
 impl WriteView {
     fn in_memory(&self, key: &[u8]) -> Option<&WriteEntry> {
-        self.layers.iter().rev().find_map(|layer| find(layer, key))
+        self.layers.iter().rev().find_map(|layer| layer.get(key))
     }
 
     fn in_files(&self, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
@@ -75,7 +73,7 @@ impl WriteView {
     /// Whether there is a write in the span. A read error counts as one.
     pub(crate) fn touches(&self, span: &Span) -> bool {
         let (from, to) = (Bound::Included(&span.start), Bound::Excluded(&span.end));
-        let in_layer = |layer: &Arc<Writes>| layer.range::<Bytes, _>((from, to)).next().is_some();
+        let in_layer = |layer: &Arc<Writes>| !layer.between(from, to).is_empty();
         span.start < span.end
             && (self.layers.iter().any(in_layer)
                 || self
@@ -90,11 +88,11 @@ impl WriteView {
         if !self.runs.is_empty() {
             return None;
         }
-        let bounds = (Bound::Included(&span.start), Bound::Excluded(&span.end));
+        let (from, to) = (Bound::Included(&span.start), Bound::Excluded(&span.end));
         let mut keys = Vec::new();
         if span.start < span.end {
             let layers = self.layers.iter();
-            let found = layers.flat_map(|layer| layer.range::<Bytes, _>(bounds));
+            let found = layers.flat_map(|layer| layer.between(from, to));
             keys.extend(found.map(|(key, _)| key.clone()).take(limit + 1));
         }
         (keys.len() <= limit).then_some(keys)
@@ -130,11 +128,11 @@ impl WriteView {
             }
         };
         for layer in self.layers.iter().rev() {
-            let mut range = layer.range::<Bytes, _>((from, to));
+            let writes = layer.between(from, to);
             let candidate = if reverse {
-                range.next_back()
+                writes.last()
             } else {
-                range.next()
+                writes.first()
             };
             if let Some((key, write)) = candidate {
                 take(key, write);
@@ -154,7 +152,7 @@ impl WriteView {
     }
 
     /// All writes in key order. The view must be fully spilled.
-    pub(super) fn in_order(&self) -> MergeNewest<Bytes, WriteEntry, Entries> {
+    pub(super) fn in_order(&self) -> MergeNewest<'static, Bytes, Entries> {
         debug_assert!(self.layers.is_empty(), "Invariant: all of it is in files");
         MergeNewest::of(self.runs.iter().map(Run::entries).collect())
     }
@@ -172,20 +170,24 @@ impl WriteBuffer {
 
     /// The write of a key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
-        let in_memory = find(&self.top, key).or_else(|| self.frozen.in_memory(key));
+        // Keys often arrive in ascending order, so one beyond the last skips the search.
+        let last = self
+            .top
+            .last_key_value()
+            .filter(|(last, _)| key <= &last[..]);
+        let in_memory = last
+            .and_then(|_| self.top.get(key))
+            .or_else(|| self.frozen.in_memory(key));
         match in_memory {
             Some(write) => Ok(Some(write.clone())),
             None => self.frozen.in_files(key),
         }
     }
 
-    /// The layers in memory. A key may be in several.
-    pub(crate) fn layers(&self) -> impl Iterator<Item = &Writes> {
-        self.frozen
-            .layers
-            .iter()
-            .map(Arc::as_ref)
-            .chain([&self.top])
+    /// The keys of the writes in memory. A key may repeat.
+    pub(crate) fn keys_in_memory(&self) -> impl Iterator<Item = &Bytes> {
+        let frozen = self.frozen.layers.iter().flat_map(|layer| layer.keys());
+        frozen.chain(self.top.keys())
     }
 
     /// Whether any writes have spilled to files.
@@ -208,16 +210,24 @@ impl WriteBuffer {
         }
     }
 
-    /// Adds a write. An overwritten key keeps its older `base`, the read timestamp above which a version
-    /// conflicts, since the first write depended on that read.
-    pub(crate) fn put(&mut self, key: Bytes, mut write: WriteEntry) -> Result<(), Error> {
-        if let Some(before) = self.get(&key)? {
-            write.base = write.base.min(before.base);
-            write.is_new_key &= before.is_new_key;
-        }
+    /// Adds a write.
+    pub(crate) fn put(&mut self, key: Bytes, mut write: WriteEntry) {
         self.frozen.bytes += Self::cost(&key, write.value.as_ref());
-        self.top.insert(key, write);
-        Ok(())
+        match self.top.entry(key) {
+            Entry::Vacant(place) => drop(place.insert(write)),
+            Entry::Occupied(mut earlier) => {
+                write.supersede(earlier.get());
+                earlier.insert(write);
+            }
+        }
+    }
+
+    /// Adds a batch of writes as a layer.
+    pub(crate) fn put_all(&mut self, writes: Writes) {
+        let cost = |(key, write): (&Bytes, &WriteEntry)| Self::cost(key, write.value.as_ref());
+        self.frozen.bytes += writes.iter().map(cost).sum::<usize>();
+        self.freeze_top();
+        self.push_layer(writes);
     }
 
     /// What a write adds to [`Self::bytes`].
@@ -227,25 +237,32 @@ impl WriteBuffer {
 
     /// The writes as of now.
     pub(crate) fn view(&mut self) -> WriteView {
-        if !self.top.is_empty() {
-            let top = Arc::new(std::mem::take(&mut self.top));
-            self.frozen.layers.push(top);
-            self.merge_similar();
-        }
+        self.freeze_top();
         self.frozen.clone()
     }
 
-    fn merge_similar(&mut self) {
-        let layers = &mut self.frozen.layers;
-        while let [.., below, above] = layers.as_slice() {
-            if below.len() > above.len().saturating_mul(2) {
-                break;
-            }
-            let (Some(above), Some(below)) = (layers.pop(), layers.pop()) else {
-                break;
-            };
-            layers.push(Arc::new(merge(below, above)));
+    fn take_top(&mut self) -> Writes {
+        Writes::from_sorted(std::mem::take(&mut self.top).into_iter().collect())
+    }
+
+    fn freeze_top(&mut self) {
+        let top = self.take_top();
+        self.push_layer(top);
+    }
+
+    /// Adds the newest layer. It joins those below while they are of similar size, or while that only appends.
+    fn push_layer(&mut self, mut layer: Writes) {
+        if layer.is_empty() {
+            return;
         }
+        let layers = &mut self.frozen.layers;
+        while let Some(below) = layers.pop_if(|below| {
+            below.len() <= layer.len().saturating_mul(2)
+                || Arc::get_mut(below).is_some_and(|below| below.precedes(&layer))
+        }) {
+            layer = merge(below, layer);
+        }
+        layers.push(Arc::new(layer));
     }
 
     /// Goes back to a view.
@@ -254,30 +271,24 @@ impl WriteBuffer {
         self.frozen = view.clone();
     }
 
-    /// All writes in one map; none may be in files.
+    /// Takes all writes; none may be in files.
     pub(crate) fn take(&mut self) -> Arc<Writes> {
         debug_assert!(!self.is_spilled(), "Invariant: none of it is in files");
-        let mut layers = std::mem::take(&mut self.frozen).layers.into_iter();
-        let top = Arc::new(std::mem::take(&mut self.top));
-        let Some(first) = layers.next() else {
-            return top;
-        };
-        layers.chain([top]).fold(first, |below, above| {
-            if above.is_empty() {
-                below
-            } else {
-                Arc::new(merge(below, above))
-            }
-        })
+        let (top, mut layers) = (self.take_top(), std::mem::take(&mut self.frozen).layers);
+        if top.is_empty() && layers.len() == 1 {
+            return layers.remove(0);
+        }
+        Arc::new(
+            layers
+                .into_iter()
+                .rfold(top, |above, below| merge(below, above)),
+        )
     }
 }
 
-fn merge(below: Arc<Writes>, above: Arc<Writes>) -> Writes {
+fn merge(below: Arc<Writes>, above: Writes) -> Writes {
     let mut merged = Arc::unwrap_or_clone(below);
-    match Arc::try_unwrap(above) {
-        Ok(above) => merged.extend(above),
-        Err(above) => merged.extend(above.iter().map(|(k, w)| (k.clone(), w.clone()))),
-    }
+    merged.merge(above);
     merged
 }
 
@@ -304,16 +315,12 @@ mod tests {
     fn an_overwritten_key_keeps_its_oldest_base_timestamp() {
         let mut buffer = WriteBuffer::default();
         for base in [5, 9] {
-            buffer
-                .put(
-                    key(1),
-                    WriteEntry {
-                        value: None,
-                        base: Timestamp(base),
-                        is_new_key: false,
-                    },
-                )
-                .unwrap();
+            let write = WriteEntry {
+                value: None,
+                base: Timestamp(base),
+                is_new_key: false,
+            };
+            buffer.put(key(1), write);
             buffer.view();
         }
         assert_eq!(buffer.take().get(&key(1)).unwrap().base, Timestamp(5));
@@ -331,8 +338,12 @@ mod tests {
             for (k, value, action) in steps {
                 let write = |v: &Option<u8>| v.map(|v| Bytes::from(vec![v]));
                 let entry = WriteEntry { value: write(&value), base: Timestamp(1), is_new_key: false };
-                buffer.put(key(k), entry).unwrap();
-                model.insert(k, value);
+                let keys = if action < 6 { vec![k] } else { vec![k, k / 2, 19 - k] };
+                match keys.as_slice() {
+                    [k] => buffer.put(key(*k), entry),
+                    _ => buffer.put_all(Writes::from_unsorted(keys.iter().map(|k| (key(*k), entry.clone())).collect())),
+                }
+                model.extend(keys.iter().map(|k| (*k, value)));
                 match action {
                     0 | 1 => views.push((buffer.view(), model.clone())),
                     2 if !views.is_empty() => {
@@ -361,12 +372,12 @@ mod tests {
                 prop_assert_eq!(view.touches(&Span { start: low, end: high }), !expected.is_empty());
                 prop_assert_eq!(rows, expected);
             }
-            let first_bytes = |(k, w): (Bytes, WriteEntry)| (k[0], w.value.as_ref().map(|v| v[0]));
+            let first_bytes = |(k, w): (&Bytes, &WriteEntry)| (k[0], w.value.as_ref().map(|v| v[0]));
             let taken: BTreeMap<u8, Option<u8>> = if buffer.is_spilled() {
                 spill(&mut buffer);
-                buffer.view().in_order().map(|write| first_bytes(write.unwrap())).collect()
+                buffer.view().in_order().map(Result::unwrap).map(|(k, w)| first_bytes((&k, &w))).collect()
             } else {
-                Arc::unwrap_or_clone(buffer.take()).into_iter().map(first_bytes).collect()
+                buffer.take().iter().map(first_bytes).collect()
             };
             prop_assert_eq!(taken, model);
         }

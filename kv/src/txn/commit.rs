@@ -7,7 +7,7 @@ use futures::FutureExt;
 
 use crate::error::Error;
 use crate::keys;
-use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal, Writes};
+use crate::range::{COMMAND_BYTES_MAX, CommitRequest, ReadEntry, Refusal};
 use crate::routing::{Deadline, PushPolicy, Route};
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
@@ -164,10 +164,11 @@ impl Txn {
     fn would_block_others(&self) -> bool {
         let is_large = {
             let writes = &self.inner.state.lock().writes;
-            let count: usize = writes.layers().map(Writes::len).sum();
-            let mut keys = writes.layers().flat_map(Writes::keys);
-            (count > BUSY_NODE_KEYS_MAX || writes.bytes() > BUSY_NODE_BYTES_MAX)
-                && keys.all(|key| keys::is_within_limit(key))
+            let has_many_keys = || writes.keys_in_memory().nth(BUSY_NODE_KEYS_MAX).is_some();
+            (writes.bytes() > BUSY_NODE_BYTES_MAX || has_many_keys())
+                && writes
+                    .keys_in_memory()
+                    .all(|key| keys::is_within_limit(key))
         };
         is_large
             && self
@@ -280,9 +281,7 @@ impl Txn {
     /// Invariant: a read is validated in the range that holds it.
     fn sole_range(&self, request: &CommitRequest) -> Result<Option<Route>, Error> {
         let CommitRequest { writes, reads, .. } = request;
-        let (Some((first, _)), Some((last, _))) =
-            (writes.first_key_value(), writes.last_key_value())
-        else {
+        let Some((first, last)) = writes.first_key().zip(writes.last_key()) else {
             return Err(Error::Finished);
         };
         let route = self.inner.txn_context.router.route(first).ok();

@@ -5,6 +5,7 @@
 //! transaction has no commit timestamp yet. It will commit above all current readers, so they need not
 //! wait.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,22 +29,24 @@ struct WriteBatches<I> {
     writes: I,
 }
 
-impl<I: Iterator<Item = Result<(Bytes, WriteEntry), Error>>> Iterator for WriteBatches<I> {
+impl<I: Iterator<Item = Result<(Bytes, Cow<'static, WriteEntry>), Error>>> Iterator
+    for WriteBatches<I>
+{
     type Item = Result<Writes, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (mut piece, mut bytes) = (Writes::new(), 0);
+        let (mut piece, mut bytes) = (Vec::new(), 0);
         while piece.len() < PIECE_KEYS && bytes < PIECE_BYTES {
             match self.writes.next() {
                 Some(Ok((key, write))) => {
                     bytes += key.len() + write.value.as_ref().map_or(0, Bytes::len);
-                    piece.insert(key, write);
+                    piece.push((key, write.into_owned()));
                 }
                 Some(Err(error)) => return Some(Err(error)),
                 None => break,
             }
         }
-        (!piece.is_empty()).then_some(Ok(piece))
+        (!piece.is_empty()).then(|| Ok(Writes::from_sorted(piece)))
     }
 }
 

@@ -20,9 +20,24 @@ const KEYS_MAX: usize = 512;
 /// Maximum requests in flight.
 const REQUESTS_MAX: usize = 8;
 
+/// The result of a read of several keys, in their order.
+pub(super) struct ReadValues {
+    /// The read timestamp.
+    pub(super) at: Timestamp,
+    pub(super) is_own_write: Vec<bool>,
+    pub(super) values: Vec<Option<Value>>,
+}
+
 impl Txn {
     /// Reads several keys; the values come in the order asked.
     pub async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, Error> {
+        let read = self.read_unrecorded(keys).await?;
+        self.note_gets(keys, &read.is_own_write, read.at);
+        Ok(read.values)
+    }
+
+    /// Reads several keys without adding them to the read set.
+    pub(super) async fn read_unrecorded(&self, keys: &[Key]) -> Result<ReadValues, Error> {
         let (read_at, own_writes, mut values) = self.known_values(keys)?;
         let mut pending = Vec::new();
         for (index, (key, value)) in keys.iter().zip(&mut values).enumerate() {
@@ -53,8 +68,11 @@ impl Txn {
                 }
             }
         }
-        self.note_gets(keys, &own_writes, read_at);
-        Ok(values.into_iter().map(Option::flatten).collect())
+        Ok(ReadValues {
+            at: read_at,
+            is_own_write: own_writes,
+            values: values.into_iter().map(Option::flatten).collect(),
+        })
     }
 
     /// The commit timestamp of a key's newest version.

@@ -12,6 +12,7 @@
 //! caller declares ([`Txn::require_unchanged_catalog`], [`Txn::validate_reads`], [`references`]).
 //!
 //! * `backlog`: delays large transactions while compaction is behind.
+//! * `bulk`: checks and buffers batches of writes.
 //! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
 //! * `private`: the rows of temporary tables. `row_ids`: row ids for tables without a primary key.
@@ -30,6 +31,7 @@ mod active;
 mod api;
 mod backlog;
 mod buffer;
+mod bulk;
 mod catalog_cache;
 mod catalog_dependencies;
 mod commit;

@@ -67,7 +67,7 @@ impl WriteSet {
         let (first, short_key) = match self {
             Self::Small(writes) => {
                 let short_key = writes.keys().find(|key| keys::is_within_limit(key));
-                (writes.keys().next().cloned(), short_key.cloned())
+                (writes.first_key().cloned(), short_key.cloned())
             }
             Self::Large(writes) => {
                 let first = writes.in_order().next().transpose()?;
@@ -105,8 +105,7 @@ pub(super) struct RangeWrites {
 impl RangeWrites {
     /// A span that holds all of its keys.
     fn span(&self) -> Option<Span> {
-        let (first, _) = self.writes.first_key_value()?;
-        let (last, _) = self.writes.last_key_value()?;
+        let (first, last) = self.writes.first_key().zip(self.writes.last_key())?;
         Some(Span {
             start: first.clone(),
             end: after(last),
@@ -157,29 +156,26 @@ pub(super) async fn commit(
 /// Groups writes by range.
 pub(super) fn group_by_range(
     txn_context: &TxnContext,
-    writes: &Writes,
+    writes: &Arc<Writes>,
 ) -> Result<Vec<RangeWrites>, Refusal> {
-    let mut by_range: BTreeMap<u64, (Route, Writes)> = BTreeMap::new();
-    let mut current: Option<(Route, Span)> = None;
-    for (key, write) in writes {
-        let route = match &current {
-            Some((route, span)) if span.contains(key) => route,
-            _ => {
-                let route = txn_context.router.route(key)?;
-                let span = route.span();
-                &current.insert((route, span)).0
-            }
+    let (mut parts, mut left) = (Vec::<RangeWrites>::new(), writes.as_slice());
+    while let Some((first, _)) = left.first() {
+        let route = txn_context.router.route(first)?;
+        let end = route.span().end;
+        let (here, rest) = left.split_at(left.partition_point(|(key, _)| *key < end));
+        // The range was split or merged during the loop.
+        if here.is_empty() || parts.iter().any(|part| part.route.range() == route.range()) {
+            return Err(Refusal::NotServed);
+        }
+        let writes = match here.len() == writes.len() {
+            true => Arc::clone(writes),
+            false => Arc::new(Writes::from_sorted(here.to_vec())),
         };
-        let part = by_range
-            .entry(route.range())
-            .or_insert_with(|| (route.clone(), Writes::new()));
-        part.1.insert(key.clone(), write.clone());
+        parts.push(RangeWrites { route, writes });
+        left = rest;
     }
-    let parts = by_range.into_values().map(|(route, writes)| RangeWrites {
-        route,
-        writes: Arc::new(writes),
-    });
-    Ok(parts.collect())
+    parts.sort_by_key(|part| part.route.range());
+    Ok(parts)
 }
 
 fn conflict() -> Error {
@@ -253,7 +249,7 @@ impl Commit {
     /// Async commit: the transaction is committed once all intents are written.
     async fn commit_async(
         &self,
-        writes: &Writes,
+        writes: &Arc<Writes>,
         dependencies: Option<CatalogDependencies>,
     ) -> Result<Outcome, Error> {
         let others = writes.keys().filter(|key| **key != self.primary);
@@ -325,7 +321,7 @@ impl Commit {
     }
 
     /// Writes all intents. For an async commit, returns the largest of their timestamps.
-    async fn prewrite_all(&self, writes: &Writes, by: &DecidedBy) -> Result<Timestamp, Error> {
+    async fn prewrite_all(&self, writes: &Arc<Writes>, by: &DecidedBy) -> Result<Timestamp, Error> {
         let router = &self.txn_context.router;
         let deadline = &router.deadline();
         let attempt = || self.try_prewrite_all(writes, by, deadline);
@@ -337,7 +333,7 @@ impl Commit {
 
     async fn try_prewrite_all(
         &self,
-        writes: &Writes,
+        writes: &Arc<Writes>,
         by: &DecidedBy,
         deadline: &Deadline,
     ) -> Result<Timestamp, Refusal> {

@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::Error;
 use crate::keys::{Key, Value, decode_table_prefix};
 use crate::range::WriteEntry;
 use crate::timestamp::Timestamp;
@@ -55,16 +54,11 @@ impl PrivateRows {
 pub(super) struct PrivateBuffers(pub(super) BTreeMap<PrivateIndex, WriteBuffer>);
 
 impl PrivateBuffers {
-    pub(super) fn put(
-        &mut self,
-        index: PrivateIndex,
-        key: Key,
-        value: Option<Value>,
-    ) -> Result<(), Error> {
+    pub(super) fn put(&mut self, index: PrivateIndex, key: Key, value: Option<Value>) {
         self.0
             .entry(index)
             .or_default()
-            .put(key, private_write(value))
+            .put(key, private_write(value));
     }
 
     pub(super) fn view(&mut self) -> PrivateRows {

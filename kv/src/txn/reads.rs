@@ -17,6 +17,8 @@ pub(crate) struct ReadSet {
     earlier: Vec<ReadEntry>,
     /// Reads of the current statement; discarded if it is rerun.
     statement: Vec<ReadEntry>,
+    /// Spans in which only keys were read that are also written ([`super::bulk`]). They are not validated.
+    covered: Vec<ReadEntry>,
     /// Whether all entries in `statement` belong to the current statement.
     is_sole_statement: bool,
 }
@@ -80,6 +82,23 @@ impl ReadSet {
     pub(crate) fn add(&mut self, mut entries: Vec<ReadEntry>) {
         self.statement.append(&mut entries);
         self.bound();
+    }
+
+    /// Records reads in a span that the conflict check of their writes covers.
+    pub(crate) fn add_covered(&mut self, span: Span, at: Timestamp) {
+        let span = ReadSpan::Range(span);
+        self.covered.push(ReadEntry { span, at });
+    }
+
+    /// The number of covered spans so far.
+    pub(crate) fn covered_count(&self) -> usize {
+        self.covered.len()
+    }
+
+    /// Makes the covered spans after the first `count` subject to validation, since their writes are undone.
+    pub(crate) fn uncover(&mut self, count: usize) {
+        let uncovered = self.covered.split_off(count.min(self.covered.len()));
+        self.keep(uncovered);
     }
 
     /// Takes out everything.

@@ -5,16 +5,17 @@
 //! ```
 //! `base` is the transaction's read timestamp at its first write of the key; a newer version conflicts.
 //!
-//! The first key of each block and a Bloom filter of all keys stay in memory. Only about 1% of lookups of
+//! The first key of each block and a Bloom filter of all keys stay in memory. Fewer than 1% of lookups of
 //! absent keys read the file.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::borrow::Cow;
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::Error;
 use crate::range::{WriteEntry, Writes};
@@ -27,7 +28,7 @@ const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 32 << 10 };
 /// Bytes that are written at once.
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
 /// Bits that the filter has for a key, and how many of them it sets.
-const FILTER_BITS: usize = 10;
+const FILTER_BITS: usize = 16;
 const FILTER_HASHES: u64 = 6;
 
 /// Flag: the write is a deletion.
@@ -37,7 +38,7 @@ const NEW_KEY: u8 = 2;
 
 type Entry = (Bytes, WriteEntry);
 
-/// A Bloom filter.
+/// A Bloom filter in which the bits of a key lie in one word, so that a key costs one cache miss.
 #[derive(Debug)]
 struct Filter(Vec<u64>);
 
@@ -46,30 +47,25 @@ impl Filter {
         Self(vec![0; (keys * FILTER_BITS).div_ceil(64).max(1)])
     }
 
-    /// The filter bits of a key, each as a word index and a mask.
-    fn bit_positions(&self, key: &[u8]) -> impl Iterator<Item = (usize, u64)> + use<> {
-        let mut hasher = DefaultHasher::new();
-        key.hash(&mut hasher);
-        let (hash, bits) = (hasher.finish(), self.0.len() as u64 * 64);
-        // Double hashing with the two halves of one hash (Kirsch and Mitzenmacher, 2006).
-        let step = hash.rotate_left(32) | 1;
-        (0..FILTER_HASHES).map(move |n| {
-            let bit = hash.wrapping_add(n.wrapping_mul(step)) % bits;
-            ((bit / 64) as usize, 1 << (bit % 64))
-        })
+    /// The index of a key's word, and its bits there.
+    fn bits_of(&self, key: &[u8]) -> (usize, u64) {
+        let hash = xxh3_64(key);
+        // The low bits of the hash choose the bits, six for each; the high ones choose the word.
+        let bits = (0..FILTER_HASHES).fold(0, |bits, n| bits | 1 << (hash >> (6 * n) & 63));
+        let word = (u128::from(hash) * self.0.len() as u128) >> 64;
+        (usize::try_from(word).unwrap_or_default(), bits)
     }
 
     fn add(&mut self, key: &[u8]) {
-        for (word, bit) in self.bit_positions(key) {
-            if let Some(word) = self.0.get_mut(word) {
-                *word |= bit;
-            }
+        let (word, bits) = self.bits_of(key);
+        if let Some(word) = self.0.get_mut(word) {
+            *word |= bits;
         }
     }
 
     fn may_have(&self, key: &[u8]) -> bool {
-        let has = |(word, bit)| self.0.get(word).is_some_and(|word| word & bit != 0);
-        self.bit_positions(key).all(has)
+        let (word, bits) = self.bits_of(key);
+        self.0.get(word).is_some_and(|word| word & bits == bits)
     }
 }
 
@@ -85,6 +81,8 @@ struct Block {
 pub(super) struct Run {
     file: Box<dyn ScratchFile>,
     blocks: Vec<Block>,
+    /// The greatest key.
+    last: Bytes,
     filter: Filter,
     /// The number and entries of the last block read, cached for sequential access.
     cached_block: Mutex<Option<(usize, Arc<[Entry]>)>>,
@@ -127,16 +125,16 @@ impl Writer {
             self.first = Some(Bytes::copy_from_slice(key));
         }
         self.run.filter.add(key);
-        let length = |bytes: &Bytes| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let value = write.value.clone().unwrap_or_default();
+        let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let value = write.value.as_deref().unwrap_or_default();
         let tombstone = u8::from(write.value.is_none()) * TOMBSTONE;
         self.block
             .push(tombstone | (u8::from(write.is_new_key) * NEW_KEY));
         self.block.put_u64(write.base.0);
         self.block.put_u32(length(key));
         self.block.extend_from_slice(key);
-        self.block.put_u32(length(&value));
-        self.block.extend_from_slice(&value);
+        self.block.put_u32(length(value));
+        self.block.extend_from_slice(value);
         if self.block.len() >= BLOCK_BYTES {
             self.end_block()?;
         }
@@ -173,11 +171,13 @@ impl Run {
     /// Writes layers of writes, given from old to new, to a new file. Blocks on the disk.
     pub(super) fn write(scratch: &dyn Scratch, layers: &[Arc<Writes>]) -> Result<Self, Error> {
         let keys = layers.iter().map(|layer| layer.len()).sum();
+        let last = layers.iter().filter_map(|layer| layer.last_key()).max();
         let file = scratch.create().map_err(|error| spill_error(&error))?;
         let mut writer = Writer {
             run: Self {
                 file,
                 blocks: Vec::new(),
+                last: Bytes::copy_from_slice(last.map_or(&[], |key| key)),
                 filter: Filter::of(keys),
                 cached_block: Mutex::default(),
             },
@@ -186,10 +186,14 @@ impl Run {
             pending_blocks: Vec::new(),
             end: 0,
         };
-        let layers = layers.iter().map(|layer| layer.iter().map(Ok));
+        let layers = layers.iter().map(|layer| {
+            layer
+                .iter()
+                .map(|(key, write)| Ok((key, Cow::Borrowed(write))))
+        });
         for write in MergeNewest::of(layers.collect()) {
             let (key, write) = write?;
-            writer.add(key, write)?;
+            writer.add(key, &write)?;
         }
         writer.end_block()?;
         writer.flush_blocks()?;
@@ -232,7 +236,7 @@ impl Run {
 
     /// The write of a key.
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<WriteEntry>, Error> {
-        if !self.filter.may_have(key) {
+        if key > &self.last[..] || !self.filter.may_have(key) {
             return Ok(None);
         }
         let entries = self.block(self.block_of(key))?;
@@ -322,20 +326,17 @@ pub(super) struct Entries {
 }
 
 impl Iterator for Entries {
-    type Item = Result<Entry, Error>;
+    type Item = Result<(Bytes, Cow<'static, WriteEntry>), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(entry) = self.block.next() {
-            return Some(Ok(entry));
+        if self.block.len() == 0 && self.next < self.run.blocks.len() {
+            match self.run.read_block(self.next) {
+                Ok(entries) => self.block = entries.into_iter(),
+                Err(error) => return Some(Err(error)),
+            }
+            self.next += 1;
         }
-        if self.next >= self.run.blocks.len() {
-            return None;
-        }
-        match self.run.read_block(self.next) {
-            Ok(entries) => self.block = entries.into_iter(),
-            Err(error) => return Some(Err(error)),
-        }
-        self.next += 1;
-        self.block.next().map(Ok)
+        let (key, write) = self.block.next()?;
+        Some(Ok((key, Cow::Owned(write))))
     }
 }

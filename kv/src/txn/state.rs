@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use crate::keys::{Key, Value};
 use crate::oracle::OracleReading;
 use crate::range::Unlock;
+use crate::range::WriteEntry;
 use crate::routing::Route;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
@@ -34,6 +35,8 @@ pub(super) struct SavepointState {
     pub(super) private: PrivateRows,
     /// The length of [`State::locks`] at the savepoint.
     pub(super) locks: usize,
+    /// [`ReadSet::covered_count`] at the savepoint.
+    pub(super) covered_reads: usize,
 }
 
 /// The mutable state of a transaction.
@@ -82,6 +85,15 @@ impl State {
         match self.absent_keys.holds(self.read, key) {
             true => Some(None),
             false => self.prefetched.value(self.read, key),
+        }
+    }
+
+    /// A write of `key` that is based on the read timestamp.
+    pub(super) fn write_entry(&self, key: &[u8], value: Option<Value>) -> WriteEntry {
+        WriteEntry {
+            value,
+            base: self.read,
+            is_new_key: self.absent_keys.holds(self.read, key),
         }
     }
 

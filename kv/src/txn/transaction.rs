@@ -47,6 +47,18 @@ pub struct Txn {
     pub(super) is_validated: bool,
 }
 
+/// Rejects a key or a value that is too long.
+pub(super) fn check_put(key: &Key, value: &Value) -> Result<(), Error> {
+    keys::check_key_length(key)?;
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(Error::ValueTooLong {
+            bytes: value.len(),
+            limit: VALUE_BYTES_MAX,
+        });
+    }
+    Ok(())
+}
+
 impl Txn {
     pub(crate) async fn begin(
         txn_context: &Arc<TxnContext>,
@@ -378,13 +390,7 @@ impl Txn {
     /// # Errors
     /// [`Error::KeyTooLong`], [`Error::ValueTooLong`]: nothing was buffered.
     pub fn put(&self, key: Key, value: Value) -> Result<(), Error> {
-        keys::check_key_length(&key)?;
-        if value.len() > VALUE_BYTES_MAX {
-            return Err(Error::ValueTooLong {
-                bytes: value.len(),
-                limit: VALUE_BYTES_MAX,
-            });
-        }
+        check_put(&key, &value)?;
         self.write(key, Some(value))
     }
 
@@ -401,18 +407,27 @@ impl Txn {
     }
 
     fn write(&self, key: Key, value: Option<Value>) -> Result<(), Error> {
+        let mut state = self.inner.state.lock();
         if let Some(index) = private_index(&key) {
-            return self.inner.state.lock().private.put(index, key, value);
+            state.private.put(index, key, value);
+            return Ok(());
         }
+        self.check_can_buffer(&state, WriteBuffer::cost(&key, value.as_ref()))?;
+        let write = state.write_entry(&key, value);
+        state.writes.put(key, write);
+        Ok(())
+    }
+
+    /// Fails unless the transaction may write, and has memory for `more_bytes` of writes.
+    pub(super) fn check_can_buffer(&self, state: &State, more_bytes: usize) -> Result<(), Error> {
         debug_assert!(
             !self.inner.options.read_only && self.inner.options.as_of.is_none(),
             "a read-only transaction does not write"
         );
-        let mut state = self.inner.state.lock();
         if state.finished || self.inner.options.read_only || self.inner.options.as_of.is_some() {
             return Err(Error::Finished);
         }
-        let bytes = state.writes.bytes() + WriteBuffer::cost(&key, value.as_ref());
+        let bytes = state.writes.bytes() + more_bytes;
         // Bulk writers call `spill_if_full`, which spills well below this limit.
         let limit = self
             .inner
@@ -424,14 +439,7 @@ impl Txn {
         if bytes > limit {
             return Err(Error::TooLarge { bytes, limit });
         }
-        let base = state.read;
-        let is_new_key = state.absent_keys.holds(base, &key);
-        let write = WriteEntry {
-            value,
-            base,
-            is_new_key,
-        };
-        state.writes.put(key, write)
+        Ok(())
     }
 
     /// Spills the writes to disk if they exceed the memory limit. Bulk writers must call this regularly. It
@@ -498,12 +506,13 @@ impl Txn {
         state.next_savepoint += 1;
         let id = state.next_savepoint;
         let (writes, locks) = (state.writes.view(), state.locks.len());
-        let private = state.private.view();
+        let (private, covered_reads) = (state.private.view(), state.reads.covered_count());
         state.savepoints.push(SavepointState {
             id,
             writes,
             private,
             locks,
+            covered_reads,
         });
         Savepoint(id)
     }
@@ -522,6 +531,7 @@ impl Txn {
         };
         state.writes.restore(&saved.writes);
         state.private.restore(&saved.private);
+        state.reads.uncover(saved.covered_reads);
         state.referenced.clear();
         let released = state.locks.split_off(saved.locks.min(state.locks.len()));
         drop(guard);
