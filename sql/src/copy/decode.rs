@@ -1,8 +1,12 @@
-//! Parses COPY FROM input into records and fields. A decoder does no IO: it accepts chunks split at any byte
+//! Finds the records of COPY FROM input in text and CSV. A decoder does no IO: it accepts chunks split at any byte
 //! and returns complete records.
 
 use std::ops::Range;
 
+use memchr::memchr3;
+
+use super::fields::Fields;
+use super::format_error;
 use super::options::{CopyFormat, CopyOptions, Header};
 use crate::error::{SqlError, SqlState};
 use crate::types::encoding::{Encoding, TextDecoder};
@@ -15,71 +19,29 @@ const UTF16_MARKS: [[u8; 2]; 2] = [[0xff, 0xfe], [0xfe, 0xff]];
 /// Longest record in bytes.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
-/// A field of a [`Record`].
-#[derive(Debug, PartialEq, Eq)]
-struct Field {
-    /// Where its value is in [`Record::values`]; `None` for NULL.
-    value: Option<Range<usize>>,
-    is_quoted: bool,
-}
-
-/// The fields of a record while it is split. All values share one buffer, to save allocations.
-struct Fields {
-    values: Vec<u8>,
-    ended: Vec<Field>,
-    /// Where the value of the current field starts.
-    start: usize,
-}
-
-impl Fields {
-    fn current(&self) -> &[u8] {
-        self.values.get(self.start..).unwrap_or_default()
-    }
-
-    fn end_field(&mut self, is_null: bool, is_quoted: bool) {
-        if is_null {
-            self.values.truncate(self.start);
-        }
-        let value = (!is_null).then_some(self.start..self.values.len());
-        self.ended.push(Field { value, is_quoted });
-        // Escapes in two fields must not form one character.
-        self.values.push(b' ');
-        self.start = self.values.len();
-    }
-}
-
 /// A line of text or CSV data, split into fields.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(super) struct Record<'a> {
     /// Number of its (first) line, from 1.
-    pub(crate) line: u64,
+    pub(super) line: u64,
     /// Its text, for messages.
-    pub(crate) raw: String,
-    /// The values of all fields, without quotes and escapes.
-    values: String,
-    fields: Vec<Field>,
+    pub(super) raw: &'a str,
+    fields: &'a Fields,
 }
 
-impl Record {
+impl Record<'_> {
     /// The number of fields.
-    pub(crate) fn width(&self) -> usize {
+    pub(super) fn width(&self) -> usize {
         self.fields.len()
     }
 
     /// The value of each field, `None` for NULL.
-    pub(crate) fn values(&self) -> impl Iterator<Item = Option<&str>> {
-        self.fields
-            .iter()
-            .map(|field| self.values.get(field.value.clone()?))
+    pub(super) fn values(&self) -> impl Iterator<Item = Option<&str>> {
+        self.fields.values(self.raw)
     }
 
-    pub(crate) fn is_quoted(&self, index: usize) -> bool {
-        self.fields.get(index).is_some_and(|field| field.is_quoted)
+    pub(super) fn is_quoted(&self, index: usize) -> bool {
+        self.fields.is_quoted(index)
     }
-}
-
-fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
-    SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
 fn invalid_utf8(byte: Option<&u8>) -> SqlError {
@@ -91,11 +53,8 @@ fn invalid_utf8(byte: Option<&u8>) -> SqlError {
 }
 
 /// Incremental parser for the text and CSV formats.
-pub(crate) struct Decoder {
+pub(super) struct Decoder {
     csv: bool,
-    delimiter: u8,
-    /// The text that stands for NULL.
-    null: Vec<u8>,
     quote: u8,
     escape: u8,
     /// `None` for UTF-8.
@@ -120,16 +79,16 @@ pub(crate) struct Decoder {
     more_lines: u64,
     /// The line `\.` was read; later input is ignored.
     end_marker_seen: bool,
-    /// The number of fields in the previous record.
-    width: usize,
+    has_input_ended: bool,
+    /// Why the input after the buffer could not be converted; reported after the records before it.
+    conversion_error: Option<SqlError>,
+    fields: Fields,
 }
 
 impl Decoder {
-    pub(crate) fn new(options: &CopyOptions) -> Self {
+    pub(super) fn new(options: &CopyOptions) -> Self {
         Self {
             csv: options.format == CopyFormat::Csv,
-            delimiter: options.delimiter,
-            null: options.null.as_bytes().to_vec(),
             quote: options.quote,
             escape: options.escape,
             converter: options.encoding.map(Encoding::decoder),
@@ -144,39 +103,76 @@ impl Decoder {
             line: 1,
             more_lines: 0,
             end_marker_seen: false,
-            width: 0,
+            has_input_ended: false,
+            conversion_error: None,
+            fields: Fields::new(options),
         }
     }
 
     /// The line that is being read.
-    pub(crate) fn line(&self) -> u64 {
+    pub(super) fn line(&self) -> u64 {
         self.line
     }
 
-    /// Consumes a chunk and appends the completed records to `out`.
-    pub(crate) fn push(&mut self, chunk: &[u8], out: &mut Vec<Record>) -> Result<(), SqlError> {
-        self.decode(chunk, false, out)
+    /// Bytes of input after the last record.
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.buffer.len().saturating_sub(self.start)
     }
 
-    fn decode(
-        &mut self,
-        chunk: &[u8],
-        is_last: bool,
-        out: &mut Vec<Record>,
-    ) -> Result<(), SqlError> {
-        if self.end_marker_seen {
-            return Ok(());
+    /// Takes the next chunk of input; `None` ends the input, whose last record may lack a line end.
+    pub(super) fn push(&mut self, chunk: Option<&[u8]>) {
+        if self.end_marker_seen || self.conversion_error.is_some() {
+            return;
         }
+        // Moves no more bytes than it frees.
+        if self.start >= self.unread_bytes() {
+            let start = std::mem::take(&mut self.start);
+            self.buffer.drain(..start.min(self.buffer.len()));
+            self.searched -= start.min(self.searched);
+        }
+        self.has_input_ended = chunk.is_none();
+        let chunk = chunk.unwrap_or_default();
+        let Some(converter) = &mut self.converter else {
+            return self.buffer.extend_from_slice(chunk);
+        };
         let mut text = String::new();
-        let converted = self
-            .converter
-            .as_mut()
-            .map(|converter| converter.push(chunk, is_last, &mut text));
-        self.buffer.extend_from_slice(if converted.is_some() {
-            text.as_bytes()
-        } else {
-            chunk
-        });
+        self.conversion_error = converter.push(chunk, self.has_input_ended, &mut text).err();
+        self.buffer.extend_from_slice(text.as_bytes());
+    }
+
+    /// The next record; `None` if the input so far has no further complete one.
+    pub(super) fn next_record(&mut self) -> Result<Option<Record<'_>>, SqlError> {
+        let Some(range) = self.next_line()? else {
+            return Ok(None);
+        };
+        let bytes = self.buffer.get(range).unwrap_or_default();
+        let mut bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
+        if self.line == 1 && self.skips_mark {
+            bytes = bytes
+                .strip_prefix(BYTE_ORDER_MARK.as_bytes())
+                .unwrap_or(bytes);
+        }
+        self.escaped = false;
+        if bytes == b"\\." {
+            self.end_marker_seen = true;
+            return Ok(None);
+        }
+        let raw = std::str::from_utf8(bytes).map_err(|e| {
+            invalid_utf8(bytes.get(e.valid_up_to()))
+                .with_hint("If the data is in another encoding, name it, as in ENCODING 'WIN1252'.")
+        })?;
+        self.fields.split(raw)?;
+        let line = self.line;
+        self.line += 1 + std::mem::take(&mut self.more_lines);
+        let fields = &self.fields;
+        Ok(Some(Record { line, raw, fields }))
+    }
+
+    /// Where the next complete record lies in the buffer.
+    fn next_line(&mut self) -> Result<Option<Range<usize>>, SqlError> {
+        if self.end_marker_seen {
+            return Ok(None);
+        }
         if self.line == 1
             && self
                 .buffer
@@ -186,47 +182,44 @@ impl Decoder {
             return Err(invalid_utf8(self.buffer.first())
                 .with_hint("The data is in UTF-16. Save it as UTF-8."));
         }
-        while !self.end_marker_seen {
-            let Some(end) = self.find_end() else { break };
-            let record = self
-                .buffer
-                .get(self.start..end)
-                .unwrap_or_default()
-                .to_vec();
-            self.start = end + 1;
-            self.parse_record(record, out)?;
+        if let Some(end) = self.find_end() {
+            return Ok(Some(std::mem::replace(&mut self.start, end + 1)..end));
         }
-        let start = std::mem::take(&mut self.start);
-        self.buffer.drain(..start.min(self.buffer.len()));
-        self.searched -= start.min(self.searched);
-        if self.buffer.len() > RECORD_BYTES_MAX {
-            return Err(SqlError::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                "a line of COPY data is too long",
-            ));
+        let rest = self.start..self.buffer.len();
+        if rest.len() > RECORD_BYTES_MAX {
+            let message = "a line of COPY data is too long";
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        converted
-            .filter(|_| !self.end_marker_seen)
-            .unwrap_or(Ok(()))
-    }
-
-    /// Ends the input; the last record may lack a line end.
-    pub(crate) fn finish(&mut self, out: &mut Vec<Record>) -> Result<(), SqlError> {
-        self.decode(&[], true, out)?;
+        if let Some(error) = self.conversion_error.take() {
+            return Err(error);
+        }
+        if !self.has_input_ended || rest.is_empty() {
+            return Ok(None);
+        }
         if self.in_quote {
             return Err(format_error("unterminated CSV quoted field"));
         }
-        if !self.buffer.is_empty() && !self.end_marker_seen {
-            let record = std::mem::take(&mut self.buffer);
-            self.parse_record(record, out)?;
-        }
-        Ok(())
+        self.start = rest.end;
+        Ok(Some(rest))
+    }
+
+    /// The next byte that can end the record, a quote or an escape, or that follows CR or an escape.
+    fn next_special(&mut self) -> Option<u8> {
+        let rest = self.buffer.get(self.searched..)?;
+        let skipped = match (self.in_quote, self.csv) {
+            _ if self.escaped || self.is_after_return => Some(0),
+            (true, _) => memchr3(b'\n', self.quote, self.escape, rest),
+            (false, true) => memchr3(b'\n', b'\r', self.quote, rest),
+            (false, false) => memchr3(b'\n', b'\r', b'\\', rest),
+        };
+        self.searched += skipped.unwrap_or(rest.len());
+        self.buffer.get(self.searched).copied()
     }
 
     /// Position of the byte that ends the record, searching on from where it stopped. LF and CRLF end a record,
     /// and so does CR if the first record ends with it alone.
     fn find_end(&mut self) -> Option<usize> {
-        while let Some(&byte) = self.buffer.get(self.searched) {
+        while let Some(byte) = self.next_special() {
             let at = self.searched;
             self.searched += 1;
             if std::mem::take(&mut self.is_after_return) {
@@ -261,310 +254,6 @@ impl Decoder {
         }
         None
     }
-
-    fn parse_record(&mut self, mut bytes: Vec<u8>, out: &mut Vec<Record>) -> Result<(), SqlError> {
-        if bytes.last() == Some(&b'\r') {
-            bytes.pop();
-        }
-        if self.line == 1 && self.skips_mark && bytes.starts_with(BYTE_ORDER_MARK.as_bytes()) {
-            bytes.drain(..BYTE_ORDER_MARK.len());
-        }
-        self.escaped = false;
-        if bytes == b"\\." {
-            self.end_marker_seen = true;
-            return Ok(());
-        }
-        let raw = String::from_utf8(bytes).map_err(|e| {
-            invalid_utf8(e.as_bytes().get(e.utf8_error().valid_up_to()))
-                .with_hint("If the data is in another encoding, name it, as in ENCODING 'WIN1252'.")
-        })?;
-        let mut fields = Fields {
-            values: Vec::with_capacity(raw.len() + 1),
-            ended: Vec::with_capacity(self.width),
-            start: 0,
-        };
-        match self.csv {
-            true => self.split_csv(raw.as_bytes(), &mut fields)?,
-            false => self.split_text(raw.as_bytes(), &mut fields)?,
-        }
-        let values = utf8(fields.values)?;
-        self.width = fields.ended.len();
-        let line = self.line;
-        self.line += 1 + std::mem::take(&mut self.more_lines);
-        out.push(Record {
-            line,
-            raw,
-            values,
-            fields: fields.ended,
-        });
-        Ok(())
-    }
-
-    fn split_text(&self, bytes: &[u8], fields: &mut Fields) -> Result<(), SqlError> {
-        let mut start = 0;
-        let mut i = 0;
-        loop {
-            match bytes.get(i) {
-                Some(b'\\') => {
-                    i += 1;
-                    i += unescape(bytes.get(i..).unwrap_or_default(), &mut fields.values);
-                }
-                Some(b'\r') => {
-                    return Err(format_error("literal carriage return found in data")
-                        .with_hint("Use \"\\r\" to represent carriage return."));
-                }
-                Some(&b) if b != self.delimiter => {
-                    fields.values.push(b);
-                    i += 1;
-                }
-                end => {
-                    let source = bytes.get(start..i).unwrap_or_default();
-                    fields.end_field(source == self.null, false);
-                    i += 1;
-                    start = i;
-                    if end.is_none() {
-                        return Ok(());
-                    }
-                }
-            }
-        }
-    }
-
-    fn split_csv(&self, bytes: &[u8], fields: &mut Fields) -> Result<(), SqlError> {
-        let (mut was_quoted, mut in_quote) = (false, false);
-        let mut i = 0;
-        loop {
-            let byte = bytes.get(i).copied();
-            match byte {
-                Some(b) if in_quote => {
-                    let next = bytes.get(i + 1).copied();
-                    if b == self.escape && next.is_some_and(|n| n == self.quote || n == self.escape)
-                    {
-                        fields.values.extend(next);
-                        i += 1;
-                    } else if b == self.quote {
-                        in_quote = false;
-                    } else {
-                        fields.values.push(b);
-                    }
-                }
-                Some(b) if b == self.quote => {
-                    in_quote = true;
-                    was_quoted = true;
-                }
-                Some(b'\r') => {
-                    return Err(format_error("unquoted carriage return found in data")
-                        .with_hint("Use quoted CSV field to represent carriage return."));
-                }
-                Some(b) if b != self.delimiter => fields.values.push(b),
-                end => {
-                    let is_null = !was_quoted && fields.current() == self.null;
-                    fields.end_field(is_null, std::mem::take(&mut was_quoted));
-                    if end.is_none() {
-                        break;
-                    }
-                }
-            }
-            i += 1;
-        }
-        if in_quote {
-            return Err(format_error("unterminated CSV quoted field"));
-        }
-        Ok(())
-    }
-}
-
-fn utf8(bytes: Vec<u8>) -> Result<String, SqlError> {
-    let text = String::from_utf8(bytes).map_err(|_| {
-        SqlError::new(
-            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-            "invalid byte sequence for encoding \"UTF8\"",
-        )
-    })?;
-    if text.contains('\0') {
-        return Err(SqlError::new(
-            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-            "invalid byte sequence for encoding \"UTF8\": 0x00",
-        ));
-    }
-    Ok(text)
-}
-
-/// Decodes the escape sequence after a backslash; returns the number of bytes consumed.
-fn unescape(rest: &[u8], field: &mut Vec<u8>) -> usize {
-    let Some(&first) = rest.first() else {
-        field.push(b'\\');
-        return 0;
-    };
-    let digits = |from: usize, radix: u32, digits_max: usize| {
-        let mut value = 0_u32;
-        let mut count = 0;
-        while count < digits_max
-            && let Some(digit) = rest
-                .get(from + count)
-                .and_then(|b| char::from(*b).to_digit(radix))
-        {
-            value = value * radix + digit;
-            count += 1;
-        }
-        (count, u8::try_from(value & 0xff).unwrap_or_default())
-    };
-    match first {
-        b'b' => field.push(8),
-        b'f' => field.push(12),
-        b'n' => field.push(b'\n'),
-        b'r' => field.push(b'\r'),
-        b't' => field.push(b'\t'),
-        b'v' => field.push(11),
-        b'0'..=b'7' => {
-            let (count, value) = digits(0, 8, 3);
-            field.push(value);
-            return count;
-        }
-        b'x' => {
-            let (count, value) = digits(1, 16, 2);
-            if count > 0 {
-                field.push(value);
-                return count + 1;
-            }
-            field.push(b'x');
-        }
-        other => field.push(other),
-    }
-    1
-}
-
-/// Incremental parser for PostgreSQL's binary format.
-#[derive(Default)]
-pub(crate) struct BinaryDecoder {
-    buffer: Vec<u8>,
-    header_seen: bool,
-    end_marker_seen: bool,
-}
-
-/// The fields of a row in the binary format, `None` for NULL.
-pub(crate) type Tuple = Vec<Option<Vec<u8>>>;
-
-/// Begins every binary COPY.
-pub(crate) const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
-
-struct Cursor<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Cursor<'a> {
-    fn take(&mut self, n: usize) -> Option<&'a [u8]> {
-        let taken = self.bytes.get(self.at..self.at.checked_add(n)?)?;
-        self.at += n;
-        Some(taken)
-    }
-    fn i16(&mut self) -> Option<i16> {
-        self.take(2)?.try_into().ok().map(i16::from_be_bytes)
-    }
-    fn i32(&mut self) -> Option<i32> {
-        self.take(4)?.try_into().ok().map(i32::from_be_bytes)
-    }
-}
-
-impl BinaryDecoder {
-    /// Consumes a chunk and appends the completed tuples to `out`.
-    pub(crate) fn push(&mut self, chunk: &[u8], out: &mut Vec<Tuple>) -> Result<(), SqlError> {
-        self.buffer.extend_from_slice(chunk);
-        let mut done = 0;
-        let mut cursor = Cursor {
-            bytes: &self.buffer,
-            at: 0,
-        };
-        if !self.header_seen {
-            match read_header(&mut cursor)? {
-                Some(()) => self.header_seen = true,
-                None => return Ok(()),
-            }
-            done = cursor.at;
-        }
-        while !self.end_marker_seen {
-            match read_tuple(&mut cursor)? {
-                None => break,
-                Some(None) => self.end_marker_seen = true,
-                Some(Some(tuple)) => out.push(tuple),
-            }
-            done = cursor.at;
-        }
-        self.buffer.drain(..done);
-        if self.end_marker_seen && !self.buffer.is_empty() {
-            return Err(format_error("received copy data after EOF marker"));
-        }
-        Ok(())
-    }
-
-    /// Ends the input.
-    pub(crate) fn finish(&self) -> Result<(), SqlError> {
-        if !self.header_seen {
-            return Err(format_error("COPY file signature not recognized"));
-        }
-        if !self.buffer.is_empty() {
-            return Err(format_error("unexpected EOF in COPY data"));
-        }
-        Ok(())
-    }
-}
-
-/// Checks and skips the file header; `None` if it is not complete yet.
-fn read_header(cursor: &mut Cursor<'_>) -> Result<Option<()>, SqlError> {
-    let Some(signature) = cursor.take(SIGNATURE.len()) else {
-        return Ok(None);
-    };
-    if signature != SIGNATURE {
-        return Err(format_error("COPY file signature not recognized"));
-    }
-    let (Some(flags), Some(extension)) = (cursor.i32(), cursor.i32()) else {
-        return Ok(None);
-    };
-    if flags & (1 << 16) != 0 {
-        return Err(format_error("invalid COPY file header (WITH OIDS)"));
-    }
-    if flags.cast_unsigned() >> 17 != 0 {
-        return Err(format_error(
-            "unrecognized critical flags in COPY file header",
-        ));
-    }
-    let Ok(extension) = usize::try_from(extension) else {
-        return Err(format_error("invalid COPY file header (missing length)"));
-    };
-    Ok(cursor.take(extension).map(|_| ()))
-}
-
-/// `None`: not complete; `Some(None)`: the trailer.
-#[expect(
-    clippy::option_option,
-    reason = "incomplete input, the trailer, or a tuple"
-)]
-fn read_tuple(cursor: &mut Cursor<'_>) -> Result<Option<Option<Tuple>>, SqlError> {
-    let Some(count) = cursor.i16() else {
-        return Ok(None);
-    };
-    if count == -1 {
-        return Ok(Some(None));
-    }
-    let mut tuple = Vec::with_capacity(usize::try_from(count).unwrap_or(0));
-    for _ in 0..count {
-        let Some(length) = cursor.i32() else {
-            return Ok(None);
-        };
-        if length == -1 {
-            tuple.push(None);
-            continue;
-        }
-        let Ok(length) = usize::try_from(length) else {
-            return Err(format_error("invalid field size"));
-        };
-        let Some(bytes) = cursor.take(length) else {
-            return Ok(None);
-        };
-        tuple.push(Some(bytes.to_vec()));
-    }
-    Ok(Some(Some(tuple)))
 }
 
 #[cfg(test)]
@@ -572,7 +261,10 @@ mod tests {
     use super::*;
     use crate::parse::statement::CopyOption;
 
-    fn decode(format: &str, data: &str, chunk_bytes: usize) -> Result<Vec<Record>, SqlError> {
+    /// The line number and the values of a record.
+    type Decoded = (u64, Vec<Option<String>>);
+
+    fn decode(format: &str, data: &str, chunk_bytes: usize) -> Result<Vec<Decoded>, SqlError> {
         let options = CopyOptions::read(
             &[("format".to_owned(), CopyOption::Text(format.to_owned()))],
             true,
@@ -580,15 +272,21 @@ mod tests {
         )?;
         let mut decoder = Decoder::new(&options);
         let mut out = Vec::new();
-        for chunk in data.as_bytes().chunks(chunk_bytes) {
-            decoder.push(chunk, &mut out)?;
+        for chunk in data.as_bytes().chunks(chunk_bytes).map(Some).chain([None]) {
+            decoder.push(chunk);
+            while let Some(record) = decoder.next_record()? {
+                let values = record.values().map(|value| value.map(str::to_owned));
+                out.push((record.line, values.collect()));
+            }
         }
-        decoder.finish(&mut out)?;
         Ok(out)
     }
 
-    fn fields(records: &[Record]) -> Vec<Vec<Option<&str>>> {
-        records.iter().map(|r| r.values().collect()).collect()
+    fn fields(records: &[Decoded]) -> Vec<Vec<Option<&str>>> {
+        records
+            .iter()
+            .map(|(_, values)| values.iter().map(Option::as_deref).collect())
+            .collect()
     }
 
     #[test]
@@ -604,7 +302,7 @@ mod tests {
                     vec![Some("3"), Some("x\nyAA")],
                 ]
             );
-            assert_eq!(records[2].line, 3);
+            assert_eq!(records[2].0, 3);
         }
     }
 
@@ -630,29 +328,11 @@ mod tests {
                     vec![Some("2"), Some(""), Some("xyz")],
                 ]
             );
-            assert_eq!(records[1].line, 3);
+            assert_eq!(records[1].0, 3);
         }
         assert_eq!(
             decode("csv", "1,\"a\n", 3).unwrap_err().message,
             "unterminated CSV quoted field"
         );
-    }
-
-    #[test]
-    fn binary_tuples_decode_at_any_chunk_size() {
-        let mut data = SIGNATURE.to_vec();
-        data.extend_from_slice(&[0; 8]);
-        data.extend_from_slice(&[0, 2, 0, 0, 0, 1, 7, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]);
-        for chunk_bytes in 1..data.len() {
-            let mut decoder = BinaryDecoder::default();
-            let mut out = Vec::new();
-            for chunk in data.chunks(chunk_bytes) {
-                decoder.push(chunk, &mut out).unwrap();
-            }
-            decoder.finish().unwrap();
-            assert_eq!(out, vec![vec![Some(vec![7]), None]]);
-            let second_file = decoder.push(&data, &mut out).unwrap_err();
-            assert_eq!(second_file.message, "received copy data after EOF marker");
-        }
     }
 }

@@ -1,289 +1,62 @@
-//! COPY ... FROM STDIN.
+//! COPY ... FROM STDIN: resolves the table, and inserts the decoded rows in batches.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
-use super::decode::{BYTE_ORDER_MARK, BinaryDecoder, Decoder, Record, Tuple};
-use super::options::{CopyFormat, CopyOptions, Header};
+use super::convert::{RowConverter, shown};
+use super::options::{CopyFormat, CopyOptions};
+use super::reader::{Batch, Reader};
 use crate::bind::stored::position_columns;
-use crate::bind::tree::{Column, Expr};
+use crate::bind::tree::Column;
 use crate::bind::{BindContext, Binder};
-use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
-
 use crate::ddl::column_default;
 use crate::engine::cancel::Interrupts;
 use crate::engine::node::virtual_table;
 use crate::engine::run::{Runner, dependency_rows};
 use crate::error::{SqlError, SqlState};
-use crate::eval;
-use crate::exec::vector::batch_size::BATCH_BYTES;
-use crate::exec::write::ByPosition;
+use crate::exec::write::RowChange;
 use crate::exec::{self, ExecContext};
 use crate::parse::statement::Name;
 use crate::result::{CopySink, Outcome};
+use crate::scheduling;
 use crate::types::backend::Progress;
-use crate::types::{Datum, io, typmod};
 
-/// Rows inserted at once.
-const BATCH_ROWS: usize = 4_096;
-/// Rows between two interrupt checks; the client may send large chunks.
-const CHECK_ROWS: u64 = 64;
-/// Longest text of a line in a message.
-const SHOWN_BYTES_MAX: usize = 100;
+/// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
+const READ_AHEAD_BYTES: usize = 2 << 20;
 
 /// Receives COPY data.
 struct CopyIn {
     table: Arc<TableDesc>,
-    /// Positions of the columns that the data has, in its order.
-    columns: Vec<usize>,
-    /// Position and default expression of each other column that has a default.
-    defaults: Vec<(usize, Expr)>,
-    /// Position and expression of each generated column.
-    generated: Vec<(usize, Expr)>,
-    /// The WHERE clause.
-    filter: Option<Expr>,
-    options: CopyOptions,
+    /// The number of columns, and whether the format is binary.
+    shape: (usize, bool),
     context: ExecContext,
     interrupts: Interrupts,
-    decoder: Decoder,
-    binary: BinaryDecoder,
-    header_seen: bool,
-    /// For messages: the line number and the text (empty in the binary format) of each of `rows`.
-    lines: Vec<(u64, String)>,
-    /// Rows awaiting insertion, without dropped and hidden columns.
-    rows: Vec<Vec<Datum>>,
-    /// Bytes of `rows`.
-    rows_bytes: usize,
-    /// Binary tuples read so far; the line number in messages.
-    tuples: u64,
+    /// Shared with the thread that reads ahead, during an insert only.
+    reader: Arc<Mutex<Reader>>,
+    /// A batch that was read ahead and is not inserted yet.
+    ready: Option<Batch>,
     /// Rows inserted so far.
     count: u64,
     /// Bytes received so far.
-    bytes: u64,
-    /// Rows that the WHERE clause has rejected.
-    excluded: u64,
-}
-
-/// Truncates input text for a message.
-fn shown(text: &str) -> String {
-    let mut end = SHOWN_BYTES_MAX.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    let head = text.get(..end).unwrap_or_default();
-    if end < text.len() {
-        format!("{head}...")
-    } else {
-        head.to_owned()
-    }
-}
-
-fn format_error(message: impl Into<std::borrow::Cow<'static, str>>) -> SqlError {
-    SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+    bytes: usize,
 }
 
 impl CopyIn {
-    /// The name of the table's column at `position`.
-    fn name(&self, position: usize) -> &str {
-        self.table
-            .columns
-            .get(position)
-            .map_or("", |c| c.name.as_str())
+    /// Adds the line to an error, with its text unless that is empty.
+    fn at_line(&self, error: SqlError, (line, text): (u64, &str)) -> SqlError {
+        let name = &self.table.name;
+        error.with_context(match text {
+            "" => format!("COPY {name}, line {line}"),
+            _ => format!("COPY {name}, line {line}: \"{}\"", shown(text)),
+        })
     }
 
-    /// Adds a hint to the error of a record, if the record shows a mistake in the options.
-    fn with_cause(&self, error: SqlError, record: &Record) -> SqlError {
-        let (raw, columns) = (&record.raw, self.columns.len());
-        let fits = |delimiter: char| {
-            record.width() != columns && raw.split(delimiter).count() == columns && columns > 1
-        };
-        let delimiter = [(';', "';'"), (',', "','"), ('\t', "E'\\t'"), ('|', "'|'")]
-            .into_iter()
-            .find(|(c, _)| fits(*c));
-        let is_name = |(field, position): (Option<&str>, &usize)| {
-            field.is_some_and(|text| text.eq_ignore_ascii_case(self.name(*position)))
-        };
-        match delimiter {
-            _ if error.hint.is_some() => error,
-            Some((_, literal)) => error.with_hint(format!(
-                "The line has the expected number of fields with DELIMITER {literal}."
-            )),
-            None if raw.is_empty() => error.with_hint("The line is empty. Remove it."),
-            None if raw.starts_with(BYTE_ORDER_MARK) => error
-                .with_hint("The line starts with a byte-order mark. Save the data without one."),
-            None if !self.header_seen
-                && record.line == 1
-                && record.values().zip(&self.columns).any(is_name) =>
-            {
-                error.with_hint("The line holds column names. Skip it with the option HEADER.")
-            }
-            None => error,
-        }
-    }
-
-    /// With HEADER MATCH, checks the header line against the column names.
-    fn header(&self, record: &Record) -> Result<(), SqlError> {
-        if self.options.header != Header::Match {
-            return Ok(());
-        }
-        let context = |e: SqlError| {
-            self.with_cause(e, record).with_context(format!(
-                "COPY {}, line 1: \"{}\"",
-                self.table.name,
-                shown(&record.raw)
-            ))
-        };
-        if record.width() != self.columns.len() {
-            return Err(context(format_error(format!(
-                "wrong number of fields in header line: got {}, expected {}",
-                record.width(),
-                self.columns.len()
-            ))));
-        }
-        for (i, (field, position)) in record.values().zip(&self.columns).enumerate() {
-            let expected = self.name(*position);
-            if field != Some(expected) {
-                let got = match field {
-                    Some(text) => format!("\"{text}\""),
-                    None => format!("null value (\"{}\")", self.options.null),
-                };
-                return Err(context(format_error(format!(
-                    "column name mismatch in header line field {}: got {got}, expected \
-                     \"{expected}\"",
-                    i + 1
-                ))));
-            }
-        }
-        Ok(())
-    }
-
-    /// Converts a text or CSV record, other than the header, to a row and buffers it.
-    fn record(&mut self, record: Record) -> Result<(), SqlError> {
-        if self.options.header != Header::No && !std::mem::replace(&mut self.header_seen, true) {
-            return self.header(&record);
-        }
-        let at_line = |e: SqlError| {
-            self.with_cause(e, &record).with_context(format!(
-                "COPY {}, line {}: \"{}\"",
-                self.table.name,
-                record.line,
-                shown(&record.raw)
-            ))
-        };
-        if record.width() > self.columns.len() {
-            return Err(at_line(format_error(
-                "extra data after last expected column",
-            )));
-        }
-        if let Some(position) = self.columns.get(record.width()) {
-            let message = format!("missing data for column \"{}\"", self.name(*position));
-            return Err(at_line(format_error(message)));
-        }
-        let mut row = vec![Datum::Null; self.table.columns.len()];
-        for (i, (field, position)) in record.values().zip(&self.columns).enumerate() {
-            let Some(column) = self.table.columns.get(*position) else {
-                continue;
-            };
-            let text = match field {
-                None if self.options.force_not_null.has(&column.name) => {
-                    Some(self.options.null.as_str())
-                }
-                Some(text)
-                    if record.is_quoted(i)
-                        && text == self.options.null
-                        && self.options.force_null.has(&column.name) =>
-                {
-                    None
-                }
-                other => other,
-            };
-            let Some(text) = text else { continue };
-            let value = io::input(text, column.ty, self.context.eval.as_ref())
-                .and_then(|v| typmod::apply(v, column.ty, false))
-                .map_err(|e| {
-                    self.with_cause(e, &record).with_context(format!(
-                        "COPY {}, line {}, column {}: \"{}\"",
-                        self.table.name,
-                        record.line,
-                        column.name,
-                        shown(text)
-                    ))
-                })?;
-            if let Some(place) = row.get_mut(*position) {
-                *place = value;
-            }
-        }
-        self.complete(row, record.line, record.raw)
-    }
-
-    /// Converts a binary tuple to a row and buffers it.
-    fn tuple(&mut self, tuple: Tuple) -> Result<(), SqlError> {
-        self.tuples += 1;
-        let line = self.tuples;
-        if tuple.len() != self.columns.len() {
-            return Err(format_error(format!(
-                "row field count is {}, expected {}",
-                tuple.len(),
-                self.columns.len()
-            ))
-            .with_context(format!("COPY {}, line {line}", self.table.name)));
-        }
-        let mut row = vec![Datum::Null; self.table.columns.len()];
-        for (bytes, position) in tuple.iter().zip(&self.columns) {
-            let (Some(bytes), Some(column)) = (bytes, self.table.columns.get(*position)) else {
-                continue;
-            };
-            let value = io::receive(bytes, column.ty.oid, self.context.eval.as_ref())
-                .and_then(|v| typmod::apply(v, column.ty, false))
-                .map_err(|e| {
-                    e.with_context(format!(
-                        "COPY {}, line {line}, column {}",
-                        self.table.name, column.name
-                    ))
-                })?;
-            if let Some(place) = row.get_mut(*position) {
-                *place = value;
-            }
-        }
-        self.complete(row, line, String::new())
-    }
-
-    /// Fills in defaults and generated values, and buffers the row if it passes the WHERE clause.
-    fn complete(&mut self, mut row: Vec<Datum>, line: u64, raw: String) -> Result<(), SqlError> {
-        let eval = self.context.eval.as_ref();
-        if line.is_multiple_of(CHECK_ROWS) {
-            eval.check_cancelled()?;
-        }
-        for (position, expr) in &self.defaults {
-            let value = eval::eval(expr, &eval::NoRow, eval, &[])?;
-            if let Some(place) = row.get_mut(*position) {
-                *place = value;
-            }
-        }
-        for (position, expr) in &self.generated {
-            let value = eval::eval(expr, &ByPosition(&row), eval, &[])?;
-            if let Some(place) = row.get_mut(*position) {
-                *place = value;
-            }
-        }
-        if let Some(filter) = &self.filter
-            && !eval::holds(filter, &ByPosition(&row), eval, &[])?
-        {
-            self.excluded += 1;
-            return Ok(());
-        }
-        let mut columns = self.table.columns.iter();
-        row.retain(|_| columns.next().is_some_and(ColumnDesc::is_live));
-        self.rows_bytes += row.iter().map(Datum::memory).sum::<usize>();
-        self.rows.push(row);
-        self.lines.push((line, raw));
-        Ok(())
-    }
-
-    async fn insert(&mut self, rows: &[Vec<Datum>]) -> Result<u64, SqlError> {
+    async fn insert_rows(&self, rows: &mut [RowChange]) -> Result<(), SqlError> {
         loop {
             let attempt = exec::insert_rows(&self.table, rows, &self.context);
             match self.interrupts.run(Box::pin(attempt)).await {
@@ -294,38 +67,26 @@ impl CopyIn {
         }
     }
 
-    fn has_batch(&self) -> bool {
-        self.rows.len() >= BATCH_ROWS || self.rows_bytes >= BATCH_BYTES
-    }
-
-    async fn flush(&mut self) -> Result<(), SqlError> {
-        if self.rows.is_empty() {
+    async fn insert(&mut self, mut batch: Batch) -> Result<(), SqlError> {
+        let Some(last) = batch.rows.len().checked_sub(1) else {
             return Ok(());
-        }
-        let rows = std::mem::take(&mut self.rows);
-        self.rows_bytes = 0;
-        let lines = std::mem::take(&mut self.lines);
-        match self.insert(&rows).await {
-            Ok(count) => {
-                self.count += count;
+        };
+        match self.insert_rows(&mut batch.rows).await {
+            Ok(()) => {
+                self.count += batch.rows.len() as u64;
                 Ok(())
             }
             Err(error) if error.context.is_some() => Err(error),
+            // Some rows may already be written, so a row-by-row retry would report the wrong one.
             Err(error) if !is_caused_by_row(&error) => {
-                // Some rows may already be written, so a row-by-row retry would report the wrong one.
-                let last = lines.last().map_or(0, |(line, _)| *line);
-                Err(error.with_context(format!("COPY {}, line {last}", self.table.name)))
+                Err(self.at_line(error, (batch.line(last).0, "")))
             }
             Err(error) => {
                 // The transaction fails in any case; find the row for the message.
-                for (row, (line, raw)) in rows.into_iter().zip(lines) {
-                    if let Err(found) = self.insert(&[row]).await {
-                        let name = &self.table.name;
-                        return Err(found.with_context(if raw.is_empty() {
-                            format!("COPY {name}, line {line}")
-                        } else {
-                            format!("COPY {name}, line {line}: \"{}\"", shown(&raw))
-                        }));
+                for at in 0..=last {
+                    let row = batch.rows.get_mut(at..=at).unwrap_or_default();
+                    if let Err(found) = self.insert_rows(row).await {
+                        return Err(self.at_line(found, batch.line(at)));
                     }
                 }
                 Err(error)
@@ -333,49 +94,70 @@ impl CopyIn {
         }
     }
 
-    /// Decodes a chunk and inserts the full batches. `None` ends the input and inserts the rest.
-    async fn consume_chunk(&mut self, chunk: Option<&[u8]>) -> Result<(), SqlError> {
-        self.interrupts.check()?;
-        if self.options.format == CopyFormat::Binary {
-            let mut tuples = Vec::new();
-            match chunk {
-                Some(chunk) => self.binary.push(chunk, &mut tuples)?,
-                None => self.binary.finish()?,
-            }
-            for tuple in tuples {
-                self.tuple(tuple)?;
-                if self.has_batch() {
-                    self.flush().await?;
-                }
-            }
-        } else {
-            let mut records = Vec::new();
-            let decoded = match chunk {
-                Some(chunk) => self.decoder.push(chunk, &mut records),
-                None => self.decoder.finish(&mut records),
+    /// Inserts a batch while another thread converts the next one. The error of the insert has precedence,
+    /// because its line is the earlier one.
+    async fn insert_and_read_ahead(&mut self, batch: Batch) -> Result<Option<Batch>, SqlError> {
+        scheduling::move_to_pool().await;
+        let (reader, interrupts) = (Arc::clone(&self.reader), self.interrupts.clone());
+        let read = move || interrupts.sync_scope(|| reader.lock().next_full_batch());
+        let next = tokio::task::spawn_blocking(read);
+        let inserted = self.insert(batch).await;
+        let next = next.await;
+        inserted?;
+        next.map_err(|error| SqlError::internal(format!("could not read COPY data: {error}")))?
+    }
+
+    /// Inserts the full batches of the input so far, as long as `keeps_unread` bytes of it remain.
+    async fn insert_full_batches(&mut self, keeps_unread: usize) -> Result<(), SqlError> {
+        let reads_ahead = self.reads_ahead();
+        while self.reader.lock().unread_bytes() >= keeps_unread {
+            let batch = match self.ready.take() {
+                None => self.reader.lock().next_full_batch()?,
+                ready => ready,
             };
-            for record in records {
-                self.record(record)?;
-                if self.has_batch() {
-                    self.flush().await?;
+            match batch {
+                None => break,
+                Some(batch) if reads_ahead => {
+                    self.ready = Box::pin(self.insert_and_read_ahead(batch)).await?;
                 }
+                Some(batch) => Box::pin(self.insert(batch)).await?,
             }
-            let line = self.decoder.line();
-            decoded
-                .map_err(|e| e.with_context(format!("COPY {}, line {line}", self.table.name)))?;
         }
-        if chunk.is_none() {
-            self.flush().await?;
-        }
-        self.bytes += chunk.map_or(0, |chunk| chunk.len() as u64);
-        self.context
-            .eval
-            .report_progress(chunk.map(|_| Progress::Copy {
-                table: self.table.oid,
-                bytes: self.bytes,
-                rows: self.count + self.rows.len() as u64,
-                excluded: self.excluded,
-            }));
+        Ok(())
+    }
+
+    fn reads_ahead(&self) -> bool {
+        self.bytes >= READ_AHEAD_BYTES && self.reader.lock().can_read_ahead()
+    }
+
+    async fn consume_chunk(&mut self, chunk: &[u8]) -> Result<(), SqlError> {
+        self.interrupts.check()?;
+        self.reader.lock().push(Some(chunk))?;
+        self.bytes += chunk.len();
+        let keeps_unread = if self.reads_ahead() {
+            READ_AHEAD_BYTES
+        } else {
+            0
+        };
+        self.insert_full_batches(keeps_unread).await?;
+        let (held, excluded) = self.reader.lock().held_and_excluded();
+        let ready = self.ready.as_ref().map_or(0, |batch| batch.rows.len());
+        self.context.eval.report_progress(Some(Progress::Copy {
+            table: self.table.oid,
+            bytes: self.bytes as u64,
+            rows: self.count + ready as u64 + held,
+            excluded,
+        }));
+        Ok(())
+    }
+
+    async fn consume_rest(&mut self) -> Result<(), SqlError> {
+        self.interrupts.check()?;
+        self.reader.lock().push(None)?;
+        self.insert_full_batches(0).await?;
+        let last = self.reader.lock().take_batch();
+        Box::pin(self.insert(last)).await?;
+        self.context.eval.report_progress(None);
         Ok(())
     }
 }
@@ -386,23 +168,19 @@ fn is_caused_by_row(error: &SqlError) -> bool {
 }
 
 impl CopySink for CopyIn {
-    /// The number of columns, and whether the format is binary.
     fn shape(&self) -> (usize, bool) {
-        (
-            self.columns.len(),
-            self.options.format == CopyFormat::Binary,
-        )
+        self.shape
     }
 
     fn data<'a>(&'a mut self, chunk: &'a [u8]) -> BoxFuture<'a, Result<(), SqlError>> {
         let interrupts = self.interrupts.clone();
-        Box::pin(async move { interrupts.scope(self.consume_chunk(Some(chunk))).await })
+        Box::pin(async move { interrupts.scope(self.consume_chunk(chunk)).await })
     }
 
     fn done(mut self: Box<Self>) -> BoxFuture<'static, Result<String, SqlError>> {
         Box::pin(async move {
             let interrupts = self.interrupts.clone();
-            interrupts.scope(self.consume_chunk(None)).await?;
+            interrupts.scope(self.consume_rest()).await?;
             interrupts
                 .run(exec::integrity::run_actions_and_checks(&self.context))
                 .await?;
@@ -535,24 +313,26 @@ pub(crate) fn copy_in(
     let related = catalog.tables_of_write(&table);
     let descriptor_keys = Vec::from_iter(dependency_rows(catalog, &related, BTreeSet::new()));
     context.txn.narrow_catalog_dependencies(&descriptor_keys);
-    Ok(Outcome::CopyIn(Box::new(CopyIn {
+    let shape = (positions.len(), options.format == CopyFormat::Binary);
+    let reader = Reader::new(RowConverter {
+        table: Arc::clone(&table),
         columns: positions,
         defaults,
         generated,
         filter,
-        decoder: Decoder::new(&options),
-        binary: BinaryDecoder::default(),
         options,
+        eval: Arc::clone(&context.eval),
+        header_seen: false,
+        excluded: 0,
+    });
+    Ok(Outcome::CopyIn(Box::new(CopyIn {
+        table,
+        shape,
         context,
         interrupts: runner.interrupts.clone(),
-        header_seen: false,
-        lines: Vec::new(),
-        rows: Vec::new(),
-        rows_bytes: 0,
-        tuples: 0,
+        reader: Arc::new(Mutex::new(reader)),
+        ready: None,
         count: 0,
         bytes: 0,
-        excluded: 0,
-        table,
     })))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::decode::SIGNATURE;
+use super::binary::SIGNATURE;
 use super::encode::{csv_field, text_field};
 use super::options::{CopyFormat, CopyOptions, Header};
 use crate::bind::tree::OutputColumn;

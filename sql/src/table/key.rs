@@ -27,6 +27,8 @@ pub const PRIMARY: u32 = 1;
 pub const MARKERS: u32 = 0;
 /// Length of a [`prefix`].
 pub const PREFIX_LEN: usize = 9;
+/// Bytes reserved for a key.
+const USUAL_KEY_BYTES: usize = 48;
 /// First byte of every row key and index key.
 const TABLE: u8 = 0x20;
 
@@ -36,11 +38,16 @@ const NULL_LAST: u8 = 0x02;
 
 /// The common prefix of all keys of an index.
 pub fn prefix(storage: u32, index: u32) -> Vec<u8> {
-    let mut key = Vec::with_capacity(48);
+    let mut key = Vec::new();
+    put_prefix(storage, index, &mut key);
+    key
+}
+
+fn put_prefix(storage: u32, index: u32, key: &mut Vec<u8>) {
+    key.reserve(USUAL_KEY_BYTES);
     key.push(TABLE);
     key.extend_from_slice(&storage.to_be_bytes());
     key.extend_from_slice(&index.to_be_bytes());
-    key
 }
 
 /// All keys of a table, rows and indexes.
@@ -85,14 +92,21 @@ pub(crate) const NOT_NULL_MARKER: u8 = NOT_NULL;
 
 /// The key of `row`, whose values are in the order of `table.columns`.
 pub fn row_key(table: &TableDesc, row: &[Datum]) -> Result<Key, SqlError> {
-    let mut key = prefix(table.storage, PRIMARY);
+    let mut key = Vec::new();
+    put_row_key(table, row, &mut key)?;
+    Ok(Bytes::from(key))
+}
+
+/// Appends the [`row_key`].
+pub fn put_row_key(table: &TableDesc, row: &[Datum], key: &mut Vec<u8>) -> Result<(), SqlError> {
+    put_prefix(table.storage, PRIMARY, key);
     for &position in &table.storage_key {
         let (Some(value), Some(column)) = (row.get(position), table.columns.get(position)) else {
             return Err(SqlError::internal("a key column is missing"));
         };
-        append_primary(value, column.ty.oid, &mut key);
+        append_primary(value, column.ty.oid, key);
     }
-    Ok(Bytes::from(key))
+    Ok(())
 }
 
 /// The start key of the rows whose leading key columns equal `values`.

@@ -140,15 +140,22 @@ impl Layout {
 
     /// Encodes `row`, whose values are in the order of the descriptor's columns.
     pub fn encode(&self, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
+        let mut out = Vec::new();
+        self.encode_into(row, &mut out).map(|()| out)
+    }
+
+    /// Replaces the content of `out` with [`Self::encode`].
+    pub fn encode_into(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<(), SqlError> {
         let (fixed, variable) = self.sections.last().copied().unwrap_or_default();
         let count = self.slots.len();
         let slots_u16 = u16::try_from(count).map_err(|_| SqlError::internal("too many columns"))?;
         let text_bytes: usize = row.iter().filter_map(Datum::as_str).map(str::len).sum();
-        let mut out = Vec::with_capacity(12 + count / 8 + fixed + variable * 12 + text_bytes);
+        out.clear();
+        out.reserve_exact(12 + count / 8 + fixed + variable * 12 + text_bytes);
         out.push(VERSION);
         out.extend_from_slice(&slots_u16.to_le_bytes());
         if let Some(Datum::Int8(id)) = self.row_id.and_then(|p| row.get(p)) {
-            set_flag(&mut out, ROW_ID);
+            set_flag(out, ROW_ID);
             out.extend_from_slice(&id.to_le_bytes());
         }
         for eight in self.slots.chunks(8) {
@@ -158,19 +165,19 @@ impl Layout {
         for slot in &self.slots {
             match (slot.representation.width(), slot.value_in(row)) {
                 (Some(width), Datum::Null) => out.resize(out.len() + width, 0),
-                (Some(_), value) => slot.representation.append(value, &mut out)?,
+                (Some(_), value) => slot.representation.append(value, out)?,
                 (None, _) => {}
             }
         }
         let offsets = out.len();
-        if text_bytes <= usize::from(u16::MAX) && self.append_variable(row, 2, &mut out)? {
-            return Ok(out);
+        if text_bytes <= usize::from(u16::MAX) && self.append_variable(row, 2, out)? {
+            return Ok(());
         }
         out.truncate(offsets);
-        set_flag(&mut out, WIDE);
+        set_flag(out, WIDE);
         let too_big = || SqlError::new(crate::SqlState::PROGRAM_LIMIT_EXCEEDED, "row is too big");
-        self.append_variable(row, 4, &mut out)?
-            .then_some(out)
+        self.append_variable(row, 4, out)?
+            .then_some(())
             .ok_or_else(too_big)
     }
 
@@ -195,11 +202,15 @@ impl Layout {
             if !value.is_null() {
                 slot.representation.append(value, out)?;
             }
-            let end = ((out.len() - data) as u64).to_le_bytes();
-            let (low, high) = end.split_at(width);
+            let end = (out.len() - data) as u64;
             let at = offsets + slot.at * width;
             match out.get_mut(at..at + width) {
-                Some(place) if high.iter().all(|byte| *byte == 0) => place.copy_from_slice(low),
+                Some(place) if end >> (8 * width) == 0 => {
+                    place
+                        .iter_mut()
+                        .zip(end.to_le_bytes())
+                        .for_each(|(to, byte)| *to = byte);
+                }
                 _ => return Ok(false),
             }
         }

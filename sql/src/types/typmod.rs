@@ -180,7 +180,9 @@ fn fit_numeric(value: Numeric, typmod: i32) -> Result<Numeric, SqlError> {
         value.round(scale)
     };
     let digits = precision - scale;
-    let fits = rounded.is_zero() || rounded.abs() < Numeric::new(1, 0).scaled_by_ten(digits);
+    let fits = rounded
+        .decimal_exponent()
+        .is_none_or(|exponent| exponent < i64::from(digits));
     if !fits {
         let bound = if digits == 0 {
             "1".to_owned()

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use pontoon_kv::keys::Packer;
 use pontoon_kv::{Key, LockStrength, LockWait, Value};
 
 use super::backfill::keep_entries_of_other_rows;
@@ -15,7 +16,7 @@ use crate::exec::context::ExecContext;
 use crate::exec::error::rerun;
 use crate::interrupt::InterruptCounter;
 use crate::memory_limit;
-use crate::table::{Layout, key};
+use crate::table::key;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, PgType, are_identical, io};
 
@@ -49,6 +50,14 @@ pub struct RowChange {
 }
 
 impl RowChange {
+    /// The insert of a row.
+    pub fn insert(row: Vec<Datum>) -> Self {
+        Self {
+            old: None,
+            new: Some(row),
+        }
+    }
+
     /// Whether the row's entries in a secondary index have to be computed. Those of an inverted index are
     /// costly enough to compare the values first.
     fn needs_entries_computed(&self, table: &TableDesc, index: &IndexDesc) -> bool {
@@ -128,9 +137,11 @@ impl<'a> KeyChanges<'a> {
         let added_max = changes.len() * (1 + table.indexes.len());
         let _reservation =
             memory_limit::reserve(added_max * (size_of::<Added<'_>>() + SHORT_KEY_BYTES))?;
+        let old_rows = changes.iter().flat_map(|change| &change.old).count();
+        let mut packers = (Packer::new(changes.len()), Packer::new(changes.len()));
         let mut keys = Self {
-            rows: Vec::with_capacity(changes.len()),
-            removed: HashMap::with_capacity(changes.len()),
+            rows: Vec::with_capacity(old_rows),
+            removed: HashMap::with_capacity(old_rows),
             added: Vec::with_capacity(added_max),
             removes_referenceable_key: false,
         };
@@ -139,7 +150,15 @@ impl<'a> KeyChanges<'a> {
             steps.steps(1 + table.indexes.len())?;
             let first_added = keys.added.len();
             if let Some(new) = &change.new {
-                keys.add(table, &layout, new, change, cx)?;
+                key::put_row_key(table, new, packers.0.begin())?;
+                layout.encode_into(new, packers.1.begin())?;
+                keys.add(
+                    table,
+                    (packers.0.finish(), packers.1.finish()),
+                    new,
+                    change,
+                    cx,
+                )?;
             }
             if let Some(old) = &change.old {
                 keys.remove(table, old, change, first_added, cx)?;
@@ -148,17 +167,16 @@ impl<'a> KeyChanges<'a> {
         Ok(keys)
     }
 
+    /// Records the keys of a new row, given with its key and its encoding.
     fn add(
         &mut self,
         table: &'a TableDesc,
-        layout: &Layout,
+        (row_key, value): (Key, Value),
         row: &'a [Datum],
         change: &RowChange,
         cx: &ExecContext,
     ) -> Result<(), SqlError> {
-        let row_key = key::row_key(table, row)?;
         key::check_length(table, None, &row_key)?;
-        let value = Value::from(layout.encode(row)?);
         memory_limit::track_allocation(row_key.len() + value.len())?;
         let primary = table.indexes.iter().find(|index| key::is_primary(index));
         self.added.push(Added {
@@ -242,32 +260,50 @@ pub async fn apply(
     if table.indexes.iter().any(|index| index.is_unverified()) {
         Box::pin(keep_entries_of_other_rows(table, &mut removed, cx)).await?;
     }
-    let new_unique_keys: Vec<Key> = added
+    let mut new_unique_keys: Vec<Key> = added
         .iter()
         .filter(|a| a.unique.is_some() && !removed.contains_key(&a.key))
         .map(|a| a.key.clone())
         .collect();
-    locks.extend(new_unique_keys.iter().cloned());
+    new_unique_keys.sort_unstable();
     let strength = match removes_referenceable_key {
         true => LockStrength::Update,
         false => LockStrength::NoKeyUpdate,
     };
-    lock_as(cx, &locks, strength).await?;
-    let found = match new_unique_keys.is_empty() {
+    if locks.is_empty() {
+        lock_as(cx, &new_unique_keys, strength).await?;
+    } else {
+        locks.extend(new_unique_keys.iter().cloned());
+        lock_as(cx, &locks, strength).await?;
+    }
+    let taken = match new_unique_keys.is_empty() {
         true => Vec::new(),
-        false => cx.txn.multi_get(&new_unique_keys).await?,
+        false => cx.txn.taken_keys(&new_unique_keys).await?,
     };
-    let taken = new_unique_keys.iter().zip(found);
-    check_unique(table, &added, taken.filter_map(|(k, v)| v.map(|_| k)), cx)?;
-    let mut steps = InterruptCounter::default();
-    for a in added {
-        steps.step()?;
-        cx.txn.spill_if_full().await?;
-        match removed.remove(&a.key) {
-            // The entry stays as it is.
-            Some(Some(before)) if before == a.value => {}
-            _ => cx.txn.put(a.key, a.value)?,
-        }
+    // Inserts of distinct keys, the usual case of a load, need no search for the violating row.
+    if !(removed.is_empty() && taken.is_empty() && new_unique_keys.is_sorted_by(|a, b| a < b)) {
+        check_unique(table, &added, taken.iter(), cx)?;
+    }
+    let (mut added, mut steps) = (added.into_iter(), InterruptCounter::default());
+    while added.len() > 0 {
+        steps.steps(added.len().min(BATCH_KEYS))?;
+        // An index entry that stays as it is needs no write.
+        let is_changed = |a: &Added<'_>| {
+            removed.is_empty()
+                || removed
+                    .remove(&a.key)
+                    .flatten()
+                    .is_none_or(|old| old != a.value)
+        };
+        let mut writes = Vec::with_capacity(added.len().min(BATCH_KEYS));
+        writes.extend(
+            added
+                .by_ref()
+                .take(BATCH_KEYS)
+                .filter(is_changed)
+                .map(|a| (a.key, a.value)),
+        );
+        cx.txn.put_all(writes).await?;
     }
     for (k, _) in removed {
         steps.step()?;

@@ -24,6 +24,7 @@ use super::entries::indexed_row;
 use super::partition::{all_or_nothing, is_within_bounds};
 use super::returning::Returned;
 use super::row_id::RowIds;
+use super::storage::null_row;
 
 /// Runs INSERT.
 pub async fn insert(
@@ -91,7 +92,7 @@ pub(super) async fn changes_of(
     let mut steps = InterruptCounter::default();
     for source in sources {
         steps.steps(source.len())?;
-        let mut row = vec![Datum::Null; table.columns.len()];
+        let mut row = null_row(table);
         for (value, (position, _)) in source.into_iter().zip(&insert.columns) {
             if let Some(place) = row.get_mut(*position) {
                 *place = value;
@@ -102,13 +103,7 @@ pub(super) async fn changes_of(
         rows.push(row);
     }
     match &insert.on_conflict {
-        None => {
-            let change = |new| RowChange {
-                old: None,
-                new: Some(new),
-            };
-            Ok(rows.into_iter().map(change).collect())
-        }
+        None => Ok(rows.into_iter().map(RowChange::insert).collect()),
         Some(conflict) => {
             let changes = Arbiter::new(insert, conflict, &rows, cx)
                 .await?
@@ -290,10 +285,7 @@ impl<'a> Arbiter<'a> {
                 .find_map(|(k, index)| self.conflicting_row(k, *index));
             if !already_written && existing.is_none() {
                 written.extend(keys.into_iter().map(|(k, _)| (k, ArbiterKeyState::Taken)));
-                changes.push(RowChange {
-                    old: None,
-                    new: Some(row),
-                });
+                changes.push(RowChange::insert(row));
                 continue;
             }
             let Some(update) = &self.conflict.update else {

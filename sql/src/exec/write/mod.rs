@@ -38,5 +38,6 @@ pub use insert::{insert, insert_all};
 pub(crate) use partition::descend;
 pub use partition::has_row_out_of_bounds;
 pub use returning::{Returned, outcome};
+pub(crate) use storage::null_row;
 pub use storage::{backfill_index, delete_storage, insert_in_batches, insert_rows};
 pub use update::{delete, update};

@@ -15,76 +15,91 @@ use crate::table::key;
 use crate::types::Datum;
 use crate::types::backend::Progress;
 
-use super::change::{RowChange, apply, index_values_text, rows_per_batch};
+use super::change::{RowChange, apply, index_values_text, rows_per_batch, values_at};
 use super::constraint::check_row;
 use super::entries::indexed_row;
 use super::partition::{all_or_nothing, grouped};
 use super::row_id::RowIds;
 
-/// Inserts complete rows: one value for each column that is neither dropped nor hidden, in the table's order
-/// and of the column's type. Returns the row count.
+/// A row of NULLs for all of a table's columns, dropped and hidden ones included.
+pub(crate) fn null_row(table: &TableDesc) -> Vec<Datum> {
+    table.columns.iter().map(|_| Datum::Null).collect()
+}
+
+/// The insert of a row that has the values of the columns at `positions`.
+fn insert_of(table: &TableDesc, positions: &[usize], values: Vec<Datum>) -> RowChange {
+    let mut row = null_row(table);
+    for (value, position) in values.into_iter().zip(positions) {
+        if let Some(place) = row.get_mut(*position) {
+            *place = value;
+        }
+    }
+    RowChange::insert(row)
+}
+
+/// Writes a batch of inserts whose values have the types of their columns. Only their row ids are changed, so
+/// the caller can try them again.
 pub async fn insert_rows(
     table: &Arc<TableDesc>,
-    rows: &[Vec<Datum>],
+    rows: &mut [RowChange],
     cx: &ExecContext,
-) -> Result<u64, SqlError> {
-    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+) -> Result<(), SqlError> {
     if !table.is_partitioned() {
-        return insert_at(table, &positions, rows, cx).await;
+        return insert_unrouted(table, rows, cx).await;
     }
-    let (tree, count) = (cx.tree(table)?, rows.len() as u64);
-    let groups = grouped(&tree, rows.to_vec(), cx)?.into_iter();
-    let groups = groups.filter_map(|(number, (_, rows))| Some((tree.members.get(number)?, rows)));
-    let groups: Vec<_> = groups.collect();
+    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+    let rows = rows.iter().flat_map(|row| &row.new);
+    let tree = cx.tree(table)?;
+    let groups = grouped(
+        &tree,
+        rows.map(|row| values_at(row, &positions)).collect(),
+        cx,
+    )?;
     let write = async {
-        for (partition, rows) in groups {
-            let own = partition.table.positions_like(table, &positions);
-            insert_at(&partition.table, &own, &rows, cx).await?;
+        for (number, (_, rows)) in groups {
+            let Some(partition) = tree.members.get(number).map(|member| &member.table) else {
+                continue;
+            };
+            let own = partition.positions_like(table, &positions);
+            let rows = rows.into_iter().map(|row| insert_of(partition, &own, row));
+            insert_unrouted(partition, &mut rows.collect::<Vec<_>>(), cx).await?;
         }
-        Ok(count)
+        Ok(())
     };
     all_or_nothing(cx, Box::pin(write)).await
 }
 
-/// Inserts rows that have the values of the columns at `positions`.
-async fn insert_at(
+/// [`insert_rows`] for a table without partitions.
+async fn insert_unrouted(
     table: &Arc<TableDesc>,
-    positions: &[usize],
-    rows: &[Vec<Datum>],
+    rows: &mut [RowChange],
     cx: &ExecContext,
-) -> Result<u64, SqlError> {
+) -> Result<(), SqlError> {
     let checks = cx.node_resources.checks(table, cx)?;
     let mut ids = RowIds::take(table, rows.len(), &cx.txn).await?;
-    let mut changes = Vec::with_capacity(rows.len());
-    for source in rows {
-        let mut row = vec![Datum::Null; table.columns.len()];
-        for (value, position) in source.iter().zip(positions) {
-            if let Some(place) = row.get_mut(*position) {
-                place.clone_from(value);
-            }
-        }
-        ids.assign(&mut row)?;
-        check_row(table, &checks, &row, cx)?;
-        changes.push(RowChange {
-            old: None,
-            new: Some(row),
-        });
+    for row in rows.iter_mut().flat_map(|row| &mut row.new) {
+        ids.assign(row)?;
+        check_row(table, &checks, row, cx)?;
     }
-    apply(table, &changes, cx).await?;
-    Ok(changes.len() as u64)
+    apply(table, rows, cx).await
 }
 
-/// [`insert_rows`] for any number of rows of any length. After an error some of them may be written.
+/// Inserts any number of rows that have one value for each column that is neither dropped nor hidden, and
+/// returns their number. After an error some of them may be written.
 pub async fn insert_in_batches(
     table: &Arc<TableDesc>,
     rows: Vec<Vec<Datum>>,
     cx: &ExecContext,
 ) -> Result<u64, SqlError> {
-    let (mut rows, mut inserted) = (rows.into_iter(), 0);
+    let positions: Vec<usize> = table.live_columns().map(|(p, _)| p).collect();
+    let (inserted, mut rows) = (rows.len() as u64, rows.into_iter());
     while rows.len() > 0 {
         let count = next_batch_length(rows.as_slice(), BATCH_ROWS.min(rows_per_batch(table)));
-        let batch: Vec<_> = rows.by_ref().take(count).collect();
-        inserted += insert_rows(table, &batch, cx).await?;
+        let batch = rows
+            .by_ref()
+            .take(count)
+            .map(|row| insert_of(table, &positions, row));
+        insert_rows(table, &mut batch.collect::<Vec<_>>(), cx).await?;
     }
     Ok(inserted)
 }

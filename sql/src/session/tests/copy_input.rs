@@ -1,11 +1,21 @@
 //! COPY of files as people save them, and its progress.
 
+use std::slice::Chunks;
+
 use super::{Client, connect, engine};
 use crate::engine::SessionStart;
 use crate::result::Outcome;
 
 /// Loads `data` byte by byte into the emptied table. Returns its rows, or the error.
 async fn load(c: &mut Client, options: &str, data: &[u8]) -> String {
+    if let Err(error) = copy(c, options, data.chunks(1)).await {
+        return error;
+    }
+    c.sql("SELECT string_agg(id || '=' || name, ' ' ORDER BY id) FROM t")
+        .await
+}
+
+async fn copy(c: &mut Client, options: &str, chunks: Chunks<'_, u8>) -> Result<(), String> {
     c.try_sql("DELETE FROM t", "").await.unwrap();
     let parsed =
         c.0.split(&format!("COPY t FROM STDIN ({options})"))
@@ -14,18 +24,17 @@ async fn load(c: &mut Client, options: &str, data: &[u8]) -> String {
         panic!("COPY does not read");
     };
     let loaded = async move {
-        for byte in data.chunks(1) {
-            sink.data(byte).await?;
+        for chunk in chunks {
+            sink.data(chunk).await?;
         }
         sink.done().await
     };
     if let Err(error) = loaded.await {
         c.0.fail();
-        return super::error_line(&error);
+        return Err(super::error_line(&error));
     }
     c.0.finish().await.unwrap();
-    c.sql("SELECT string_agg(id || '=' || name, ' ' ORDER BY id) FROM t")
-        .await
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,6 +125,40 @@ async fn an_error_names_the_line_and_the_cause() {
             parts.iter().all(|part| error.contains(part)),
             "{parts:?}: {error}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn input_that_is_read_ahead_loses_no_row_and_reports_its_first_error() {
+    let engine = engine().await;
+    let mut c = connect(&engine);
+    c.sql("CREATE TABLE t (id int PRIMARY KEY, name text)")
+        .await;
+    // 7 MB, with some lines replaced.
+    let file = |replaced: &[(usize, &str)]| {
+        let line = |n: usize| match replaced.iter().find(|(at, _)| *at == n) {
+            Some((_, line)) => format!("{line}\n"),
+            None => format!("{n}\t{n:0340}\n"),
+        };
+        (1..=20_000).map(line).collect::<String>().into_bytes()
+    };
+    for (replaced, expected) in [
+        (&[(11_000, "x\ta")][..], ["22P02", "line 11000,"]),
+        (&[(8_000, "1\ta"), (9_000, "x\ta")], ["23505", "line 8000"]),
+        (&[(20_000, "1\ta")], ["23505", "line 20000"]),
+    ] {
+        let data = file(replaced);
+        let error = copy(&mut c, "FORMAT text", data.chunks(8_191)).await;
+        let error = error.unwrap_err();
+        assert!(expected.iter().all(|part| error.contains(part)), "{error}");
+    }
+    let data = file(&[]);
+    for chunk_bytes in [8_191, usize::MAX] {
+        copy(&mut c, "FORMAT text", data.chunks(chunk_bytes))
+            .await
+            .unwrap();
+        let intact = "SELECT count(*) FROM t WHERE name = lpad(id::text, 340, '0')";
+        c.check(intact, "20000\nSELECT 1").await;
     }
 }
 

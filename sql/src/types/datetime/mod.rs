@@ -15,6 +15,7 @@ pub mod arith;
 pub mod civil;
 pub mod fields;
 mod interval_text;
+mod iso;
 mod output;
 mod parse;
 mod template;

@@ -3,6 +3,7 @@
 use super::civil::{
     check_date, check_timestamp, days_from_civil, days_in_month, days_to_timestamp,
 };
+use super::iso::read_iso;
 use super::words::{Field, Shape, fraction_micros, is_weekday, month, split};
 use super::zone::{Zone, abbreviation, parse_hms};
 use super::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEG_INFINITY, SECOND};
@@ -447,8 +448,27 @@ fn time(text: &str) -> Result<i64, ParseFailure> {
     }
 }
 
-/// Splits the text of a date or timestamp into fields and decodes them.
+/// Decodes the text of a date or timestamp.
 fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
+    let Some(iso) = read_iso(text) else {
+        return read_any_form(text);
+    };
+    let [year, month, day] = iso.date.map(Some);
+    Ok(ParsedFields {
+        year,
+        month,
+        day,
+        time: iso
+            .time
+            .map(|[h, m, s, micros]| clock(h, m, s, micros))
+            .transpose()?,
+        zone: iso.offset.map(Zone::Fixed),
+        ..ParsedFields::default()
+    })
+}
+
+/// Splits a text into fields and decodes them.
+fn read_any_form(text: &str) -> Result<ParsedFields, ParseFailure> {
     let fields = split(text).ok_or(ParseFailure::Format)?;
     if fields.is_empty() {
         return Err(ParseFailure::Format);
@@ -666,5 +686,27 @@ pub(super) fn finite(micros: i64) -> Result<i64, SqlError> {
         Err(datetime_out_of_range("timestamp"))
     } else {
         Ok(micros)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn iso_forms_read_as_in_the_general_parser(
+            text in "[0-2]0[0-9]{2}-[01][0-3]-[0-3][0-29]([ T][0-2][0-5]:[056][09]:[056][019](\\.[059]{1,9})?(Z|[-+][01][0-6](:[0356]0)?)?)?",
+        ) {
+            let outcome = |read: Result<ParsedFields, ParseFailure>| {
+                let fields = read.and_then(|read| Ok((read.days()?, read.clock()?, read.zone)));
+                fields.map_err(|failure| format!("{:?}", failure.error("timestamp", &text)))
+            };
+            let general = outcome(read_any_form(&text));
+            prop_assert!(general.is_err() || read_iso(&text).is_some());
+            prop_assert_eq!(outcome(read(&text)), general);
+        }
     }
 }

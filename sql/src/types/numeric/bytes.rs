@@ -33,19 +33,29 @@ impl Numeric {
         let mut text = itoa::Buffer::new();
         let long;
         let digits: &str = match self {
-            Self::Small { unscaled, .. } => text.format(unscaled.unsigned_abs()),
+            Self::Small { unscaled, .. } => match u64::try_from(unscaled.unsigned_abs()) {
+                Ok(short) => text.format(short),
+                Err(_) => text.format(unscaled.unsigned_abs()),
+            },
             _ => {
                 long = self.digits();
                 &long
             }
         };
         let exponent = digits.len() as i64 - i64::from(self.scale());
-        let digits = digits.trim_end_matches('0').as_bytes();
+        let mut digits = digits.as_bytes();
+        while let [rest @ .., b'0'] = digits {
+            digits = rest;
+        }
         let negative = self.signum() < 0;
         let mask = if negative { 0xFF } else { 0 };
-        out.push(if negative { NEGATIVE } else { POSITIVE });
-        let biased = (exponent + BIAS) as u32;
-        out.extend(biased.to_be_bytes().iter().skip(1).map(|b| b ^ mask));
+        let [_, high, middle, low] = ((exponent + BIAS) as u32).to_be_bytes().map(|b| b ^ mask);
+        out.extend_from_slice(&[
+            if negative { NEGATIVE } else { POSITIVE },
+            high,
+            middle,
+            low,
+        ]);
         for pair in digits.chunks(2) {
             let high = pair.first().map_or(0, |d| d - b'0');
             let low = pair.get(1).map_or(0, |d| d - b'0');

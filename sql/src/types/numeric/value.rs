@@ -184,7 +184,12 @@ impl Numeric {
             return None;
         }
         let digits = match self {
-            Self::Small { unscaled, .. } => i64::from(unscaled.unsigned_abs().ilog10()) + 1,
+            Self::Small { unscaled, .. } => {
+                // The logarithm of 128 bits needs a slow division.
+                let magnitude = unscaled.unsigned_abs();
+                i64::from(u64::try_from(magnitude).map_or_else(|_| magnitude.ilog10(), u64::ilog10))
+                    + 1
+            }
             Self::Big { unscaled, .. } => unscaled.magnitude().to_string().len() as i64,
             _ => return None,
         };
