@@ -94,6 +94,7 @@ pub fn cast(
         }
         CastKind::Function(function) => call(function, &[value], cx),
         CastKind::Binary => Ok(relabel(value, ty.oid)),
+        CastKind::Collate(_) => Ok(value),
         CastKind::InOut => {
             let _reservation = memory_limit::reserve(value.estimated_memory().saturating_mul(2))?;
             let mut text = String::new();

@@ -92,11 +92,13 @@ fn the_pgwire_crate_decodes_backend_messages() {
             name: "a".into(),
             ty: PgType::new(Oid::INT4),
             origin: Some((Oid(7), 2)),
+            collation: Default::default(),
         },
         OutputColumn {
             name: "b".into(),
             ty: PgType::with_typmod(Oid::VARCHAR, 14),
             origin: None,
+            collation: Default::default(),
         },
     ];
     out::row_description(&mut buffer, &columns, &[Format::Binary, Format::Text]);

@@ -30,6 +30,7 @@ impl Binder<'_> {
     ) -> Result<Vec<SortKey>, SqlError> {
         let mut out = self.unresolved_order(keys, level)?;
         self.resolve_key_types(&mut out)?;
+        self.collate_sort_keys(&mut out)?;
         Ok(out)
     }
 
@@ -120,7 +121,7 @@ impl Binder<'_> {
             outer @ (Clause::Plain(_) | Clause::Grouped(_)) => outer,
             _ => Clause::Aggregate,
         };
-        let (call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
+        let (mut call, columns) = level.within(within, || self.aggregate_parts(parts, level))?;
         let owner = level.owning_level(&columns);
         let clause = owner.clause.get();
         let refuse =
@@ -145,20 +146,21 @@ impl Binder<'_> {
             )
             .at(at));
         }
-        let ty = call.ty;
+        let result = self.collate_result(&mut call.function, &mut call.args, &mut call.ty)?;
+        let aggregates = &mut owner.collected.borrow_mut().aggregates;
         // The same call is computed once.
-        {
-            let collected = owner.collected.borrow();
-            for (other, column) in &collected.aggregates {
-                if same_call(other, &call) && !has_volatile_argument(&call) {
-                    return Ok(Expr::Column(column.id, column.ty));
-                }
+        let earlier = aggregates
+            .iter()
+            .find(|(other, _)| same_call(other, &call) && !has_volatile_argument(&call));
+        let column = match earlier {
+            Some((_, column)) => column.clone(),
+            None => {
+                let column = self.new_column(parts.name.as_str(), call.ty);
+                aggregates.push((call, column.clone()));
+                column
             }
-        }
-        let column = self.new_column(parts.name.as_str(), ty);
-        let out = Expr::Column(column.id, ty);
-        owner.collected.borrow_mut().aggregates.push((call, column));
-        Ok(out)
+        };
+        self.collated_result(&column, result)
     }
 
     /// Binds the arguments and clauses of an aggregate call; also returns the columns that they use.
@@ -218,6 +220,10 @@ impl Binder<'_> {
             }
         }
         self.resolve_key_types(&mut order)?;
+        if parts.distinct && order.is_empty() {
+            order = self.order_of_distinct(&args);
+        }
+        self.collate_sort_keys(&mut order)?;
         let mut call = AggCall {
             function: found.function,
             args,

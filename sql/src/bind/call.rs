@@ -1,5 +1,5 @@
 //! Binds calls of scalar and set-returning functions, and forms that look like calls (COALESCE, NULLIF,
-//! CURRENT_DATE); dispatches aggregate and window calls. Also checks collation names.
+//! CURRENT_DATE); dispatches aggregate and window calls.
 
 use sqlparser::ast::{
     Expr as Ast, Function as AstFunction, FunctionArg, FunctionArgExpr, FunctionArgOperator,
@@ -34,32 +34,6 @@ pub(crate) struct CallParts<'q> {
     pub(crate) within_group: &'q [OrderByExpr],
     pub(crate) filter: Option<&'q Ast>,
     pub(crate) over: Option<&'q sqlparser::ast::WindowType>,
-}
-
-/// Whether PostgreSQL has a collation of that name where the locale is installed: `de_DE`, `de-x-icu`.
-fn is_locale(name: &str) -> bool {
-    let is_posix = |(language, region): (&str, &str)| {
-        language.len() <= 3 && region.starts_with(|c: char| c.is_ascii_uppercase())
-    };
-    name.ends_with("-x-icu") || name.split_once('_').is_some_and(is_posix)
-}
-
-/// Accepts only byte-order collations and the default, which is byte order here.
-pub(crate) fn check_collation(name: &ObjectName) -> Result<(), SqlError> {
-    let last = name.0.last().and_then(|p| p.as_ident());
-    match last.map(|i| i.value.as_str()) {
-        Some("C" | "POSIX" | "default" | "ucs_basic" | "C.UTF-8" | "C.utf8") => Ok(()),
-        Some(other) if is_locale(other) => {
-            Err(SqlError::unsupported(format!("collation \"{other}\""))
-                .at(last.map_or(0, |i| char_position(i.span.start))))
-        }
-        Some(other) => Err(SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("collation \"{other}\" for encoding \"UTF8\" does not exist"),
-        )
-        .at(last.map_or(0, |i| char_position(i.span.start)))),
-        None => Err(SqlError::unsupported("this collation")),
-    }
 }
 
 /// `pg_typeof`: a constant, but an argument with side effects is still computed.
@@ -263,6 +237,9 @@ impl Binder<'_> {
         if let ("pg_typeof", [one]) = (parts.name.as_str(), args.as_slice()) {
             return Ok(type_of(one, self.domain_of(one, level)));
         }
+        if let ("pg_collation_for", [one]) = (parts.name.as_str(), args.as_slice()) {
+            return self.collation_for(one);
+        }
         let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
         let name = super::json_row::json_variant(&parts.name, &args);
         self.plain_call(
@@ -324,10 +301,13 @@ impl Binder<'_> {
                             [(_, t)] => PgType::new(*t),
                             _ => PgType::new(Oid::RECORD),
                         };
+                        let column =
+                            self.collated_column(name, ty, self.result_derivation(&args, ty));
                         {
                             let collected = level.collected.borrow();
-                            let same = collected.set_calls.iter().find(|(f, a, _)| {
+                            let same = collected.set_calls.iter().find(|(f, a, other)| {
                                 *f == found.function
+                                    && other.collation == column.collation
                                     && a.len() == args.len()
                                     && a.iter().zip(&args).all(|(x, y)| super::same::same(x, y))
                                     && !args.iter().any(super::walk::is_volatile)
@@ -336,7 +316,6 @@ impl Binder<'_> {
                                 return Ok(Expr::Column(column.id, column.ty));
                             }
                         }
-                        let column = self.new_column(name, ty);
                         if columns.len() > 1 {
                             let fields = self.result_fields(found.function, columns, &args);
                             self.records.insert(column.id, fields);
@@ -349,7 +328,7 @@ impl Binder<'_> {
                             .push((found.function, args, column));
                         Ok(out)
                     }
-                    _ => Ok(self.make_call(found.function, args, ty, None)),
+                    _ => self.collated_call(found.function, args, ty),
                 }
             }
         }
@@ -430,19 +409,31 @@ impl Binder<'_> {
         let greatest = parts.name == "greatest";
         let args = self.bind_all(&parts.args, level)?;
         let what = if greatest { "GREATEST" } else { "LEAST" };
-        let (args, ty) = self.unify(args, what, parts.position)?;
+        let (mut args, ty) = self.unify(args, what, parts.position)?;
         if is_unordered(ty.oid) {
             let name = format_type(ty, self);
             let message = format!("could not identify a comparison function for type {name}");
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
         }
-        let less = self.type_operator("<", ty.oid, parts.position)?.function;
-        Ok(Expr::Extreme {
+        let (derivation, less) = (
+            self.derivation_of_all(&args),
+            self.type_operator("<", ty.oid, parts.position)?,
+        );
+        let less = self.collate_operator(less, &mut args)?.function;
+        let extreme = |args, ty| Expr::Extreme {
             args,
             less,
             greatest,
             ty,
-        })
+        };
+        match args
+            .first()
+            .map(Expr::ty)
+            .filter(|compared| compared.oid != ty.oid)
+        {
+            Some(key_type) => self.text_of_key(extreme(args, key_type), ty, derivation),
+            None => Ok(extreme(args, ty)),
+        }
     }
 
     fn nullif(&mut self, parts: &CallParts<'_>, level: &Level<'_>) -> Result<Expr, SqlError> {

@@ -4,6 +4,7 @@
 //! Where the values of an expression have no common width, the datums include their trailing blanks, and the
 //! typmod is `KEEPS_BLANKS_TYPMOD`.
 
+use super::collation::{is_collatable, marked};
 use super::context::Binder;
 use super::tree::{CastKind, Expr};
 use crate::error::{SqlError, SqlState};
@@ -181,6 +182,20 @@ impl Binder<'_> {
         context: Context,
         position: usize,
     ) -> Result<Expr, SqlError> {
+        // The cast goes beneath COLLATE, where it gives a literal its type.
+        if let Expr::Cast {
+            arg,
+            kind: CastKind::Collate(derivation),
+            explicit,
+            ..
+        } = e
+        {
+            let value = self.coerce(*arg, target, context, position)?;
+            return Ok(match is_collatable(value.ty().oid) {
+                true => marked(value, derivation, explicit),
+                false => value,
+            });
+        }
         let from = e.ty();
         let explicit = context == Context::Explicit;
         if target.typmod == KEEPS_BLANKS_TYPMOD && from.oid == target.oid {

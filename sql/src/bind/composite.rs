@@ -170,7 +170,7 @@ impl Binder<'_> {
             Vec::from_iter(fields.chain(columns.drain(..).skip(1).map(|c| (c.expr, c.name))));
         let mut exprs = Vec::with_capacity(values.len());
         for (value, name) in values {
-            let column = self.new_column(Arc::clone(&name), value.ty());
+            let column = self.output_column(Arc::clone(&name), value.ty(), self.derivation(&value));
             let expr = Expr::Column(column.id, column.ty);
             columns.push(NamedColumn {
                 name,

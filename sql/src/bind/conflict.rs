@@ -58,7 +58,7 @@ impl Binder<'_> {
         }
         let existing: Vec<(usize, Column)> = t
             .live_columns()
-            .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
+            .map(|(i, d)| (i, self.table_column(d)))
             .collect();
         let mut ns = Namespace::of_table(self.scope_of(to, alias, &existing)?);
         let mut excluded = self.scope_of(to, "excluded", columns)?;

@@ -13,7 +13,7 @@ use super::lock::LockedItems;
 use super::match_marker::MatchMarkers;
 use super::names::{Level, Namespace};
 use super::table_oid::TableOids;
-use super::tree::{BoundStatement, ColId, Column, Expr, SubqueryId};
+use super::tree::{BoundStatement, ColId, Column, Derivation, Expr, SubqueryId};
 use super::view_text::ViewEdits;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::type_scope::TypeScope;
@@ -78,6 +78,8 @@ pub struct Binder<'a> {
     pub(crate) size: super::size::TreeSize,
     /// Names and types of the fields of columns that are records.
     pub(crate) records: HashMap<ColId, RecordFields>,
+    /// The collations of the columns that do not have the default.
+    pub(super) collations: HashMap<ColId, Derivation>,
     /// The address of the SELECT that is the recursive term of a query with SEARCH or CYCLE, while that is bound.
     pub(super) carrying_select: Option<usize>,
     /// The columns that this SELECT outputs in addition to its own.
@@ -143,6 +145,7 @@ impl<'a> Binder<'a> {
             view_depth: 0,
             size: super::size::TreeSize::default(),
             records: HashMap::new(),
+            collations: HashMap::new(),
             table_oids: TableOids::default(),
             match_markers: MatchMarkers::default(),
             referenced_tables: RefCell::new(Some(BTreeSet::new())),
@@ -259,6 +262,9 @@ impl<'a> Binder<'a> {
         crate::parse::depth::with_stack(|| {
             let next = columns.iter().map(|c| c.id.0 + 1).max().unwrap_or(0);
             self.next_column = self.next_column.max(next);
+            columns
+                .iter()
+                .for_each(|column| self.declare_collation(column));
             let ns = Namespace::of_columns(table, columns);
             let level = Level::new(ns, None);
             level.clause.set(super::names::Clause::Plain(clause));
@@ -303,6 +309,7 @@ impl<'a> Binder<'a> {
             id: self.new_id(),
             name: name.into(),
             ty,
+            collation: Derivation::Default,
         }
     }
 

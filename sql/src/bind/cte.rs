@@ -84,6 +84,7 @@ impl Binder<'_> {
         };
         entry.uses += 1;
         let (id, hidden) = (entry.id, entry.hidden);
+        let collations = Vec::from_iter(entry.query_columns.iter().map(|c| c.collation));
         let Some(columns) = entry.columns.clone() else {
             if entry.is_write {
                 let message = format!("WITH query \"{name}\" does not have a RETURNING clause");
@@ -98,9 +99,10 @@ impl Binder<'_> {
             )
             .at(position));
         };
-        let columns: Vec<Column> = columns
-            .into_iter()
-            .map(|(n, t)| self.new_column(n, t))
+        let columns: Vec<Column> = (columns.into_iter().enumerate())
+            .map(|(at, (n, t))| {
+                self.output_column(n, t, collations.get(at).copied().unwrap_or_default())
+            })
             .collect();
         let (visible, carried) = columns.split_at(columns.len().saturating_sub(hidden));
         if hidden > 0 {
@@ -150,16 +152,16 @@ impl Binder<'_> {
         alias: &TableAlias,
         returning: Option<&Arc<[OutputColumn]>>,
     ) -> Result<(), SqlError> {
-        let named = returning.map(|output| {
-            let columns = output
-                .iter()
-                .map(|c| self.new_column(Arc::clone(&c.name), c.ty));
-            named_columns(alias, &columns.collect::<Vec<_>>())
-        });
+        let output = returning.into_iter().flat_map(|output| output.iter());
+        let query_columns: Vec<_> = output
+            .map(|c| self.output_column(Arc::clone(&c.name), c.ty, c.collation))
+            .collect();
+        let named = returning.map(|_| named_columns(alias, &query_columns));
         self.ctes.push(CteEntry {
             name: alias.name.value.clone(),
             id,
             columns: named.transpose()?,
+            query_columns,
             is_write: true,
             ..CteEntry::default()
         });
@@ -251,6 +253,7 @@ impl Binder<'_> {
         let added = self.added_columns(&traversal.unwrap_or_default(), &mut columns)?;
         if let Some(e) = self.ctes.get_mut(slot) {
             (e.columns, e.uses, e.hidden) = (Some(columns.clone()), 0, added.len());
+            e.query_columns.clone_from(&first.columns);
         }
         let (mut second, carried) = self.carrying_term(right, added.len(), parent)?;
         if second.columns.len() != first.columns.len() {
@@ -274,11 +277,13 @@ impl Binder<'_> {
             self.with_added_columns(&mut second, described, &carried)?;
         }
         let (query, query_columns) = (with_exact_columns(first.rel, &first.columns), first.columns);
-        let second = with_exact_columns(second.rel, &second.columns);
-        let fresh: Vec<Column> = columns
-            .iter()
-            .map(|(n, t)| self.new_column(Arc::clone(n), *t))
+        let terms = query_columns.iter().zip(&second.columns);
+        let fresh: Vec<Column> = (columns.iter().zip(terms))
+            .map(|((n, t), (a, b))| {
+                self.output_column(Arc::clone(n), *t, a.collation.merged(b.collation))
+            })
             .collect();
+        let second = with_exact_columns(second.rel, &second.columns);
         if let Some(e) = self.ctes.get_mut(slot) {
             (e.uses, e.hidden, e.columns) = (0, 0, Some(columns));
             if is_recursive {
@@ -457,7 +462,7 @@ impl Binder<'_> {
             if i == index {
                 e = self.coerce(e, target, Context::Implicit, position)?;
             }
-            let column = self.new_column(Arc::clone(&c.name), e.ty());
+            let column = self.output_column(Arc::clone(&c.name), e.ty(), c.collation);
             columns.push(column.clone());
             exprs.push((e, column));
         }

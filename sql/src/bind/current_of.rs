@@ -89,6 +89,7 @@ impl Binder<'_> {
             output.push(OutputColumn {
                 name: Arc::from(""),
                 ty: key.column.ty,
+                collation: key.column.collation,
                 origin: Some((key.table, position_number(key.position)?)),
             });
             bound.columns.push(key.column);

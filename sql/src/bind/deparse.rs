@@ -4,7 +4,8 @@
 //! the text resolves the same operator even if the available casts change. They are omitted at the top level
 //! and where a boolean is expected.
 
-use super::tree::{CastKind, ColId, Expr};
+use super::tree::{CastKind, ColId, Derivation, Expr};
+use crate::catalog::collation::stored_name;
 use crate::error::SqlError;
 use crate::parse::keywords;
 use crate::types::composite::attributes;
@@ -76,6 +77,10 @@ impl Printer<'_> {
     /// Prints an expression including its implicit cast.
     fn operand(&self, e: &Expr) -> Result<String, SqlError> {
         match e {
+            Expr::Cast {
+                kind: CastKind::Collate(_),
+                ..
+            } => self.print(e),
             Expr::Cast { arg, kind, ty, .. } => self.cast(arg, kind, *ty, true),
             e => self.print(e),
         }
@@ -212,6 +217,11 @@ impl Printer<'_> {
     }
 
     fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
+        match super::collated::as_written(function, args) {
+            Some((Some(name), value)) => return Ok(format!("{name}({})", self.operand(value)?)),
+            Some((None, value)) => return self.operand(value),
+            None => {}
+        }
         if (1..=2).contains(&args.len())
             && let Some(name) = operator_of(function, args)
         {
@@ -244,6 +254,13 @@ impl Printer<'_> {
         if !shows_cast {
             // The cast is implicit; rebinding restores it.
             return self.print(arg);
+        }
+        if let CastKind::Collate(Derivation::Explicit(collation)) = kind {
+            return Ok(format!(
+                "({} COLLATE {})",
+                self.operand(arg)?,
+                stored_name(*collation)
+            ));
         }
         if let CastKind::Domain(domain) = kind {
             return Ok(format!(

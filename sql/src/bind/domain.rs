@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::context::Binder;
 use super::names::Level;
-use super::tree::{CastKind, Expr};
+use super::tree::{CastKind, Derivation, Expr};
 use crate::error::SqlError;
 use crate::parse::depth::with_stack;
 use crate::types::Oid;
@@ -18,6 +18,7 @@ pub(crate) const VALUE: &str = "value";
 pub struct BoundDomain {
     pub(crate) oid: Oid,
     pub(crate) not_null: bool,
+    pub(crate) collation: Derivation,
     /// Names and conditions. The only column in a condition is the value.
     pub(crate) checks: Vec<(String, Expr)>,
     /// The domain that this one is declared over.
@@ -53,11 +54,14 @@ impl Binder<'_> {
         };
         if let Some(domain) = self.cx.catalog.domain(oid) {
             bound.not_null = domain.not_null;
+            bound.collation = Derivation::declared(domain.collation);
             bound.parent = domain
                 .parent
                 .map(|parent| with_stack(|| self.domain(parent)))
                 .transpose()?;
-            let value = [self.new_column(VALUE, domain.base)];
+            // As in PostgreSQL, the domain's own COLLATE does not apply to its checks.
+            let of_base = bound.parent.as_ref().map(|parent| parent.collation);
+            let value = [self.collated_column(VALUE, domain.base, of_base.unwrap_or_default())];
             for check in &domain.checks {
                 let condition = crate::parse::expression(&check.expr)?;
                 bound.checks.push((
@@ -66,7 +70,7 @@ impl Binder<'_> {
                 ));
             }
         } else if let Some(element) = oid.underlying_user_type().filter(|element| *element != oid) {
-            bound.element = Some(self.domain(element)?);
+            bound.collation = bound.element.insert(self.domain(element)?).collation;
         }
         for (at, attribute) in self.attributes_of(oid).into_iter().flatten().enumerate() {
             if has_domain(attribute.declared, self) {

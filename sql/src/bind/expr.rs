@@ -4,7 +4,7 @@ use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, Expr as Ast, UnaryOperator, Value, ValueWithSpan,
 };
 
-use super::coerce::{Context, array_of, category, element_of, trimmed_for_comparison};
+use super::coerce::{Context, array_of, category, trimmed_for_comparison};
 use super::context::Binder;
 use super::names::Level;
 use super::position::strip_parens;
@@ -108,21 +108,7 @@ impl Binder<'_> {
                 format: None,
             } => self.written_cast(expr, data_type, level),
             Ast::TypedString(t) => self.typed_string(&t.data_type, &t.value),
-            Ast::Collate { expr, collation } => {
-                let inner = self.expr(expr, level)?;
-                super::call::check_collation(collation)?;
-                if !is_collatable(inner.ty().oid) {
-                    return Err(SqlError::new(
-                        SqlState::DATATYPE_MISMATCH,
-                        format!(
-                            "collations are not supported by type {}",
-                            format_type(inner.ty(), self)
-                        ),
-                    )
-                    .at(position()));
-                }
-                Ok(inner)
-            }
+            Ast::Collate { expr, collation } => self.collate(expr, collation, level),
             Ast::Case {
                 case_token: _,
                 end_token: _,
@@ -646,10 +632,6 @@ impl Binder<'_> {
         };
         Err(SqlError::new(state, message).at(at))
     }
-}
-
-fn is_collatable(ty: Oid) -> bool {
-    ty == Oid::UNKNOWN || category(element_of(ty).unwrap_or(ty)) == 'S'
 }
 
 /// Rejects arrays of `int2vector` or `oidvector`: the vectors would become an array dimension.

@@ -139,6 +139,11 @@ fn simplify(e: &mut Expr) -> Option<Expr> {
             kind: super::tree::CastKind::Domain(_),
             ..
         } => None,
+        Expr::Cast {
+            arg,
+            kind: super::tree::CastKind::Collate(_),
+            ..
+        } => Some(std::mem::replace(arg, boolean(None))),
         Expr::Cast { arg, ty, .. } if is_null(arg) => Some(Expr::Const(Datum::Null, *ty)),
         Expr::And(items) => junction(items, false),
         Expr::Or(items) => junction(items, true),

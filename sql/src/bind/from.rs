@@ -590,9 +590,7 @@ impl Binder<'_> {
     ) -> (Rel, Vec<(usize, Column)>) {
         let all = t.columns.iter().enumerate();
         let wanted = all.filter(|(_, c)| !c.dropped && (with_hidden || c.attnum != 0));
-        let mut columns: Vec<_> = wanted
-            .map(|(i, c)| (i, self.new_column(c.name.as_str(), c.ty)))
-            .collect();
+        let mut columns: Vec<_> = wanted.map(|(i, c)| (i, self.table_column(c))).collect();
         let rel = match tree {
             Some(tree) => {
                 self.add_tree_columns(&tree, &mut columns, with_hidden);

@@ -58,7 +58,7 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
         let label = alias_name(alias).unwrap_or(function).to_owned();
-        let column = self.new_column(label.as_str(), value.ty());
+        let column = self.output_column(label.as_str(), value.ty(), self.derivation(&value));
         let mut columns = vec![NamedColumn {
             name: Arc::clone(&column.name),
             expr: Expr::Column(column.id, column.ty),
@@ -169,12 +169,14 @@ impl Binder<'_> {
                 [(_, t)] if !super::coerce::is_polymorphic(*t) => PgType::new(*t),
                 _ => ty,
             };
-            vec![self.new_column(label, ty)]
+            vec![self.output_column(label, ty, self.result_derivation(&args, ty))]
         } else {
             let fields = self.result_fields(found.function, declared, &args);
             fields
                 .iter()
-                .map(|(n, t)| self.new_column(Arc::clone(n), *t))
+                .map(|(n, t)| {
+                    self.output_column(Arc::clone(n), *t, self.result_derivation(&args, *t))
+                })
                 .collect()
         };
         let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));

@@ -169,7 +169,7 @@ fn is_immutable(function: &Function) -> bool {
 fn is_immutable_cast(kind: &CastKind, from: Oid, to: Oid) -> bool {
     match kind {
         CastKind::Function(function) => is_immutable(function),
-        CastKind::Binary | CastKind::Typmod | CastKind::Row => true,
+        CastKind::Binary | CastKind::Typmod | CastKind::Row | CastKind::Collate(_) => true,
         // Settings affect the output of floats and `bytea`, but not their input.
         CastKind::InOut => {
             has_fixed_text(from)

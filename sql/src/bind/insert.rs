@@ -229,7 +229,7 @@ impl Binder<'_> {
     fn new_row(&mut self, table: &TableDesc) -> Vec<Column> {
         table
             .live_columns()
-            .map(|(_, c)| self.new_column(c.name.as_str(), c.ty))
+            .map(|(_, c)| self.table_column(c))
             .collect()
     }
 
@@ -251,6 +251,7 @@ impl Binder<'_> {
                 let mut value = Expr::Column(column.id, column.ty);
                 if let Some((_, computed)) = generated.next_if(|(next, _)| next == position) {
                     (value, column.id) = (computed, self.new_id());
+                    self.declare_collation(column);
                 }
                 exprs.push((value, column.clone()));
             }

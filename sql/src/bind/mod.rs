@@ -9,6 +9,7 @@
 //!   validates one and produces that text.
 //! * `index`: the expressions of an index. `implication`: whether conditions imply an index's predicate.
 //! * `named_argument`: puts the named arguments of a call in order.
+//! * `collation`: derives the collation of an expression. `collated`: applies an ICU collation.
 //! * `comparable`: types and casts that preserve sort keys.
 //! * `match_marker`: marks the matched rows of outer joins. `size`: limits the size and depth of bound trees.
 //! * `Assignee`: the target of an assignment, named in type errors.
@@ -28,6 +29,8 @@ mod aggregate;
 mod call;
 mod cast;
 mod coerce;
+mod collated;
+pub(crate) mod collation;
 pub(crate) mod comparable;
 mod composite;
 mod conflict;
@@ -79,7 +82,6 @@ pub(crate) mod walk;
 mod window;
 mod write;
 
-pub(crate) use call::check_collation;
 pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};

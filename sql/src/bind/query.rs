@@ -222,6 +222,7 @@ impl Binder<'_> {
                 name: Arc::clone(&c.name),
                 ty: c.ty,
                 origin: *origin,
+                collation: c.collation,
             })
             .collect();
         Ok(BoundQuery {
@@ -417,6 +418,7 @@ impl Binder<'_> {
             };
             keys.push(self.sort_key(Expr::Column(c.id, c.ty), options, at)?);
         }
+        self.collate_sort_keys(&mut keys)?;
         if !keys.is_empty() {
             bound.rel = Rel::Sort {
                 input: Box::new(bound.rel),
@@ -540,7 +542,11 @@ impl Binder<'_> {
             if !all {
                 self.require_equality(PgType::new(common), 0)?;
             }
-            columns.push(self.new_column(l.name, PgType::with_typmod(common, typmod)));
+            let (ty, collation) = (
+                PgType::with_typmod(common, typmod),
+                l.collation.merged(r.collation),
+            );
+            columns.push(self.output_column(l.name, ty, collation));
         }
         let rel = Rel::SetOp {
             op,
@@ -598,10 +604,11 @@ impl Binder<'_> {
             } else {
                 self.unify(exprs, "VALUES", at)?
             };
+            let collation = self.derivation_of_all(&exprs);
             for (row, e) in out.iter_mut().zip(exprs) {
                 row.push(e);
             }
-            columns.push(self.new_column(format!("column{}", i + 1), ty));
+            columns.push(self.output_column(format!("column{}", i + 1), ty, collation));
         }
         let origins = vec![None; columns.len()];
         Ok(BoundSubquery {

@@ -502,7 +502,8 @@ impl Binder<'_> {
             Some(left) => (vec![left, right], vec![left_at, right_at]),
             None => (vec![right], vec![right_at]),
         };
-        let Ok((args, ty)) = self.coerce_arguments(name, &found, args.clone(), &arg_positions, at)
+        let Ok((mut args, ty)) =
+            self.coerce_arguments(name, &found, args.clone(), &arg_positions, at)
         else {
             // Keep input errors of constants; report a failed match as an undefined operator.
             return match self.coerce_arguments(name, &found, args, &arg_positions, at) {
@@ -512,6 +513,7 @@ impl Binder<'_> {
                 other => other.map(|_| Expr::Const(Datum::Null, PgType::new(Oid::UNKNOWN))),
             };
         };
+        let op = self.collate_operator(op, &mut args)?;
         Ok(self.make_call(op.function, args, ty, op.comparison))
     }
 

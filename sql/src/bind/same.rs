@@ -3,11 +3,14 @@
 //! It matches GROUP BY and ORDER BY expressions with the select list and deduplicates aggregates. It is
 //! therefore stricter than value equality: 1.0 and 1.00 are equal but print differently.
 
+use super::collation::unmarked;
 use super::tree::{CastKind, Expr, Subquery};
 use crate::types::are_identical;
 
-/// Whether two expressions are structurally equal. Columns are compared by id.
+/// Whether two expressions are structurally equal. Columns are compared by id, and COLLATE, which changes no
+/// value, is ignored.
 pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
+    let (a, b) = (unmarked(a), unmarked(b));
     match (a, b) {
         (Expr::Const(x, t), Expr::Const(y, u)) => t == u && are_identical(x, y),
         (Expr::Param(i, t), Expr::Param(j, u)) => i == j && t == u,

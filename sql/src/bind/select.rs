@@ -18,7 +18,7 @@ use super::position::strip_parens;
 use super::position_of;
 use super::query::{BoundSubquery, LimitAndOffset, QueryTail, limit, output_position};
 use super::same::same;
-use super::tree::{ColId, Column, Expr, Rel, SortKey};
+use super::tree::{ColId, Column, Derivation, Expr, Rel, SortKey};
 use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -175,11 +175,8 @@ impl Binder<'_> {
         // The clauses are bound in the order in which PostgreSQL reports errors.
         let mut items = self.targets(&s.projection, &level, resolves_unknown)?;
         items.extend(self.carried_items(s, &rel)?);
-        if let Some(w) = &s.selection {
-            let bound = level.within(Clause::Plain("WHERE"), || self.expr(w, &level))?;
-            let predicate = self.coerce_to_bool(bound, "WHERE", position_of(w))?;
-            let input = Box::new(rel);
-            rel = Rel::Filter { input, predicate };
+        if let Some(condition) = &s.selection {
+            rel = self.where_clause(rel, condition, &level)?;
         }
         let mut having_bound = match &s.having {
             Some(h) => {
@@ -206,6 +203,12 @@ impl Binder<'_> {
             }
         }
         check_order(&items, &order, is_distinct, &on)?;
+        // Grouping replaces expressions by columns, which have no collations.
+        self.collate_sort_keys(order.iter_mut().map(|(key, _)| key))?;
+        let collations: Vec<_> = items
+            .iter()
+            .map(|item| self.derivation(&item.expr))
+            .collect();
         let mut counts = self.limit_and_offset(tail, Some(&level), parent)?;
         if let Some(error) = level.window_error.take() {
             return Err(error);
@@ -259,7 +262,20 @@ impl Binder<'_> {
             }
         }
         rel = project_sets(rel, sets);
+        let items = items.into_iter().zip(collations).collect();
         self.project(rel, items, order, on, is_distinct, tail, &level, counts)
+    }
+
+    fn where_clause(
+        &mut self,
+        rel: Rel,
+        condition: &Ast,
+        level: &Level<'_>,
+    ) -> Result<Rel, SqlError> {
+        let bound = level.within(Clause::Plain("WHERE"), || self.expr(condition, level))?;
+        let predicate = self.coerce_to_bool(bound, "WHERE", position_of(condition))?;
+        let input = Box::new(rel);
+        Ok(Rel::Filter { input, predicate })
     }
 
     /// The select list with its stars expanded.
@@ -570,7 +586,7 @@ impl Binder<'_> {
     fn project(
         &mut self,
         rel: Rel,
-        items: Vec<TargetEntry>,
+        items: Vec<(TargetEntry, Derivation)>,
         order: Vec<(SortKey, usize)>,
         on: Vec<Expr>,
         is_distinct: bool,
@@ -581,11 +597,11 @@ impl Binder<'_> {
         let mut exprs: Vec<(Expr, Column)> = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
         let mut origins = Vec::with_capacity(items.len());
-        for item in items {
+        for (item, collation) in items {
             if is_distinct {
                 self.require_equality(item.expr.ty(), item.position)?;
             }
-            let column = self.new_column(item.name, item.expr.ty());
+            let column = self.output_column(item.name, item.expr.ty(), collation);
             self.name_fields(&item.expr, column.id);
             columns.push(column.clone());
             origins.push(item.origin);

@@ -50,6 +50,7 @@ impl Binder<'_> {
                 name: Arc::clone(&column.name),
                 ty: column.ty,
                 origin: None,
+                collation: column.collation,
             });
             let output = descriptions.collect();
             let mut rel = Rel::Project {

@@ -49,6 +49,7 @@ fn output_of(columns: &[Column]) -> Arc<[OutputColumn]> {
         name: Arc::clone(&column.name),
         ty: column.ty,
         origin: None,
+        collation: column.collation,
     };
     columns.iter().map(output).collect()
 }
@@ -207,7 +208,7 @@ impl Binder<'_> {
             returning.take_if(|r| r.exprs.iter().any(Expr::has_subquery))?;
         let columns: Vec<Column> = output
             .iter()
-            .map(|c| self.new_column(Arc::clone(&c.name), c.ty))
+            .map(|c| self.output_column(Arc::clone(&c.name), c.ty, c.collation))
             .collect();
         let mut rel = Rel::Project {
             input: Box::new(Rel::Unit),

@@ -7,7 +7,7 @@ use sqlparser::ast::{Expr as Ast, Value};
 use super::coerce::Assignee;
 use super::context::{BindContext, Binder};
 use super::deparse::{deparse, identifier};
-use super::tree::{ColId, Column, Expr};
+use super::tree::{ColId, Column, Derivation, Expr};
 use crate::catalog::desc::{ColumnDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::types::PgType;
@@ -188,6 +188,7 @@ pub(crate) fn table_columns(columns: &[ColumnDesc]) -> Vec<Column> {
             id: ColId(u32::try_from(position).unwrap_or(u32::MAX)),
             name: c.name.as_str().into(),
             ty: c.ty,
+            collation: Derivation::declared(c.collation),
         })
         .collect()
 }
@@ -206,6 +207,10 @@ fn immutable(e: &Expr) -> bool {
             kind: super::tree::CastKind::Function(f),
             ..
         } => f.volatility == Volatility::Immutable,
+        Expr::Cast {
+            kind: super::tree::CastKind::Collate(_),
+            ..
+        } => true,
         // A cast from or to an enum is not immutable, because its labels can be renamed.
         Expr::Cast { arg, ty, .. } => ty
             .oid

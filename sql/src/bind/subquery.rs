@@ -164,10 +164,12 @@ impl Binder<'_> {
             let [lt, rt] = targets.as_slice() else {
                 return Err(SqlError::internal("operator types"));
             };
-            lefts.push(self.coerce(l, PgType::new(*lt), Context::Implicit, at)?);
+            let l = self.coerce(l, PgType::new(*lt), Context::Implicit, at)?;
             if column.ty.oid != *rt || column.ty.typmod == KEEPS_BLANKS_TYPMOD {
                 self.coerce_output(&mut bound, i, PgType::new(*rt), at)?;
             }
+            let (op, l) = self.collate_subquery_operator(op, l, (&mut bound, i))?;
+            lefts.push(l);
             functions.push(op.function);
             comparison = comparison.or(op.comparison);
         }
@@ -299,6 +301,9 @@ impl Binder<'_> {
                 array_at,
             )?
         };
+        let mut operands = vec![left, array];
+        let op = self.collate_operator(op, &mut operands)?;
+        let (array, left) = (operands.remove(1), operands.remove(0));
         Ok(Expr::ArrayCompare {
             left: Box::new(left),
             function: op.function,
@@ -434,7 +439,7 @@ impl Binder<'_> {
             return e;
         }
         let ty = e.ty();
-        let column = self.new_column("?column?", ty);
+        let column = self.collated_column("?column?", ty, self.derivation(&e));
         Expr::Subquery(Box::new(Subquery {
             id: self.new_subquery(),
             rel: Rel::Project {

@@ -264,7 +264,7 @@ impl Binder<'_> {
         columns.push(self.new_oid_column(&tree.root));
         let extra = (tree.oid_position() + 1..).zip(&tree.extra_columns);
         for (position, column) in extra.filter(|_| with_hidden) {
-            columns.push((position, self.new_column(column.name.as_str(), column.ty)));
+            columns.push((position, self.table_column(column)));
         }
     }
 }

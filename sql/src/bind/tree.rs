@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::collation::Derivation;
 use super::index::BoundIndex;
 use super::table_tree::TableTree;
 use crate::catalog::desc::{IndexDesc, TableDesc};
@@ -38,6 +39,9 @@ pub struct Column {
     pub name: Arc<str>,
     /// Its type.
     pub ty: PgType,
+    /// Its collation, which only the binder needs.
+    #[serde(skip)]
+    pub collation: Derivation,
 }
 
 /// The method of a cast.
@@ -59,6 +63,9 @@ pub enum CastKind {
     /// Gives a composite type to a row whose fields have the types of its attributes.
     #[serde(skip)]
     Row,
+    /// Gives a collation to the value, which stays as it is.
+    #[serde(skip)]
+    Collate(Derivation),
 }
 
 /// A scalar expression. All variants but `Subquery` can be serialized for other nodes of the cluster.
@@ -522,6 +529,8 @@ pub struct OutputColumn {
     pub ty: PgType,
     /// The source table column, if any: table OID and attnum.
     pub origin: Option<(Oid, i16)>,
+    /// Its collation, for a table or view that is created from the query.
+    pub collation: Derivation,
 }
 
 /// A query with its outputs.
@@ -641,6 +650,10 @@ pub struct BoundDelete {
 
 /// A statement that reads or writes rows.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a statement has one, behind an `Arc`"
+)]
 pub enum BoundStatement {
     /// SELECT, VALUES, TABLE.
     Query(BoundQuery),

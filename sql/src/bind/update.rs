@@ -233,7 +233,7 @@ impl Binder<'_> {
         rel = self.filtered(rel, filter.as_ref(), &level)?;
         let mut returning_row: Vec<(usize, Column)> = t
             .live_columns()
-            .map(|(i, d)| (i, self.new_column(d.name.as_str(), d.ty)))
+            .map(|(i, d)| (i, self.table_column(d)))
             .collect();
         if target.tree.is_some() {
             returning_row.push(self.new_oid_column(t));
@@ -313,7 +313,7 @@ impl Binder<'_> {
         let mut exprs: Vec<_> = passed.map(|c| (Expr::Column(c.id, c.ty), c)).collect();
         for (position, value) in values {
             let c = column(t, position)?;
-            let column = self.new_column(c.name.as_str(), c.ty);
+            let column = self.table_column(c);
             // Replaces the placeholder of a generated column that was set to DEFAULT.
             new.retain(|(other, _)| *other != position);
             new.push((position, column.clone()));

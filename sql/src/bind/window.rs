@@ -91,7 +91,7 @@ impl Binder<'_> {
             )
             .at(position));
         }
-        let call = level.within(Clause::Window, || -> Result<WindowCall, SqlError> {
+        let mut call = level.within(Clause::Window, || -> Result<WindowCall, SqlError> {
             let args = self.bind_all(&parts.args, level)?;
             let filter =
                 level.within(Clause::Plain("FILTER"), || self.call_filter(parts, level))?;
@@ -136,18 +136,17 @@ impl Binder<'_> {
                 ty,
             })
         })?;
-        {
-            let collected = level.collected.borrow();
-            for (other, column) in &collected.windows {
-                if same_call(other, &call) {
-                    return Ok(Expr::Column(column.id, column.ty));
-                }
+        let result = self.collate_result(&mut call.function, &mut call.args, &mut call.ty)?;
+        let windows = &mut level.collected.borrow_mut().windows;
+        let column = match windows.iter().find(|(other, _)| same_call(other, &call)) {
+            Some((_, column)) => column.clone(),
+            None => {
+                let column = self.new_column(parts.name.as_str(), call.ty);
+                windows.push((call, column.clone()));
+                column
             }
-        }
-        let column = self.new_column(parts.name.as_str(), call.ty);
-        let out = Expr::Column(column.id, column.ty);
-        level.collected.borrow_mut().windows.push((call, column));
-        Ok(out)
+        };
+        self.collated_result(&column, result)
     }
 
     fn window(&mut self, over: &WindowType, level: &Level<'_>) -> Result<Definition, SqlError> {

@@ -166,6 +166,9 @@ impl Binder<'_> {
     ) -> Result<Expr, SqlError> {
         let ast = crate::parse::expression(text)?;
         let columns: Vec<Column> = columns.iter().map(|(_, c)| c.clone()).collect();
+        columns
+            .iter()
+            .for_each(|column| self.declare_collation(column));
         let level = Level::new(Namespace::of_columns(&t.name, &columns), None);
         level
             .clause
@@ -207,6 +210,7 @@ impl Binder<'_> {
                 name: item.name,
                 ty: item.expr.ty(),
                 origin: item.origin,
+                collation: self.derivation(&item.expr),
             });
             exprs.push(item.expr);
         }

@@ -18,6 +18,7 @@ use super::tuning::{ColumnTuning, TableTuning};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
 use crate::parse::{OnCommit, is_temporary};
+use crate::types::collation::CollationDesc;
 pub use crate::types::domain::CheckDesc;
 use crate::types::opclass::IndexMethod;
 use crate::types::{Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
@@ -88,6 +89,9 @@ pub struct ColumnDesc {
     /// Properties that only PostgreSQL acts on.
     #[serde(default, with = "super::stored_only")]
     pub tuning: ColumnTuning,
+    /// COLLATE, its own or that of its domain.
+    #[serde(default, with = "super::stored_only")]
+    pub collation: Option<Oid>,
 }
 
 impl ColumnDesc {
@@ -111,6 +115,7 @@ impl ColumnDesc {
             missing: None,
             domain: None,
             tuning: ColumnTuning::default(),
+            collation: None,
             comment: None,
         }
     }
@@ -276,6 +281,9 @@ pub struct TableDesc {
     /// Its parents, children and partitioning.
     #[serde(default, with = "super::stored_only")]
     pub inheritance: Inheritance,
+    /// The composite type of a typed table.
+    #[serde(default, with = "super::stored_only")]
+    pub of_type: Option<Oid>,
     /// Its row type, once that is derived.
     #[serde(skip)]
     pub derived_type: BoundCache,
@@ -449,6 +457,8 @@ pub struct CatalogSnapshot {
     pub types: SharedMap<Oid, Arc<TypeDesc>>,
     /// The extensions that have a catalog row, by OID.
     pub extensions: SharedMap<Oid, Arc<ExtensionDesc>>,
+    /// User-defined collations by OID.
+    pub collations: SharedMap<Oid, Arc<CollationDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
     /// OID of the table of each index and constraint.
@@ -534,6 +544,7 @@ impl CatalogSnapshot {
             sequences: SharedMap::default(),
             types: SharedMap::default(),
             extensions: SharedMap::default(),
+            collations: SharedMap::default(),
             names: SharedMap::default(),
             owning_tables: SharedMap::default(),
             users: SharedMap::default(),

@@ -11,6 +11,7 @@ use super::extension::ExtensionDesc;
 use super::rows::{self, RowKind};
 
 use crate::error::SqlError;
+use crate::types::collation::CollationDesc;
 use crate::types::{Oid, TypeDesc};
 
 /// An object that is stored as one catalog row.
@@ -76,6 +77,10 @@ descriptors! {
     TypeDesc {
         rows: Type, schema: schema,
         add: |s, new| drop(s.types.insert(new.oid, new)), remove: |s, oid| drop(s.types.remove(&oid))
+    }
+    CollationDesc {
+        rows: Collation, schema: schema,
+        add: |s, new| drop(s.collations.insert(new.oid, new)), remove: |s, oid| drop(s.collations.remove(&oid))
     }
     ExtensionDesc {
         rows: Extension, schema: schema,

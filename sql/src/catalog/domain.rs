@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::collation::user_defined;
 use super::desc::{CatalogSnapshot, ColumnDesc};
 use super::type_scope::types_in;
 use crate::types::domain::DomainDesc;
@@ -18,7 +19,9 @@ impl DomainDesc {
     /// The user-defined types and extensions of its base and its default, without which it cannot exist.
     pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
         let of_default = self.default.iter().flat_map(|sql| types_in(sql));
-        of_default.chain(self.declared_base().oid.defining_object())
+        of_default
+            .chain(self.declared_base().oid.defining_object())
+            .chain(user_defined(self.collation))
     }
 
     /// [`Self::required_types`] and those of its checks.

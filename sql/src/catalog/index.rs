@@ -32,9 +32,12 @@ pub struct IndexColumn {
     #[serde(default, with = "super::stored_only")]
     pub expression: Option<KeyExpression>,
     /// The operator class; `None` for the default of a b-tree. All b-tree classes of a type order alike, since
-    /// text has only the C collation.
+    /// indexes keep texts in byte order.
     #[serde(default, with = "super::stored_only")]
     pub class: Option<Oid>,
+    /// COLLATE, unless it is that of the column. It is only shown.
+    #[serde(default, with = "super::stored_only")]
+    pub collation: Option<Oid>,
 }
 
 /// An expression as a key of an index.
@@ -66,6 +69,7 @@ impl IndexColumn {
             nulls_first: false,
             expression: None,
             class: None,
+            collation: None,
         }
     }
 

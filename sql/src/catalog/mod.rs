@@ -7,6 +7,7 @@
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types and extensions on a search path.
+//! * `collation`: finds collations by OID, by name and in stored SQL.
 //! * `advisory`: encodes the key of an advisory lock as bytes.
 //! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
@@ -19,6 +20,7 @@
 
 pub(crate) mod advisory;
 pub mod cache;
+pub(crate) mod collation;
 pub mod database;
 pub mod desc;
 pub(crate) mod descriptor;

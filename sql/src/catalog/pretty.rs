@@ -31,7 +31,7 @@ enum Kind {
     Binary(Option<char>),
     /// An operator with one operand.
     Unary,
-    /// An operator with ANY or ALL, or with a schema; AT TIME ZONE.
+    /// An operator with ANY or ALL, or with a schema; AT TIME ZONE; COLLATE.
     Other,
     /// No operator: a column, a constant, a call, a cast, a CASE.
     Plain,
@@ -134,6 +134,9 @@ fn kind(tokens: &[Token<'_>]) -> Kind {
         return Kind::Test;
     }
     if words().any(|word| matches!(word, "AT" | "OPERATOR")) {
+        return Kind::Other;
+    }
+    if words().any(|word| word == "COLLATE") {
         return Kind::Other;
     }
     let at = tokens

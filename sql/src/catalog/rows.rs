@@ -10,6 +10,7 @@
 //! catalog ‖ 's' ‖ oid (4)       sequence
 //! catalog ‖ 'y' ‖ oid (4)       type
 //! catalog ‖ 'x' ‖ oid (4)       extension
+//! catalog ‖ 'c' ‖ oid (4)       collation
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
@@ -24,8 +25,8 @@
 //! versions may still exist.
 //!
 //! The table shows the keys for the database `postgres`. Only these differ in other databases:
-//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'` and `'y'` of the catalog, and `database (4)` follows
-//! the OID in a `'u'` key.
+//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'` and `'c'` of the catalog, and
+//! `database (4)` follows the OID in a `'u'` key.
 //!
 //! Some built-in objects, such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
 //!
@@ -72,6 +73,8 @@ pub(crate) enum RowKind {
     Type,
     /// Installed extensions.
     Extension,
+    /// User-defined collations.
+    Collation,
 }
 
 impl RowKind {
@@ -83,6 +86,7 @@ impl RowKind {
             Self::Sequence => b's',
             Self::Type => b'y',
             Self::Extension => b'x',
+            Self::Collation => b'c',
         }
     }
 

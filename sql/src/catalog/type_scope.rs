@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use sqlparser::tokenizer::Token;
 
+use super::collation::{collations_in, user_defined};
 use super::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, PG_CATALOG, TableDesc};
 use super::names::path_schemas;
 use crate::parse::keywords::quoted;
@@ -71,6 +72,17 @@ impl<T: TypeScope> UserTypes for T {
         let (catalog, _) = self.scope();
         let schema = catalog.schema_of_built_in(member.extension()?)?;
         (!self.finds_built_in(member, None)).then_some(&catalog.schemas.get(&schema)?.name)
+    }
+
+    fn collation_qualifier_and_name(&self, oid: Oid) -> Option<(Option<&str>, &str)> {
+        let (catalog, search_path) = self.scope();
+        let collation = catalog.collation(oid)?;
+        let is_hidden = collation.schema != PG_CATALOG
+            && catalog
+                .visible_collation(search_path, &collation.name)
+                .is_none_or(|found| found.oid != oid);
+        let schema = catalog.schemas.get(&collation.schema).filter(|_| is_hidden);
+        Some((schema.map(|schema| &*schema.name), &collation.name))
     }
 
     fn has_schema(&self, name: &str) -> bool {
@@ -220,7 +232,7 @@ fn member_references(sql: &str) -> Vec<MemberReference> {
     (0..tokens.len()).filter_map(reference_at).collect()
 }
 
-/// The user-defined types and the extensions that stored SQL uses.
+/// The user-defined types and collations, and the extensions, that stored SQL uses.
 pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
     let extensions = member_references(sql)
         .into_iter()
@@ -229,6 +241,7 @@ pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
         .into_iter()
         .filter_map(|found| found.ty.underlying_user_type())
         .chain(extensions)
+        .chain(collations_in(sql).into_iter().map(|(oid, _)| oid))
 }
 
 /// Whether stored SQL has a constant of one of `types`, or casts anything but NULL to one.
@@ -243,7 +256,7 @@ pub(crate) fn builds_value_of(sql: &str, types: &BTreeSet<Oid>) -> bool {
     })
 }
 
-/// Stored SQL with the current names of its types, enum labels and extensions' schemas.
+/// Stored SQL with the current names of its types, enum labels, collations and extensions' schemas.
 pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     let mut shown = sql.to_owned();
     for member in member_references(sql).into_iter().rev() {
@@ -265,6 +278,11 @@ pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
         }
         shown.replace_range(bytes, &text);
     }
+    for (oid, bytes) in collations_in(&shown).into_iter().rev() {
+        if let Some(name) = cx.types().collation_name(oid) {
+            shown.replace_range(bytes, &name);
+        }
+    }
     shown
 }
 
@@ -277,6 +295,7 @@ impl ColumnDesc {
             .defining_object()
             .into_iter()
             .chain(self.generated.iter().flat_map(|sql| types_in(sql)))
+            .chain(user_defined(self.collation))
     }
 }
 
@@ -287,6 +306,11 @@ impl IndexDesc {
         self.all_sql()
             .flat_map(|sql| types_in(&sql.text))
             .chain(classes)
+            .chain(
+                self.columns
+                    .iter()
+                    .filter_map(|key| user_defined(key.collation)),
+            )
     }
 }
 
@@ -303,7 +327,7 @@ impl TableDesc {
             .chain(&self.view)
     }
 
-    /// The user-defined types and extensions of its columns, defaults, checks, indexes and view query.
+    /// The user-defined types and extensions of OF, its columns, defaults, checks, indexes and view query.
     pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
         self.stored_sql()
             .flat_map(|sql| types_in(sql))
@@ -312,6 +336,7 @@ impl TableDesc {
                     .flat_map(|(_, column)| column.required_types()),
             )
             .chain(self.indexes.iter().flat_map(|index| index.required_types()))
+            .chain(self.of_type)
             .collect()
     }
 }

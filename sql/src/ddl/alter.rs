@@ -9,7 +9,6 @@ use super::alter_column::cast_for_rewrite;
 use super::constraint::PRIMARY_INDEX_ID;
 use super::execute::Ddl;
 use super::expression::is_volatile;
-use crate::bind::check_collation;
 use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
@@ -45,6 +44,7 @@ impl Ddl {
             | ObjectKind::Schema
             | ObjectKind::Type
             | ObjectKind::Domain
+            | ObjectKind::Collation
             | ObjectKind::Extension => ("ALTER TABLE", "relation"),
             ObjectKind::View => ("ALTER VIEW", "relation"),
             ObjectKind::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
@@ -72,6 +72,7 @@ impl Ddl {
             | ObjectKind::Schema
             | ObjectKind::Type
             | ObjectKind::Domain
+            | ObjectKind::Collation
             | ObjectKind::Extension => None,
             ObjectKind::View => Some("view"),
             ObjectKind::MaterializedView => Some("materialized view"),
@@ -113,6 +114,9 @@ impl Ddl {
             let Some(relation) = self.catalog().relation(oid) else {
                 break;
             };
+            if let Relation::Table(table) = &relation {
+                super::typed_table::check_typed_table(table, action)?;
+            }
             match (relation, action) {
                 (relation, AlterAction::Relink(action)) => {
                     Box::pin(self.relink(&relation, action)).await?
@@ -204,8 +208,8 @@ impl Ddl {
                 collation,
                 using,
             } => {
-                collation.iter().try_for_each(check_collation)?;
-                self.set_type(&table, name, ty, using.as_ref()).await
+                self.set_type(&table, name, (ty, collation.as_ref()), using.as_ref())
+                    .await
             }
             AlterAction::AddIdentity(name, def) => self.add_identity(&table, name, def).await,
             AlterAction::SetIdentity {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlparser::ast::{DataType, Expr, Ident};
+use sqlparser::ast::{DataType, Expr, Ident, ObjectName};
 
 use super::alter::column;
 use super::create_table::{WantedSequence, check_column_type};
@@ -195,13 +195,14 @@ impl Ddl {
         &mut self,
         table: &Arc<TableDesc>,
         name: &Ident,
-        ty: &DataType,
+        (ty, collation): (&DataType, Option<&ObjectName>),
         using: Option<&Expr>,
     ) -> Result<(), SqlError> {
         let position = column(table, name)?;
         super::alter_tree::check_not_in_partition_key(table, position, "alter")?;
         let (written, (ty, domain)) = (ty, resolve_with_domain(ty, self)?);
         check_column_type(&name.value, ty)?;
+        let collation = self.declared_collation(collation, ty, domain)?;
         let Some(old) = table.columns.get(position) else {
             return Err(SqlError::internal("column position out of range"));
         };
@@ -213,11 +214,18 @@ impl Ddl {
             };
             self.change_sequence(sequence, &options).await?;
         }
-        if (old.ty, old.domain) == (ty, domain) && using.is_none() {
-            return Ok(());
+        let reorders = self.catalog().collations_conflict(old.collation, collation);
+        let mut new = TableDesc::clone(table);
+        if let Some(column) = new.columns.get_mut(position) {
+            column.collation = collation;
+        }
+        if (old.ty, old.domain) == (ty, domain) && using.is_none() && !reorders {
+            return match old.collation == collation {
+                true => Ok(()),
+                false => self.change.put_table(new).map(drop),
+            };
         }
         self.check_no_view_of_column(table, old)?;
-        let mut new = TableDesc::clone(table);
         self.check_default_cast(old, ty)?;
         let (from, source) = match using {
             Some(_) if old.generated.is_some() => return Err(using_on_generated(&old.name)),
@@ -236,10 +244,14 @@ impl Ddl {
         let in_place = using.is_none()
             && domain.is_none()
             && needs_no_rewrite(old.ty, ty)
+            && (!reorders || table.checks.is_empty())
             && !table.indexes.iter().any(is_in_index_sql);
         if let Some(column) = new.columns.get_mut(position) {
             (column.ty, column.domain) = (ty, domain);
             (column.tuning.storage, column.tuning.compression) = (None, None);
+        }
+        if reorders {
+            self.check_not_generated_from(table, position)?;
         }
         self.rebind_checks(&new)?;
         self.rebind_indexes(table, &mut new, position)?;

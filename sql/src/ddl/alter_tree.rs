@@ -379,6 +379,7 @@ impl Ddl {
                     "child table \"{child}\" has different type for column \"{name}\""
                 )));
             }
+            self.check_inherited_collation(child, own, column)?;
             let message = format!("merging definition of column \"{name}\" for child \"{child}\"");
             self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
             return Ok(());

@@ -182,6 +182,9 @@ impl CatalogChange {
         for extension in objects.extensions.values() {
             nested.remove(&**extension)?;
         }
+        for collation in objects.collations.values() {
+            nested.remove(&**collation)?;
+        }
         for ty in objects.types.values() {
             nested.remove(&**ty)?;
         }

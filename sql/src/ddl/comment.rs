@@ -48,6 +48,11 @@ impl Ddl {
                 new.comment = text;
                 self.change.put(new)?;
             }
+            CommentTarget::Object(ObjectKind::Collation, name) => {
+                let mut new = self.own_collation(name)?;
+                new.comment = text;
+                self.change.put(new)?;
+            }
             CommentTarget::Object(kind, name) => self.comment_relation(*kind, name, text)?,
             CommentTarget::Column(name) => self.comment_column(name, text)?,
             CommentTarget::Constraint(name, table) => {
@@ -110,6 +115,7 @@ impl Ddl {
             | ObjectKind::Schema
             | ObjectKind::Type
             | ObjectKind::Domain
+            | ObjectKind::Collation
             | ObjectKind::Extension => "table",
         };
         let Some(relation) = self.find(name)? else {

@@ -12,7 +12,7 @@ use super::alter::{check_owner, column};
 use super::change::creation_target;
 use super::create_table::{check_column_type, next_attnum};
 use super::execute::Ddl;
-use crate::bind::{check_collation, resolve_with_domain};
+use crate::bind::resolve_with_domain;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, IndexDesc, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::TEMPORARY;
@@ -56,11 +56,11 @@ impl Ddl {
     }
 
     fn attribute(&self, def: &AttributeDef, attnum: i16) -> Result<ColumnDesc, SqlError> {
-        def.collation.iter().try_for_each(check_collation)?;
         let (ty, domain) = resolve_with_domain(&def.ty, self)?;
         check_column_type(&def.name.value, ty)?;
         Ok(ColumnDesc {
             domain,
+            collation: self.declared_collation(def.collation.as_ref(), ty, domain)?,
             ..ColumnDesc::plain(attnum, def.name.value.as_str(), ty)
         })
     }
@@ -94,8 +94,9 @@ impl Ddl {
             AlterType::Owner(role) => check_owner(role),
             AlterType::Attributes(actions) => {
                 let mut new = TableDesc::clone(&relation);
-                for action in actions {
+                for (action, cascade) in actions {
                     self.alter_attribute(&mut new, action)?;
+                    self.alter_typed_tables(&new, action, *cascade).await?;
                 }
                 self.change.put_table(new).map(drop)
             }
@@ -140,7 +141,7 @@ impl Ddl {
             match action {
                 AlterAttribute::Retype(def) => {
                     let new = self.attribute(def, old.attnum)?;
-                    (old.ty, old.domain) = (new.ty, new.domain);
+                    (old.ty, old.domain, old.collation) = (new.ty, new.domain, new.collation);
                 }
                 AlterAttribute::Rename(_, to) => old.name.clone_from(&to.value),
                 AlterAttribute::Add(_) | AlterAttribute::Drop { .. } => old.dropped = true,

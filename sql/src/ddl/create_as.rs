@@ -50,7 +50,7 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::Table)?;
-        self.inherit_domains(&mut columns, &output);
+        self.inherit_from_query(&mut columns, &output)?;
         columns.push(row_id_column());
         let oid = self.new_oid().await?;
         let mut table = TableDesc {

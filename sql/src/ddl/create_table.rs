@@ -10,8 +10,9 @@ use super::expression::serial_default;
 use super::options;
 use super::partition::{check_all_inherited, check_partitioned_index, check_persistence};
 use super::temporary::on_commit_in;
+use crate::bind::collation::is_collatable;
+use crate::bind::resolve_with_domain;
 use crate::bind::tree::OutputColumn;
-use crate::bind::{check_collation, resolve_with_domain};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{
     ColumnDesc, Identity, IndexDesc, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
@@ -322,9 +323,13 @@ impl Ddl {
     ) -> Result<Vec<Constraint>, SqlError> {
         let (mut constraints, mut wanted, mut defs) =
             (Vec::new(), Vec::new(), Vec::<&ColumnDef>::new());
+        let has_given_columns = create.bound.is_some() || create.of_type.is_some();
+        if let Some(name) = &create.of_type {
+            self.define_typed(table, name)?;
+        }
         for element in &create.elements {
             match element {
-                TableElement::Column(def) if create.bound.is_some() => {
+                TableElement::Column(def) if has_given_columns => {
                     if defs.iter().any(|other| other.name.value == def.name.value) {
                         return Err(duplicate_column(&def.name.value));
                     }
@@ -351,8 +356,8 @@ impl Ddl {
             self.inherit_columns(table, parents, &mut wanted)?;
         }
         for def in defs {
-            if create.bound.is_some() {
-                self.set_partition_column(table, def)?;
+            if has_given_columns {
+                self.set_column_options(table, def)?;
             } else if let Some(expr) = &def.generated
                 && let Some(position) = table.position_of(&def.name.value)
             {
@@ -366,14 +371,34 @@ impl Ddl {
         Ok(constraints)
     }
 
-    /// Gives the columns of [`query_columns`] the domains of the columns that they are copies of.
-    pub(super) fn inherit_domains(&self, columns: &mut [ColumnDesc], output: &[OutputColumn]) {
+    /// Gives the columns of [`query_columns`] their collations, and the domains of the columns that they are
+    /// copies of.
+    pub(super) fn inherit_from_query(
+        &self,
+        columns: &mut [ColumnDesc],
+        output: &[OutputColumn],
+    ) -> Result<(), SqlError> {
         for (column, source) in columns.iter_mut().zip(output) {
             column.domain = source
                 .origin
                 .and_then(|origin| self.catalog().domain_of_column(origin))
                 .filter(|domain| base_of(*domain, self) == Some(column.ty));
+            if is_collatable(column.ty.oid) {
+                let resolved = source.collation.resolved(self.catalog(), "a column");
+                column.collation = resolved.map_err(|mut error| {
+                    if error.state == SqlState::INDETERMINATE_COLLATION {
+                        error.0.message = format!(
+                            "no collation was derived for column \"{}\" with collatable type {}",
+                            column.name,
+                            format_type(column.ty, self)
+                        )
+                        .into();
+                    }
+                    error
+                })?;
+            }
         }
+        Ok(())
     }
 
     /// Builds a column from its definition. A sequence that it needs is appended to `wanted`.
@@ -389,7 +414,7 @@ impl Ddl {
         check_column_name(columns, &def.name)?;
         let (ty, domain) = resolve_with_domain(&def.ty, self)?;
         check_column_type(&name, ty)?;
-        def.collation.iter().try_for_each(check_collation)?;
+        let collation = self.declared_collation(def.collation.as_ref(), ty, domain)?;
         let is_identity = def.identity.is_some();
         check_clause_conflicts(def, table)?;
         let default = match &def.default {
@@ -431,6 +456,7 @@ impl Ddl {
             tuning: ColumnTuning::default(),
             comment: None,
             domain,
+            collation,
         })
     }
 

@@ -258,6 +258,9 @@ impl Ddl {
         for extension in from.extensions.values() {
             copy.put(extension.as_ref().clone())?;
         }
+        for collation in from.collations.values() {
+            copy.put(collation.as_ref().clone())?;
+        }
         for ty in from.types.values() {
             copy.put(ty.as_ref().clone())?;
         }

@@ -1,5 +1,5 @@
-//! Drops user-defined types and extensions with the parts of relations that use them: columns, defaults, checks,
-//! indexes and views. A parameter `types` holds the OIDs of extensions as well as of types.
+//! Drops user-defined types, collations and extensions with the parts of relations that use them: columns,
+//! defaults, checks, indexes and views. A parameter `types` holds the OIDs of all three kinds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,15 +8,17 @@ use sqlparser::ast::Ident;
 
 use super::drop::refuse_drop;
 use super::execute::Ddl;
+use crate::catalog::collation::user_defined;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
 use crate::types::extension::Extension;
-use crate::types::{Oid, PgType, TypeDefinition, format_type};
+use crate::types::{Oid, PgType, TypeDefinition, UserTypes, format_type};
 
 /// The part of a relation that uses a type.
 enum TypeUse<'a> {
-    View,
+    /// A view, or a typed table.
+    Whole,
     Column(&'a str),
     Default(&'a str),
     Check(&'a str),
@@ -29,7 +31,10 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
     let is_dropped = |ty: &Oid| types.contains(ty);
     if table.view.is_some() {
         let used = table.used_types().into_iter().find(is_dropped);
-        return used.map(|ty| (TypeUse::View, ty)).into_iter().collect();
+        return used.map(|ty| (TypeUse::Whole, ty)).into_iter().collect();
+    }
+    if let Some(ty) = table.of_type.filter(is_dropped) {
+        return vec![(TypeUse::Whole, ty)];
     }
     let mut columns: Vec<_> = table.live_columns().map(|(_, column)| column).collect();
     columns.sort_by_key(|column| column.generated.is_none());
@@ -62,6 +67,13 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
     indexes.chain(columns).chain(checks).collect()
 }
 
+fn whole(table: Arc<TableDesc>) -> Relation {
+    match table.view {
+        Some(_) => Relation::View(table),
+        None => Relation::Table(table),
+    }
+}
+
 impl Ddl {
     /// Drops `types`, or fails without `cascade` if they are in use.
     pub(super) async fn drop_with_dependents(
@@ -78,8 +90,11 @@ impl Ddl {
         self.remove_types(types).await
     }
 
-    /// Describes a type or an extension for messages, as "type t" or "extension e".
+    /// Describes a type, a collation or an extension for messages, as in "type t".
     pub(super) fn type_text(&self, oid: Oid) -> String {
+        if let Some(name) = user_defined(Some(oid)).and_then(|oid| self.collation_name(oid)) {
+            return format!("collation {name}");
+        }
         match Extension::of(oid).filter(|extension| extension.oid == oid) {
             Some(extension) => format!("extension {}", extension.name),
             None => format!("type {}", format_type(PgType::new(oid), self)),
@@ -117,10 +132,10 @@ impl Ddl {
                 continue;
             }
             for (part, ty) in uses(table, types) {
-                let relation = Relation::View(Arc::clone(table));
+                let relation = whole(Arc::clone(table));
                 let shown = self.display_name(&relation);
                 let what = match part {
-                    TypeUse::View => format!("{} {shown}", relation.kind_name()),
+                    TypeUse::Whole => format!("{} {shown}", relation.kind_name()),
                     TypeUse::Column(name) if table.is_composite() => {
                         format!("column {name} of composite type {shown}")
                     }
@@ -173,6 +188,9 @@ impl Ddl {
             if let Some(extension) = self.catalog().extensions.get(oid).cloned() {
                 self.change.remove(&*extension)?;
             }
+            if let Some(collation) = self.catalog().collations.get(oid).cloned() {
+                self.change.remove(&*collation)?;
+            }
             if let Some(ty) = self.catalog().types.get(oid).cloned() {
                 self.change.remove(&*ty)?;
             }
@@ -192,7 +210,7 @@ impl Ddl {
         };
         let mut new = TableDesc::clone(&table);
         match part {
-            TypeUse::View => return self.drop_relations(&[Relation::View(table)], true),
+            TypeUse::Whole => return self.drop_relations(&[whole(table)], true),
             TypeUse::Column(name) if table.is_composite() => {
                 for column in new.columns.iter_mut().filter(|column| column.name == name) {
                     column.dropped = true;

@@ -10,15 +10,18 @@ use sqlparser::ast::Expr;
 
 use super::change::creation_target;
 use super::execute::Ddl;
+use crate::bind::collation::is_collatable;
 use crate::bind::domain::VALUE;
-use crate::bind::tree::{ColId, Column};
-use crate::bind::{StoredKind, check_collation, resolve_with_domain, type_named};
+use crate::bind::tree::{ColId, Column, Derivation};
+use crate::bind::{StoredKind, resolve_with_domain, type_named};
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CheckDesc, RelationKind, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::domain::AlterDomain;
 use crate::parse::statement::{ColumnDef, Constraint, ConstraintKind, Name};
+use crate::types::UserTypes;
+use crate::types::collation::DEFAULT_COLLATION;
 use crate::types::domain::DomainDesc;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, TypeDefinition, TypeDesc, format_type};
@@ -96,7 +99,7 @@ impl Ddl {
             );
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        def.collation.iter().try_for_each(check_collation)?;
+        let collation = self.declared_collation(def.collation.as_ref(), base, parent)?;
         let default = match &def.default {
             Some(default) => self.domain_default(default, &name, base)?,
             None => parent.and_then(|parent| self.catalog().domain(parent)?.default.clone()),
@@ -108,6 +111,7 @@ impl Ddl {
             not_null,
             default,
             checks: Vec::new(),
+            collation,
         };
         for constraint in &def.constraints {
             let check = self.new_domain_check(&domain, &name, constraint).await?;
@@ -174,6 +178,7 @@ impl Ddl {
             id: ColId(0),
             name: VALUE.into(),
             ty: domain.base,
+            collation: Derivation::declared(self.collation_of_domain(domain.parent)),
         }];
         let (_, expr) = self.bind_stored(
             condition_of(constraint)?,
@@ -267,12 +272,19 @@ impl Ddl {
                 "null values",
             ),
         };
+        // A check sees the value with the collation of the base type, whichever the column has.
+        let collate = self.catalog().domain(domain.oid);
+        let collate = collate.filter(|domain| is_collatable(domain.base.oid));
+        let collate = collate
+            .map(|domain| self.collation_of_domain(domain.parent))
+            .and_then(|oid| self.collation_name(oid.unwrap_or(DEFAULT_COLLATION)))
+            .map_or_else(String::new, |name| format!("COLLATE {name}"));
         for (oid, [schema, table, column]) in self.columns_of(domain)? {
             let (value, from) = (
                 names::always_quoted(&column),
                 names::quote_qualified(&schema, &table),
             );
-            let values = format!("SELECT {value} AS {VALUE} FROM ONLY {from}");
+            let values = format!("SELECT {value} {collate} AS {VALUE} FROM ONLY {from}");
             if self
                 .any_row(
                     oid,

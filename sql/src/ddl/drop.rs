@@ -59,6 +59,9 @@ impl Ddl {
             ObjectKind::Schema => ("DROP SCHEMA", "schema"),
             ObjectKind::Domain => return self.drop_types(drop).await.map(|()| "DROP DOMAIN"),
             ObjectKind::Type => return self.drop_types(drop).await.map(|()| "DROP TYPE"),
+            ObjectKind::Collation => {
+                return self.drop_collations(drop).await.map(|()| "DROP COLLATION");
+            }
             ObjectKind::Extension => {
                 return self.drop_extensions(drop).await.map(|()| "DROP EXTENSION");
             }
@@ -522,6 +525,13 @@ impl Ddl {
         let types: BTreeSet<Oid> = types
             .map(|ty| ty.oid)
             .chain(extensions.map(|x| x.oid))
+            .chain(
+                catalog
+                    .collations
+                    .values()
+                    .filter(|c| c.schema == schema)
+                    .map(|c| c.oid),
+            )
             .collect();
         let (mut lines, views) = self.dependents(&contained);
         lines.extend(self.type_dependents(&types, Some(schema)));

@@ -90,6 +90,10 @@ pub(crate) async fn execute(
         SchemaChange::AlterExtension(name, action) => {
             ddl.alter_extension(name, action).map(own_name)?
         }
+        SchemaChange::CreateCollation(s) => ddl.create_collation(s).await.map(own_name)?,
+        SchemaChange::AlterCollation(name, action) => {
+            ddl.alter_collation(name, action.as_ref()).map(own_name)?
+        }
         SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
         SchemaChange::SchemaOwner(name, role) => ddl.alter_schema_owner(name, role)?.to_owned(),

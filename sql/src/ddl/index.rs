@@ -19,6 +19,7 @@ use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Constraint, CreateIndex, Deferral, IndexDefinition, TableElement};
+use crate::types::collation::DEFAULT_COLLATION;
 use crate::types::opclass::IndexMethod;
 use crate::types::{Oid, catalog_text};
 
@@ -93,7 +94,27 @@ impl Ddl {
     ) -> Result<IndexColumn, SqlError> {
         Ok(match expr {
             Expr::Identifier(ident) => IndexColumn::at(position_of(table, &ident.value)?),
-
+            Expr::Nested(inner) if matches!(**inner, Expr::Collate { .. }) => {
+                self.index_key(table, inner, name)?
+            }
+            Expr::Collate {
+                expr: inner,
+                collation,
+            } => {
+                // Rejects a type without collations.
+                self.bind_index_sql(expr, StoredKind::IndexKey, table)?;
+                let mut key = self.index_key(table, inner, name)?;
+                let collation = self
+                    .catalog()
+                    .collation_named(self.search_path(), collation)?
+                    .oid;
+                let of_column = table
+                    .columns
+                    .get(key.column)
+                    .map(|column| column.collation.unwrap_or(DEFAULT_COLLATION));
+                key.collation = Some(collation).filter(|own| Some(*own) != of_column);
+                key
+            }
             _ => match self.bind_index_sql(expr, StoredKind::IndexKey, table)? {
                 (_, BoundExpr::Column(id, _)) => IndexColumn::at(id.0 as usize),
                 (sql, bound) => {

@@ -183,6 +183,22 @@ impl Ddl {
         second: &ColumnDesc,
     ) -> Result<(), SqlError> {
         let types = [first, second].map(ColumnDesc::declared_type);
+        if self
+            .catalog()
+            .collations_conflict(first.collation, second.collation)
+        {
+            let name = |oid: Option<Oid>| {
+                oid.and_then(|oid| self.catalog().collation(oid))
+                    .map_or("default", |c| &c.name)
+            };
+            let message = format!("{subject} \"{}\" has a collation conflict", first.name);
+            let detail = format!(
+                "\"{}\" versus \"{}\"",
+                name(first.collation),
+                name(second.collation)
+            );
+            return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_detail(detail));
+        }
         if types.first() == types.last() {
             return Ok(());
         }
@@ -389,6 +405,14 @@ impl Ddl {
             .with_detail(detail));
         }
         check_has_definition(&child, &parent)?;
+        for (_, inherited) in parent.live_columns() {
+            for (_, own) in child
+                .live_columns()
+                .filter(|(_, own)| own.name == inherited.name)
+            {
+                self.check_inherited_collation(&child.name, own, inherited)?;
+            }
+        }
         let levels = self.levels(&parent, |t| &t.inheritance.parents)
             + self.levels(&child, |t| &t.inheritance.children);
         if levels > TREE_DEPTH_MAX {

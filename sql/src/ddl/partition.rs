@@ -118,8 +118,8 @@ fn not_partitioned(table: &TableDesc) -> SqlError {
 }
 
 impl Ddl {
-    /// Applies the clauses that PARTITION OF gives for a column of the parent.
-    pub(super) fn set_partition_column(
+    /// Applies the clauses that PARTITION OF or OF gives for a column of the parent or the type.
+    pub(super) fn set_column_options(
         &mut self,
         table: &mut TableDesc,
         def: &ColumnDef,
@@ -127,8 +127,9 @@ impl Ddl {
         let name = &def.name.value;
         if def.identity.is_some() || def.generated.is_some() {
             let kind = def.identity.as_ref().map_or("generated", |_| "identity");
+            let tables = table.of_type.map_or("partitions", |_| "typed tables");
             return Err(not_supported(format!(
-                "{kind} columns are not supported on partitions"
+                "{kind} columns are not supported on {tables}"
             )));
         }
         let column = table
@@ -140,9 +141,17 @@ impl Ddl {
                 format!("column \"{name}\" does not exist"),
             )
         })?;
-        def.collation
-            .iter()
-            .try_for_each(crate::bind::check_collation)?;
+        let collation =
+            self.declared_collation(def.collation.as_ref(), column.ty, column.domain)?;
+        if def.collation.is_some()
+            && self
+                .catalog()
+                .collations_conflict(collation, column.collation)
+        {
+            return Err(SqlError::unsupported(
+                "a collation of its own for a column of PARTITION OF or OF",
+            ));
+        }
         column.not_null |= def.not_null == Some(true);
         if let Some(default) = &def.default {
             let (text, _) = self.bind_default(default, name, column.ty)?;
@@ -178,6 +187,7 @@ impl Ddl {
             }
             Relink::Inherit(name) => self.change_parent(table, name, true),
             Relink::NoInherit(name) => self.change_parent(table, name, false),
+            Relink::Of(name) => self.set_table_type(table, name.as_ref()),
             Relink::AttachIndex(_) => {
                 Err(wrong_type(format!("\"{}\" is not an index", table.name)))
             }
@@ -201,6 +211,8 @@ impl Ddl {
                 "\"{}\" is already a partition",
                 child.name
             )));
+        } else if child.of_type.is_some() {
+            return Err(wrong_type("cannot attach a typed table as partition"));
         } else if !child.inheritance.parents.is_empty() {
             return Err(wrong_type("cannot attach inheritance child as partition"));
         } else if child.has_children() && !child.is_partitioned() {

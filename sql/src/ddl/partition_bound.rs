@@ -4,10 +4,12 @@ use sqlparser::ast::Expr as Ast;
 
 use super::execute::Ddl;
 use super::inherit::mismatch;
+use crate::bind::collation::is_collatable;
 use crate::bind::output_name::of_index_key;
 use crate::bind::tree::Expr;
 use crate::bind::{Assignee, BindContext, Binder, position_of};
 use crate::catalog::desc::{IndexColumn, TableDesc};
+use crate::catalog::index::KeyExpression;
 use crate::catalog::inheritance::{PartitionBound, PartitionKey, RangeLimit, Strategy};
 use crate::catalog::partition_hash::is_hashable;
 use crate::catalog::partition_map::PartitionMap;
@@ -215,6 +217,23 @@ impl Ddl {
         Ok(key)
     }
 
+    /// Whether a key has an ICU collation, or has none of its own and is computed from a value that may.
+    fn may_order_by_icu(&self, table: &TableDesc, key: &IndexColumn) -> bool {
+        let is_icu = |collation| self.catalog().icu_locale(collation).is_some();
+        let has_icu = |positions| {
+            table
+                .columns_at(positions)
+                .any(|column| is_icu(column.collation))
+        };
+        match (key.collation, &key.expression) {
+            (Some(_), _) => is_icu(key.collation),
+            (None, Some(KeyExpression { sql, .. })) => {
+                has_icu(&sql.columns) || sql.text.contains(" COLLATE ")
+            }
+            (None, None) => has_icu(std::slice::from_ref(&key.column)),
+        }
+    }
+
     fn partition_column(
         &mut self,
         table: &TableDesc,
@@ -239,6 +258,12 @@ impl Ddl {
             .as_ref()
             .map(|name| self.class_named(IndexMethod::Btree, name));
         key.class = self.key_class(IndexMethod::Btree, ty, class.transpose()?)?;
+        if strategy == Strategy::Range && is_collatable(ty) && self.may_order_by_icu(table, &key) {
+            return Err(
+                SqlError::unsupported("range partitioning by an ICU collation")
+                    .with_hint("Add COLLATE \"C\" to the partition key."),
+            );
+        }
         if strategy == Strategy::Hash && !is_hashable(ty) {
             let shown = format_type(PgType::new(ty), self);
             return Err(SqlError::unsupported(format!(

@@ -45,7 +45,11 @@ pub(super) fn changes_only_temporary(
         SchemaChange::Drop(s) => {
             !matches!(
                 s.kind,
-                ObjectKind::Schema | ObjectKind::Type | ObjectKind::Domain | ObjectKind::Extension
+                ObjectKind::Schema
+                    | ObjectKind::Type
+                    | ObjectKind::Domain
+                    | ObjectKind::Extension
+                    | ObjectKind::Collation
             ) && s.names.iter().all(is_temporary)
         }
         SchemaChange::Cluster(table, _) => table.as_ref().is_some_and(is_temporary),
@@ -57,6 +61,8 @@ pub(super) fn changes_only_temporary(
         | SchemaChange::AlterDomain(..)
         | SchemaChange::CreateExtension(_)
         | SchemaChange::AlterExtension(..)
+        | SchemaChange::CreateCollation(_)
+        | SchemaChange::AlterCollation(..)
         | SchemaChange::RenameSchema { .. }
         | SchemaChange::SchemaOwner(..)
         | SchemaChange::Database(..)

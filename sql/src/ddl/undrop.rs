@@ -42,6 +42,7 @@ impl Ddl {
         let mut table = TableDesc::clone(&old);
         table.storage = self.new_oid().await?.0;
         table.foreign_keys.clear();
+        table.of_type = self.surviving_type(&table);
         // The restored table has no inheritance parents, children or partitions.
         table.inheritance = Inheritance {
             key: table.inheritance.key,
@@ -108,7 +109,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores the extensions and user-defined types that the table uses and that were dropped since `past`.
+    /// Restores the extensions, collations and types that the table uses and that were dropped since `past`.
     fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
         let used = past.with_used_types(table.used_types());
         for extension in used.iter().filter_map(|oid| past.extensions.get(oid)) {
@@ -118,6 +119,15 @@ impl Ddl {
             }
             if !self.catalog().extensions.contains_key(&extension.oid) {
                 self.put_extension(extension)?;
+            }
+        }
+        for collation in used.iter().filter_map(|oid| past.collations.get(oid)) {
+            let mut collation = collation.as_ref().clone();
+            if !self.catalog().schemas.contains_key(&collation.schema) {
+                collation.schema = table.schema;
+            }
+            if !self.catalog().collations.contains_key(&collation.oid) {
+                self.put_collation(collation)?;
             }
         }
         for ty in used.iter().filter_map(|oid| past.types.get(oid)) {

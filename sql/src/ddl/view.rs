@@ -39,7 +39,7 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::View)?;
-        self.inherit_domains(&mut columns, &output);
+        self.inherit_from_query(&mut columns, &output)?;
         if let Some(old) = &replaced {
             check_replacement(old, &columns, self)?;
             for (column, old_column) in columns.iter_mut().zip(&old.columns) {

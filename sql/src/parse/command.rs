@@ -231,6 +231,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["extension"]) {
         return extension::create(p);
     }
+    if p.eat(&["collation"]) {
+        return super::collation::create(p);
+    }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p);
     }
@@ -254,7 +257,6 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "rule" => Some("CREATE RULE"),
         "policy" => Some("CREATE POLICY"),
         "statistics" => Some("CREATE STATISTICS"),
-        "collation" => Some("CREATE COLLATION"),
         "cast" => Some("CREATE CAST"),
         "conversion" | "default" => Some("CREATE CONVERSION"),
         "foreign" => Some("CREATE FOREIGN TABLE"),
@@ -313,12 +315,12 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "rule" => "DROP RULE",
         "policy" => "DROP POLICY",
         "statistics" => "DROP STATISTICS",
-        "collation" => "DROP COLLATION",
         "cast" => "DROP CAST",
         "owned" => "DROP OWNED",
         "publication" => "DROP PUBLICATION",
         "subscription" => "DROP SUBSCRIPTION",
-        "foreign" | "server" => "DROP FOREIGN TABLE",
+        "foreign" => "DROP FOREIGN TABLE",
+        "server" => "DROP SERVER",
         "tablespace" => "DROP TABLESPACE",
         "event" => "DROP EVENT TRIGGER",
         "language" | "conversion" | "access" | "text" | "transform" => {
@@ -342,6 +344,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.eat(&["extension"]) {
         return extension::alter(p);
+    }
+    if p.eat(&["collation"]) {
+        return super::collation::alter(p);
     }
     if p.eat(&["role", "postgres"]) {
         p.eat(&["with"]);
@@ -396,9 +401,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.expect_words(&["materialized", "view"])?;
             return table::alter_table(p, ObjectKind::MaterializedView);
         }
-        "aggregate" | "operator" | "collation" | "conversion" | "foreign" | "language"
-        | "large" | "policy" | "publication" | "rule" | "server" | "statistics"
-        | "subscription" | "tablespace" | "text" => "ALTER of this kind of object",
+        "aggregate" | "operator" | "conversion" | "foreign" | "language" | "large" | "policy"
+        | "publication" | "rule" | "server" | "statistics" | "subscription" | "tablespace"
+        | "text" => "ALTER of this kind of object",
         _ => return p.unexpected(),
     };
     Ok(skip_unsupported(p, what))

@@ -22,6 +22,8 @@ pub struct CreateTable {
     pub parents: Vec<Name>,
     /// The bound of PARTITION OF. The columns among `elements` then have no type.
     pub bound: Option<BoundClause>,
+    /// The type of OF. The columns among `elements` then have no type.
+    pub of_type: Option<Name>,
     /// PARTITION BY.
     pub partition_by: Option<PartitionBy>,
     /// ON COMMIT.
@@ -228,6 +230,8 @@ pub enum ObjectKind {
     Domain,
     /// EXTENSION
     Extension,
+    /// COLLATION.
+    Collation,
 }
 
 /// DROP.
@@ -631,6 +635,23 @@ impl ReferentialAction {
             Self::Cascade => "CASCADE",
             Self::SetNull => "SET NULL",
             Self::SetDefault => "SET DEFAULT",
+        }
+    }
+}
+
+impl ColumnDef {
+    /// A column without clauses.
+    pub(crate) fn plain(name: Ident, ty: DataType) -> Self {
+        Self {
+            name,
+            ty,
+            serial: false,
+            collation: None,
+            not_null: None,
+            default: None,
+            identity: None,
+            generated: None,
+            constraints: Vec::new(),
         }
     }
 }

@@ -56,6 +56,8 @@ pub enum Relink {
     Inherit(Name),
     /// NO INHERIT.
     NoInherit(Name),
+    /// OF a type, or NOT OF.
+    Of(Option<Name>),
 }
 
 /// Parses `ONLY name`, `ONLY (name)`, `name *` or `name`; true for ONLY.
@@ -163,6 +165,10 @@ pub(super) fn relink(p: &mut Parser<'_>, is_index: bool) -> Parse<Option<Relink>
         Relink::Inherit(p.qualified()?)
     } else if p.eat(&["no", "inherit"]) {
         Relink::NoInherit(p.qualified()?)
+    } else if p.eat(&["of"]) {
+        Relink::Of(Some(p.qualified()?))
+    } else if p.eat(&["not", "of"]) {
+        Relink::Of(None)
     } else {
         return Ok(None);
     }))

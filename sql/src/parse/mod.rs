@@ -15,6 +15,7 @@
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
 mod as_of;
+pub(crate) mod collation;
 mod command;
 mod constraint;
 mod cursor;

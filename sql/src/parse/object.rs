@@ -325,6 +325,7 @@ pub(super) fn object_kind(p: &mut Parser<'_>) -> Option<ObjectKind> {
         Some("type") => ObjectKind::Type,
         Some("domain") => ObjectKind::Domain,
         Some("extension") => ObjectKind::Extension,
+        Some("collation") => ObjectKind::Collation,
         _ => return None,
     };
     p.advance();

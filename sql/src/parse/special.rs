@@ -192,9 +192,12 @@ pub(super) fn keyword_expr(p: &mut Parser<'_>, word: &str, span: Span) -> Parse<
                 .into());
         }
         "collation" if matches!(p.ahead(1), Token::Word(w) if w.value == "for") => {
-            return Err(SqlError::unsupported("COLLATION FOR")
-                .at(char_position(span.start))
-                .into());
+            p.expect_words(&["collation", "for"])?;
+            Some(pg_catalog_call(
+                "pg_collation_for",
+                span,
+                vec![p.parens(expr)?],
+            ))
         }
         _ => None,
     })

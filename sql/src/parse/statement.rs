@@ -250,6 +250,10 @@ pub enum SchemaChange {
     CreateExtension(Box<CreateExtension>),
     /// ALTER EXTENSION, with its name.
     AlterExtension(String, AlterExtension),
+    /// CREATE COLLATION.
+    CreateCollation(Box<super::collation::CreateCollation>),
+    /// ALTER COLLATION; without an action, REFRESH VERSION.
+    AlterCollation(Name, Option<AlterType>),
     /// CREATE SCHEMA.
     CreateSchema(CreateSchema),
     /// ALTER SCHEMA ... RENAME TO.
@@ -320,6 +324,7 @@ impl SchemaChange {
                 ObjectKind::Type => "DROP TYPE",
                 ObjectKind::Domain => "DROP DOMAIN",
                 ObjectKind::Extension => "DROP EXTENSION",
+                ObjectKind::Collation => "DROP COLLATION",
             },
             Self::AlterTable(_) => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
@@ -334,6 +339,8 @@ impl SchemaChange {
             Self::AlterDomain(..) => "ALTER DOMAIN",
             Self::CreateExtension(_) => "CREATE EXTENSION",
             Self::AlterExtension(..) => "ALTER EXTENSION",
+            Self::CreateCollation(_) => "CREATE COLLATION",
+            Self::AlterCollation(..) => "ALTER COLLATION",
             Self::CreateSchema(_) => "CREATE SCHEMA",
             Self::RenameSchema { .. } | Self::SchemaOwner(..) => "ALTER SCHEMA",
             Self::Database(_, DatabaseCommand::Create(_)) => "CREATE DATABASE",

@@ -28,9 +28,6 @@ pub(super) fn refuse<T>(p: &Parser<'_>, what: &str) -> Parse<T> {
 pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<Statement> {
     let if_not_exists = p.eat(&["if", "not", "exists"]);
     let name = p.qualified()?;
-    if p.at(&["of"]) {
-        return refuse(p, "CREATE TABLE OF");
-    }
 
     // `(a, b) AS SELECT` names columns only.
     let names_only = matches!(p.peek().token, Token::LParen)
@@ -64,7 +61,11 @@ pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
             },
         ))));
     }
-    let (elements, parents, bound) = structure(p)?;
+    let of_type = p.eat(&["of"]).then(|| p.qualified()).transpose()?;
+    let (elements, parents, bound) = match of_type {
+        Some(_) => (untyped_elements(p)?, Vec::new(), None),
+        None => structure(p)?,
+    };
     let create = CreateTable {
         is_unlogged,
         name,
@@ -72,6 +73,7 @@ pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
         elements,
         parents,
         bound,
+        of_type,
         partition_by: inheritance::partition_by(p)?,
         options: storage_options(p)?,
         on_commit: on_commit(p)?,
@@ -83,10 +85,7 @@ pub(super) fn create_table(p: &mut Parser<'_>, is_unlogged: bool) -> Parse<State
 fn structure(p: &mut Parser<'_>) -> Parse<(Vec<TableElement>, Vec<Name>, Option<BoundClause>)> {
     if p.eat(&["partition", "of"]) {
         let parent = p.qualified()?;
-        let elements = match p.peek().token {
-            Token::LParen => p.parens(|p| p.commas(partition_element))?,
-            _ => Vec::new(),
-        };
+        let elements = untyped_elements(p)?;
         return Ok((elements, vec![parent], Some(inheritance::bound(p)?)));
     }
     let elements = p.parens(|p| match p.peek().token {
@@ -96,8 +95,16 @@ fn structure(p: &mut Parser<'_>) -> Parse<(Vec<TableElement>, Vec<Name>, Option<
     Ok((elements, inheritance::inherits(p)?, None))
 }
 
+/// The optional list after PARTITION OF or OF.
+fn untyped_elements(p: &mut Parser<'_>) -> Parse<Vec<TableElement>> {
+    match p.peek().token {
+        Token::LParen => p.parens(|p| p.commas(untyped_element)),
+        _ => Ok(Vec::new()),
+    }
+}
+
 /// A constraint, or a column without a type.
-fn partition_element(p: &mut Parser<'_>) -> Parse<TableElement> {
+fn untyped_element(p: &mut Parser<'_>) -> Parse<TableElement> {
     if starts_constraint(p) {
         return Ok(TableElement::Constraint(table_constraint(p)?));
     }
@@ -215,15 +222,8 @@ pub(super) fn column_after_name(p: &mut Parser<'_>, name: Ident) -> Parse<Column
 /// Parses what follows the type of a column.
 fn column_clauses(p: &mut Parser<'_>, name: Ident, ty: DataType, serial: bool) -> Parse<ColumnDef> {
     let mut out = ColumnDef {
-        name,
-        ty,
         serial,
-        collation: None,
-        not_null: None,
-        default: None,
-        identity: None,
-        generated: None,
-        constraints: Vec::new(),
+        ..ColumnDef::plain(name, ty)
     };
     loop {
         if !column_constraint(p, &mut out)? {
@@ -464,9 +464,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             };
             Ok(AlterAction::EnableTriggers(triggers, enabled))
         }
-        Some("no" | "enable" | "disable" | "force" | "of" | "not") => {
-            refuse(p, "this form of ALTER TABLE")
-        }
+        Some("no" | "enable" | "disable" | "force") => refuse(p, "this form of ALTER TABLE"),
         _ => p.unexpected(),
     }
 }

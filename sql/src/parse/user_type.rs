@@ -14,8 +14,8 @@ pub enum AlterType {
     AddValue(NewLabel),
     /// RENAME VALUE old TO new.
     RenameValue(String, String),
-    /// Actions on the attributes of a composite type.
-    Attributes(Vec<AlterAttribute>),
+    /// Actions on the attributes of a composite type; true with CASCADE.
+    Attributes(Vec<(AlterAttribute, bool)>),
     /// RENAME TO.
     Rename(String),
     /// SET SCHEMA.
@@ -94,7 +94,7 @@ fn attribute(p: &mut Parser<'_>, name: Ident) -> Parse<AttributeDef> {
     })
 }
 
-fn alter_attribute(p: &mut Parser<'_>) -> Parse<AlterAttribute> {
+fn alter_attribute(p: &mut Parser<'_>) -> Parse<(AlterAttribute, bool)> {
     let action = if p.eat(&["add", "attribute"]) {
         let name = p.column_id()?;
         AlterAttribute::Add(attribute(p, name)?)
@@ -115,9 +115,7 @@ fn alter_attribute(p: &mut Parser<'_>) -> Parse<AlterAttribute> {
         p.expect_words(&["type"])?;
         AlterAttribute::Retype(attribute(p, name)?)
     };
-    // Both concern only tables that are created OF the type, which are not supported.
-    let _ = p.eat(&["cascade"]) || p.eat(&["restrict"]);
-    Ok(action)
+    Ok((action, !p.eat(&["restrict"]) && p.eat(&["cascade"])))
 }
 
 /// The rest of ALTER TYPE.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::collations::PG_COLLATION;
 use super::definitions::{default_text, referenced_columns};
 use super::extension::{self, PG_EXTENSION};
 use super::registered::PG_TYPE;
@@ -316,14 +317,45 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     }
     type_edges(s, &mut edges);
     domain_edges(s, &mut edges);
+    collation_edges(s, &mut edges);
     Ok(edges.into_iter().map(edge_row).collect())
+}
+
+/// The catalog that lists a user-defined type, a collation or an extension.
+fn class_of(s: &CatalogSnapshot, used: Oid) -> u32 {
+    match used.extension() {
+        Some(_) => PG_EXTENSION,
+        None if s.collations.contains_key(&used) => PG_COLLATION,
+        None => PG_TYPE,
+    }
+}
+
+/// Adds the dependencies of collations, and those of columns and index keys on them.
+fn collation_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
+    for collation in s.collations.values() {
+        let oid = collation.oid;
+        edges.push((PG_COLLATION, oid, 0, PG_NAMESPACE, collation.schema, 0, "n"));
+        for table in s.users_of(oid) {
+            let columns = table
+                .live_columns()
+                .filter(|(_, c)| c.collation == Some(oid));
+            let indexes = table.indexes.iter();
+            let indexes =
+                indexes.filter(|index| index.columns.iter().any(|key| key.collation == Some(oid)));
+            let users = columns
+                .map(|(_, c)| (table.oid, c.attnum.into()))
+                .chain(indexes.map(|index| (index.oid, 0)));
+            edges.extend(
+                users.map(|(user, attnum)| (PG_CLASS, user, attnum, PG_COLLATION, oid, 0, "n")),
+            );
+        }
+    }
 }
 
 fn domain_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     for (ty, domain) in s.domains() {
         for used in domain.used_types().collect::<BTreeSet<_>>() {
-            let class = used.extension().map_or(PG_TYPE, |_| PG_EXTENSION);
-            edges.push((PG_TYPE, ty.oid, 0, class, used, 0, "n"));
+            edges.push((PG_TYPE, ty.oid, 0, class_of(s, used), used, 0, "n"));
         }
         edges.extend(
             domain
@@ -379,17 +411,11 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
         }
         for (class, oid, text) in texts {
             let types: BTreeSet<Oid> = types_in(text.unwrap_or_default()).collect();
-            edges.extend(types.into_iter().map(|ty| {
-                (
-                    class,
-                    oid,
-                    0,
-                    ty.extension().map_or(PG_TYPE, |_| PG_EXTENSION),
-                    ty,
-                    0,
-                    "n",
-                )
-            }));
+            edges.extend(
+                types
+                    .into_iter()
+                    .map(|ty| (class, oid, 0, class_of(s, ty), ty, 0, "n")),
+            );
         }
     }
 }

@@ -117,6 +117,9 @@ pub(super) fn index_key(
     cx: &dyn EvalContext,
 ) -> String {
     let mut text = key.text(table, is_pretty, cx);
+    if let Some(name) = key.collation.and_then(|oid| cx.types().collation_name(oid)) {
+        text.extend([" COLLATE ", &name]);
+    }
     if let Some(class) = key.explicit_class(table) {
         text.push(' ');
         text.extend(

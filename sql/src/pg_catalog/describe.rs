@@ -323,6 +323,13 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
                 .1
                 .comment
         })
+        .or_else(|| {
+            s.collations
+                .get(&oid)
+                .filter(|_| of(super::collations::PG_COLLATION))?
+                .comment
+                .clone()
+        })
         .or_else(|| of(PG_AM).then(access_method).flatten())
 }
 

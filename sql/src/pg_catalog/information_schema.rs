@@ -2,13 +2,13 @@
 //!
 //! As in PostgreSQL they show what the user may see: everything, as there is one role.
 
+use super::collations;
 use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
 use super::definitions::{
     check_constraint, is_writable, parenthesized, referenced_columns, view_definition,
     writable_columns,
 };
 use super::domains;
-use super::registered::collation_of;
 use super::row::*;
 use super::tables::TABLES;
 use crate::catalog::desc::{
@@ -49,8 +49,8 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
         "constraint_table_usage" => constraint_table_usage,
         "check_constraints" => check_constraints,
         "character_sets" => character_sets,
-        "collations" => collations,
-        "collation_character_set_applicability" => collation_sets,
+        "collations" => collations::collations,
+        "collation_character_set_applicability" => collations::character_sets,
         "enabled_roles" => |_, _| Ok(vec![vec![Datum::text("postgres")]]),
         "table_privileges" | "role_table_grants" => table_privileges,
         "column_privileges" | "role_column_grants" => column_privileges,
@@ -87,7 +87,14 @@ fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(s.schemas.values().map(|x| row(&x.name)).collect())
 }
 
-fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable: bool) -> Row {
+/// `of_type` is the relation of a typed table's type.
+fn table_row(
+    s: &CatalogSnapshot,
+    (schema, name): (&str, &str),
+    view: bool,
+    writable: bool,
+    of_type: Option<&TableDesc>,
+) -> Row {
     vec![
         catalog(s),
         Datum::text(schema),
@@ -99,11 +106,11 @@ fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable
         }),
         NULL,
         NULL,
-        NULL,
-        NULL,
-        NULL,
+        of_type.map_or(NULL, |_| catalog(s)),
+        of_type.map_or(NULL, |ty| Datum::text(ty.schema_name.as_str())),
+        of_type.map_or(NULL, |ty| Datum::text(ty.name.as_str())),
         yes_or_no(writable),
-        yes_or_no(false),
+        yes_or_no(of_type.is_some()),
         NULL,
     ]
 }
@@ -111,16 +118,19 @@ fn table_row(s: &CatalogSnapshot, schema: &str, name: &str, view: bool, writable
 pub(super) fn tables(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let mut rows: Vec<Row> = listing
         .among(&TABLES)
-        .map(|v| table_row(s, v.schema, v.name, v.kind == 'v', false))
+        .map(|v| table_row(s, (v.schema, v.name), v.kind == 'v', false, None))
         .collect();
     for x in standard_tables(s, listing) {
         let view = x.kind == RelationKind::View;
+        let of_type = x
+            .of_type
+            .and_then(|ty| s.tables.get(&ty.relation_of_row_type()?));
         rows.push(table_row(
             s,
-            &x.schema_name,
-            &x.name,
+            (&x.schema_name, &x.name),
             view,
             is_writable(x, s, cx),
+            of_type.map(|ty| &**ty),
         ));
     }
     Ok(rows)
@@ -340,11 +350,8 @@ fn column_row(
         x.datetime,
     ];
     row.extend(std::iter::repeat_n(NULL, 5));
-    // Only a non-default collation is shown: "C" (OID 950), which columns of type `name` have.
-    match collation_of(d.ty.oid) {
-        950 => row.extend([catalog(s), Datum::text("pg_catalog"), Datum::text("C")]),
-        _ => row.extend([NULL, NULL, NULL]),
-    }
+    let collation = collations::effective(d.ty.oid, d.column.and_then(|c| c.collation));
+    row.extend(collations::full_name(s, collation));
     row.extend(domain.map_or([NULL; 3], |_| domains::full_name(s, declared.oid)));
     row.extend(domains::full_name(s, base.oid));
     row.extend([
@@ -675,33 +682,6 @@ fn character_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         Datum::text("pg_catalog"),
         Datum::text("default"),
     ]])
-}
-
-fn collations(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| {
-        vec![
-            catalog(s),
-            Datum::text("pg_catalog"),
-            Datum::text(name),
-            Datum::text("NO PAD"),
-        ]
-    };
-    Ok(["default", "C", "POSIX"].map(row).to_vec())
-}
-
-/// The view `collation_character_set_applicability`.
-fn collation_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| {
-        vec![
-            catalog(s),
-            Datum::text("pg_catalog"),
-            Datum::text(name),
-            NULL,
-            NULL,
-            Datum::text("UTF8"),
-        ]
-    };
-    Ok(["default", "C", "POSIX"].map(row).to_vec())
 }
 
 fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

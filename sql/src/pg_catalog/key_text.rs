@@ -316,6 +316,7 @@ mod tests {
             nulls_first: descending,
             expression: None,
             class: None,
+            collation: None,
         };
         TableDesc {
             oid: Oid(20_000),

@@ -10,7 +10,7 @@
 //! This module reads no rows of user tables.
 //!
 //! * `registered`: the rows of types, functions, operators and casts.
-//! * `objects`: the rows of schemas, databases, comments, collations and similar objects.
+//! * `objects`: the rows of schemas, databases, comments and similar objects.
 //! * `key_text`, `NamedSpan`: keys and key spans of the key-value store, formatted for display.
 //! * `definitions`: prints views, indexes and constraints as SQL. `statements`: pg_stat_statements.
 //! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity.
@@ -20,6 +20,7 @@
 mod access_methods;
 mod activity;
 mod cluster;
+mod collations;
 mod constraints;
 mod definitions;
 mod describe;

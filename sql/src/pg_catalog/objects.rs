@@ -1,7 +1,8 @@
-//! The catalog rows of schemas, databases and comments, and of the built-in collations, languages and
+//! The catalog rows of schemas, databases and comments, and of the built-in languages and
 //! tablespaces. Literal OIDs are PostgreSQL's: 10 is the role `postgres`, 6171 the role `pg_database_owner`.
 
 use super::access_methods::{ACCESS_METHODS, PG_AM};
+use super::collations::PG_COLLATION;
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use super::extension::PG_EXTENSION;
 use super::registered::PG_TYPE;
@@ -20,29 +21,6 @@ use crate::types::{Datum, Oid};
 pub(super) const PG_DATABASE: u32 = 1262;
 
 type Rows = Result<Vec<Row>, SqlError>;
-
-pub(super) fn pg_collation(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |oid: u32, name: &str, provider: &str, locale: Option<&str>| {
-        vec![
-            fixed_oid(oid),
-            Datum::text(name),
-            Datum::Oid(PG_CATALOG),
-            fixed_oid(10),
-            Datum::text(provider),
-            Datum::Bool(true),
-            Datum::Int4(-1),
-            text_or_null(locale),
-            text_or_null(locale),
-            NULL,
-            NULL,
-        ]
-    };
-    Ok(vec![
-        row(100, "default", "d", None),
-        row(950, "C", "c", Some("C")),
-        row(951, "POSIX", "c", Some("POSIX")),
-    ])
-}
 
 pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![vec![
@@ -186,6 +164,13 @@ pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
     }
     for (_, x) in s.installed_extensions() {
         rows.extend(x.comment.map(|text| row(x.oid, PG_EXTENSION, 0, &text)));
+    }
+    for x in s.collations.values() {
+        rows.extend(
+            x.comment
+                .iter()
+                .map(|text| row(x.oid, PG_COLLATION, 0, text)),
+        );
     }
     for ty in s.types.values() {
         rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));

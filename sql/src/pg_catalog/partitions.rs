@@ -1,7 +1,7 @@
 //! pg_inherits and pg_partitioned_table, and the functions that describe partitions.
 
 use super::access_methods::default_opclass;
-use super::registered::collation_of;
+use super::collations;
 use super::row::*;
 use crate::bind::deparse;
 use crate::bind::tree::Expr;
@@ -70,7 +70,10 @@ pub(super) fn pg_partitioned_table(s: &CatalogSnapshot, _: &dyn EvalContext) -> 
             vector(Oid::OID, classes.map(Datum::Oid).collect()),
             vector(
                 Oid::OID,
-                types().map(|ty| fixed_oid(collation_of(ty))).collect(),
+                key.columns
+                    .iter()
+                    .map(|key| collations::of_key(table, key))
+                    .collect(),
             ),
             text_or_null((!expressions.is_empty()).then(|| expressions.join(", "))),
         ])

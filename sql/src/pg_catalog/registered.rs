@@ -203,7 +203,11 @@ fn type_row(
         base.map_or(INVALID_OID, |base| Datum::Oid(base.oid)),
         Datum::Int4(base.map_or(-1, |base| base.typmod)),
         Datum::Int4((domain.is_some() && x.category == 'A').into()),
-        fixed_oid(collation_of(stored_as)),
+        Datum::Oid(
+            domain
+                .and_then(|domain| domain.collation)
+                .unwrap_or(Oid(collation_of(stored_as))),
+        ),
         text_or_null(default),
         text_or_null(default.map(|sql| with_type_names(sql, cx))),
         NULL,

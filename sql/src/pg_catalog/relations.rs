@@ -3,8 +3,9 @@
 //! pg_stat_user_tables.
 
 use super::access_methods::default_opclass;
+use super::collations;
 use super::definitions::{default_text, index_definition, qualified, view_definition};
-use super::registered::{collation_of, storage_of, type_facts};
+use super::registered::{storage_of, type_facts};
 use super::roles::role_name;
 use super::row::*;
 use super::tables::TABLES;
@@ -54,6 +55,8 @@ struct Class<'a> {
     name: &'a str,
     schema: Oid,
     owner: Oid,
+    /// `reloftype`.
+    of_type: Oid,
     /// `reltype`.
     row_type: Oid,
     /// `relam`: 2 is heap, 0 is none.
@@ -104,7 +107,7 @@ fn class_row(c: &Class<'_>) -> Row {
         Datum::text(c.name),
         Datum::Oid(c.schema),
         Datum::Oid(c.row_type),
-        INVALID_OID,
+        Datum::Oid(c.of_type),
         Datum::Oid(c.owner),
         fixed_oid(c.access_method),
         if stored {
@@ -164,6 +167,7 @@ impl<'a> Class<'a> {
             schema: table.schema,
             owner: table.owner,
             row_type: table.oid.row_type().unwrap_or_default(),
+            of_type: table.of_type.unwrap_or_default(),
             access_method: if matches!(kind, "r" | "m") { 2 } else { 0 },
             has_index: !table.indexes.is_empty(),
             kind,
@@ -250,6 +254,7 @@ struct Attribute<'a> {
     generated: &'a str,
     /// `ty`, or the column's domain.
     declared: PgType,
+    collation: Option<Oid>,
     tuning: ColumnTuning,
     dropped: bool,
     /// The column comes only from a parent table: the negation of `attislocal`.
@@ -271,6 +276,7 @@ impl<'a> Attribute<'a> {
             identity: "",
             generated: "",
             declared: ty,
+            collation: None,
             tuning: ColumnTuning::default(),
             dropped: false,
             is_inherited: false,
@@ -311,11 +317,11 @@ impl<'a> Attribute<'a> {
             Datum::Bool(self.dropped),
             Datum::Bool(!self.is_inherited),
             count_int4(self.sources),
-            fixed_oid(if self.dropped {
-                0
+            if self.dropped {
+                INVALID_OID
             } else {
-                collation_of(self.ty.oid)
-            }),
+                Datum::Oid(collations::effective(self.ty.oid, self.collation))
+            },
             NULL,
             options_array(&self.tuning.options),
             NULL,
@@ -344,6 +350,7 @@ fn column_row(s: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> Ro
         },
         ty: column.ty,
         declared: column.declared_type(),
+        collation: column.collation,
         tuning: column.tuning.clone(),
         attnum: column.attnum,
         not_null: column.not_null && !column.dropped,
@@ -480,7 +487,9 @@ fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
             .iter()
             .filter_map(|key| Some((key, key.ty(table)?.oid)))
     };
-    let collations = keys().map(|(_, ty)| fixed_oid(collation_of(ty))).collect();
+    let collations = keys()
+        .map(|(key, _)| collations::of_key(table, key))
+        .collect();
     let classes = keys()
         .map(|(key, ty)| Datum::Oid(key.class.unwrap_or_else(|| default_opclass(ty))))
         .collect();

@@ -181,7 +181,7 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_init_privs" => objects::pg_init_privs,
         "pg_tablespace" => objects::pg_tablespace,
         "pg_am" => access_methods::pg_am,
-        "pg_collation" => objects::pg_collation,
+        "pg_collation" => super::collations::pg_collation,
         "pg_language" => objects::pg_language,
         "pg_opclass" => access_methods::pg_opclass,
         "pg_opfamily" => access_methods::pg_opfamily,

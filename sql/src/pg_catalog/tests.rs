@@ -68,6 +68,7 @@ fn sample() -> CatalogSnapshot {
         nulls_first: descending,
         expression: None,
         class: None,
+        collation: None,
     };
     let index = |oid: u32, id, name: &str, columns, kind, constraint: Option<u32>| {
         Arc::new(IndexDesc {

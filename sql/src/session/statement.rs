@@ -27,6 +27,7 @@ pub(crate) fn text_column(name: &str) -> OutputColumn {
         name: Arc::from(name),
         ty: PgType::new(Oid::TEXT),
         origin: None,
+        collation: crate::bind::tree::Derivation::Default,
     }
 }
 

@@ -32,6 +32,9 @@ pub(crate) struct DomainDesc {
     pub(crate) default: Option<String>,
     /// Sorted by name, the order in which they are tested.
     pub(crate) checks: Vec<CheckDesc>,
+    /// COLLATE, its own or that of `parent`.
+    #[serde(default)]
+    pub(crate) collation: Option<Oid>,
 }
 
 impl DomainDesc {

@@ -48,6 +48,7 @@ mod body;
 mod call;
 pub(crate) mod catalog_text;
 mod checked_float;
+pub(crate) mod collation;
 pub(crate) mod column_builder;
 mod compare;
 pub(crate) mod composite;

@@ -17,6 +17,7 @@ use super::domain::DomainDesc;
 use super::enumeration::EnumValues;
 use super::oid::Oid;
 use super::registry::TypeInfo;
+use crate::parse::keywords::quoted;
 
 /// The high byte of the OID of a user-defined type and of its array type.
 const USER_TAG: u8 = 0x40;
@@ -60,12 +61,25 @@ pub trait UserTypes {
     /// The schema by which a member of an extension, such as a type or function, must be qualified; `None` if
     /// the search path has it.
     fn member_qualifier(&self, member: Oid) -> Option<&str>;
+    /// The name of a collation, after its schema unless the name alone finds it.
+    fn collation_qualifier_and_name(&self, oid: Oid) -> Option<(Option<&str>, &str)>;
+
+    /// The name of a collation as SQL.
+    fn collation_name(&self, oid: Oid) -> Option<String> {
+        let (qualifier, name) = self.collation_qualifier_and_name(oid)?;
+        let parts = qualifier.into_iter().chain([name]).map(quoted);
+        Some(Vec::from_iter(parts).join("."))
+    }
 }
 
 /// For code that handles only built-in types.
 pub struct NoUserTypes;
 
 impl UserTypes for NoUserTypes {
+    fn collation_qualifier_and_name(&self, _: Oid) -> Option<(Option<&str>, &str)> {
+        None
+    }
+
     fn finds_built_in(&self, oid: Oid, _: Option<&str>) -> bool {
         oid.extension().is_none()
     }

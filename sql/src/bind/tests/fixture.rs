@@ -379,6 +379,7 @@ impl Fixture {
                 id: ColId(u32::try_from(i).unwrap_or(0)),
                 name: Arc::from(d.name.as_str()),
                 ty: d.ty,
+                collation: Default::default(),
             })
             .collect();
         let table = unqualified(&c.name);
@@ -419,6 +420,7 @@ impl Fixture {
                     nulls_first: false,
                     expression: None,
                     class: None,
+                    collation: None,
                 })
                 .collect();
             desc.indexes.push(Arc::new(IndexDesc {
@@ -461,5 +463,6 @@ fn plain_column(attnum: i16, name: &str, ty: PgType) -> ColumnDesc {
         domain: None,
         tuning: Default::default(),
         comment: None,
+        collation: None,
     }
 }

@@ -65,7 +65,7 @@ fn is_immutable_cast(kind: &CastKind) -> bool {
     match kind {
         CastKind::Function(function) => is_immutable_scalar(function),
         CastKind::Binary | CastKind::Typmod => true,
-        CastKind::InOut | CastKind::Domain(_) | CastKind::Row => false,
+        CastKind::InOut | CastKind::Domain(_) | CastKind::Row | CastKind::Collate(_) => false,
         CastKind::Array(element) => is_immutable_cast(element),
     }
 }

@@ -45,6 +45,7 @@ pub(crate) fn index(id: u32, name: &str, columns: &[usize], kind: IndexKind) -> 
                 nulls_first: false,
                 expression: None,
                 class: None,
+                collation: None,
             })
             .collect(),
         kind,
@@ -215,6 +216,7 @@ async fn show(outcome: Outcome) -> Result<Shown, SqlError> {
                     id: ColId(0),
                     name: Arc::clone(&c.name),
                     ty: c.ty,
+                    collation: Default::default(),
                 })
                 .collect();
             while let Some(batch) = source.next().await? {
@@ -302,6 +304,7 @@ impl Ids {
             id: ColId(self.0),
             name: name.into(),
             ty,
+            collation: Default::default(),
         }
     }
     pub(crate) fn scan(&mut self, table: &Arc<TableDesc>) -> (Rel, Vec<Column>) {
@@ -364,6 +367,7 @@ pub(crate) fn query(rel: Rel, columns: &[Column]) -> BoundStatement {
                 name: Arc::clone(&c.name),
                 ty: c.ty,
                 origin: None,
+                collation: Default::default(),
             })
             .collect(),
         takes_locks: false,

@@ -58,8 +58,8 @@ fn max(_: &[PgType]) -> State {
 /// equivalent aggregate on Arrow columns, which DataFusion plans use where they can.
 pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     let (start, native): (fn(&[PgType]) -> State, _) = match name {
-        "min" => (min, "min"),
-        "max" => (max, "max"),
+        "min" | "pontoon_min_key" => (min, "min"),
+        "max" | "pontoon_max_key" => (max, "max"),
         _ => return None,
     };
     // The partial state has the argument's type. The macro yields that type as a `'static` slice.
@@ -74,7 +74,7 @@ pub(super) fn body(name: &str, args: &[Oid]) -> Option<AggregateImpl> {
     }
     let partial: &'static [Oid] = argument_type!(
         INT2 INT4 INT8 OID FLOAT4 FLOAT8 NUMERIC TEXT BPCHAR DATE TIME TIMETZ TIMESTAMP
-        TIMESTAMPTZ INTERVAL ANYARRAY ANYENUM
+        TIMESTAMPTZ INTERVAL BYTEA ANYARRAY ANYENUM
     );
     // Arrow orders these types as PostgreSQL does.
     let native = matches!(

@@ -156,7 +156,7 @@ fn smaller(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     Ok(args.datum(usize::from(order(cx, args)?.is_gt())).clone())
 }
 
-/// Bytewise pattern operators, which equal the regular ones under the only supported collation.
+/// Bytewise pattern operators, which equal the regular ones: the binder applies other collations.
 fn pattern_lt(cx: &dyn EvalContext, args: &[Datum]) -> DatumResult {
     lt(cx, args)
 }

@@ -51,6 +51,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         assignment::SCALARS,
         cast::SCALARS,
         clause::SCALARS,
+        super::collation::key::SCALARS,
         comparison::SCALARS,
         datetime::SCALARS,
         formatting::SCALARS,

@@ -135,6 +135,13 @@ fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
 }
 
+fn collation_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let name = cx.types().collation_qualifier_and_name(a.oid(0)?);
+    Ok(name.map_or(Datum::Null, |(qualifier, _)| {
+        Datum::Bool(qualifier.is_none())
+    }))
+}
+
 macro_rules! lookup_by_name {
     ($($body:ident $ty:ident;)*) => {$(
         fn $body(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -242,7 +249,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_opclass_is_visible", is_visible),
     ("pg_opfamily_is_visible", is_visible),
     ("pg_conversion_is_visible", is_visible),
-    ("pg_collation_is_visible", is_visible),
+    ("pg_collation_is_visible", collation_is_visible),
     ("pg_ts_config_is_visible", is_visible),
     ("pg_ts_dict_is_visible", is_visible),
     ("pg_ts_parser_is_visible", is_visible),
