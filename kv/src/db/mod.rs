@@ -15,6 +15,7 @@
 //! * `NodeParts`: a node's dependencies. `Bootstrap`: whether the node creates the initial ranges, waits
 //!   to be one of their replicas, or joins later.
 //! * `discard`: erases all versions of a span at once, to free disk space.
+//! * `migrate`: brings a store of an earlier data format up to date.
 //! * `ranges`: explicit splits and merges.
 //! * `watch`: the client that follows changes of the cluster metadata.
 //! * `dispatch`: passes each request from another node to its component.
@@ -23,6 +24,7 @@
 mod discard;
 mod dispatch;
 mod handle;
+mod migrate;
 mod node;
 mod open;
 mod parts;

@@ -34,6 +34,7 @@ use crate::cluster::{
     JoinClient, JoinRequest, Joined, NodeRow, NotJoined, Peers, ViewCache, decode_row, encode_row,
 };
 use crate::config::DbConfig;
+use crate::db::migrate;
 use crate::db::node::Node;
 use crate::db::{Bootstrap, NodeParts};
 use crate::error::Error;
@@ -230,6 +231,7 @@ fn open_store(path: &Path, mut config: DbConfig) -> Result<OpenDirectory, Error>
         Arc::clone(&directory),
         config.engine,
     )?);
+    migrate::move_intents(&*engine)?;
     let identity = Identity::of(&*engine)?;
     Ok(OpenDirectory {
         directory,

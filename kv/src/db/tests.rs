@@ -19,6 +19,7 @@ use crate::cluster::{Call, OpenReplica};
 use crate::config::DbConfig;
 use crate::error::Error;
 use crate::keys::{self, Key};
+use crate::mvcc::{CommitProtocolMark, Intent, Outcome, Record};
 use crate::range::Descriptor;
 use crate::shell::Volume;
 use crate::storage::{Reserve, Space, WriteBatch};
@@ -318,6 +319,43 @@ async fn a_new_replica_replaces_the_log_that_an_interrupted_removal_left() {
     assert_eq!(opened.unwrap(), Some(ReplicaId(469)));
     let owner = db.node().store.host.log_owner(GroupId(RANGE));
     assert_eq!(owner, Some(ReplicaId(469)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_unresolved_intents_of_format_1_keep_their_commit() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = open(directory.path()).await.unwrap();
+    let start = put(&db, "a", Some("old")).await;
+    let commit = put(&db, "b", Some("old")).await;
+    // What a node of format 1 leaves when it is killed between a decision and its resolution.
+    let (names, mut batch) = (["c", "d", "e"], WriteBatch::default());
+    for name in names {
+        let mark = &CommitProtocolMark::None;
+        let intent = Intent::encode(start, &key("c"), Some(name.as_bytes()), mark);
+        batch.put(Space::Meta, keys::meta::intent(&key(name)), intent);
+    }
+    let record = Record {
+        outcome: Outcome::Committed(commit),
+        spans: vec![keys::table_span(7)],
+    };
+    let at = keys::meta::record(&key("c"), start);
+    batch.put(Space::Meta, at, record.encode());
+    db.node().store.engine.write(batch).unwrap();
+    db.node().store.engine.persist().unwrap();
+    drop(db);
+    let version = directory.path().join("VERSION");
+    std::fs::write(&version, "pontoon 1\n").unwrap();
+    for _ in 0..2 {
+        let db = open(directory.path()).await.unwrap();
+        for name in names {
+            assert_eq!(get(&db, name).await.as_deref(), Some(name));
+        }
+        let (from, to) = keys::meta::intents();
+        let snapshot = db.node().store.engine.snapshot();
+        let left = snapshot.scan(Space::Meta, from, to, false).next();
+        assert_eq!(left.unwrap(), None);
+    }
+    assert_eq!(std::fs::read_to_string(version).unwrap(), "pontoon 2\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

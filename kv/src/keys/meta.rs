@@ -1,5 +1,5 @@
-//! Keys of the unversioned `meta` keyspace: store-local state, and the intents and records of multi-range
-//! transactions.
+//! Keys of the unversioned keyspaces: `intents` has those of the first line, and `meta` store-local state and
+//! the records of multi-range transactions.
 //!
 //! ```text
 //! i ‖ key               intent of a transaction on a key
@@ -48,6 +48,11 @@ pub fn put_intent(to: &mut Vec<u8>, key: &[u8]) {
     to.reserve_exact(INTENT_PREFIX_LEN + key.len());
     to.push(INTENT);
     to.extend_from_slice(key);
+}
+
+/// The bounds of all intents.
+pub fn intents() -> (&'static [u8], &'static [u8]) {
+    (&[INTENT], &[INTENT + 1])
 }
 
 /// The user key of an intent.

@@ -126,7 +126,7 @@ fn encodings_are_as_pinned() {
     for (index, (_, body)) in (1..).zip(writing_commands()) {
         machine.apply(&[entry(2, index, &command(body))]).unwrap();
     }
-    for space in [Space::Newest, Space::History, Space::Meta] {
+    for space in Space::ALL {
         let mut rows = engine.snapshot().scan(space, &[0], &[0xff], false);
         while let Some((key, value)) = rows.next().unwrap() {
             samples.add(&format!("{space:?} {}", key.escape_ascii()), value);

@@ -15,7 +15,7 @@ use crate::timestamp::Timestamp;
 /// intents and records.
 pub(super) fn version_spans(span: &Span) -> impl Iterator<Item = (Space, Vec<u8>, Vec<u8>)> {
     let spaces = spaces(span).into_iter();
-    let spaces = spaces.filter(|(space, ..)| *space != Space::Meta);
+    let spaces = spaces.filter(|(space, ..)| matches!(space, Space::Newest | Space::History));
     spaces.map(|(space, _, from, to)| (space, from, to))
 }
 

@@ -60,8 +60,7 @@ fn content(engine: &MemoryEngine) -> Vec<(Space, Bytes, Bytes)> {
         let rows = std::iter::from_fn(move || rows.next().unwrap());
         rows.map(move |(key, value)| (space, key, value))
     };
-    let spaces = [Space::Newest, Space::History, Space::Meta];
-    spaces.into_iter().flat_map(rows).collect()
+    Space::ALL.into_iter().flat_map(rows).collect()
 }
 
 /// The applied state and snapshot chunks of a range after a merge.

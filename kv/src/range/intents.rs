@@ -235,7 +235,10 @@ impl Intents {
         mut visit: impl FnMut(Bytes, Intent) -> bool,
     ) -> Result<(), Error> {
         let (from, to) = (meta::intent(&span.start), meta::intent(&span.end));
-        let mut rows = self.engine.snapshot().scan(Space::Meta, &from, &to, false);
+        let mut rows = self
+            .engine
+            .snapshot()
+            .scan(Space::Intents, &from, &to, false);
         while let Some((key, stored)) = rows.next()? {
             if !visit(meta::user_key_of_intent(&key), Intent::decode(stored)?) {
                 break;
@@ -423,10 +426,14 @@ impl Intents {
 
     /// The intent of the transaction on `key`, if it has one.
     pub(crate) fn get(&self, key: &[u8], start: Timestamp) -> Result<Option<Intent>, Error> {
-        self.get_of(&mut Lookup::single(&*self.engine, Space::Meta), key, start)
+        self.get_of(
+            &mut Lookup::single(&*self.engine, Space::Intents),
+            key,
+            start,
+        )
     }
 
-    /// Like [`Self::get`], for one of many keys; `stored` looks up their intents in [`Space::Meta`].
+    /// Like [`Self::get`], for one of many keys; `stored` looks up their intents in [`Space::Intents`].
     pub(crate) fn get_of(
         &self,
         stored: &mut Lookup<'_>,
@@ -626,7 +633,7 @@ mod tests {
             let mut batch = WriteBatch::default();
             for key in &keys {
                 batch.put(
-                    Space::Meta,
+                    Space::Intents,
                     meta::intent(key),
                     Intent::encode(start, &a, None, &CommitProtocolMark::None),
                 );

@@ -157,14 +157,14 @@ impl RangeMachine {
             }
             Body::ClearOpenMark(clear) => {
                 let key = meta::intent(&clear.primary);
-                effects.batch.put(Space::Meta, key, clear.intent.clone());
+                effects.batch.put(Space::Intents, key, clear.intent.clone());
             }
             Body::Resolve(resolve) => {
                 let commit = self.stage_writes(&resolve.writes, effects)?;
                 let mut packer = Packer::new(resolve.writes.len() + resolve.removed.len());
                 for key in resolve.keys() {
                     let key = packer.pack(|to| meta::put_intent(to, key));
-                    effects.batch.remove(Space::Meta, key);
+                    effects.batch.remove(Space::Intents, key);
                 }
                 let record = meta::record(&resolve.primary, resolve.start);
                 match &resolve.record {
@@ -429,7 +429,7 @@ fn stage_intents(prewrite: &Prewrite, batch: &mut WriteBatch) {
         };
         let stored = values.pack(|to| Intent::put(to, start, primary, value.as_deref(), mark));
         batch.put(
-            Space::Meta,
+            Space::Intents,
             keys.pack(|to| meta::put_intent(to, key)),
             stored,
         );

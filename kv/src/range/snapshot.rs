@@ -81,7 +81,7 @@ pub(crate) fn spaces(span: &Span) -> [(Space, u8, Vec<u8>, Vec<u8>); 5] {
             history_bound(&span.end),
         ),
         (
-            Space::Meta,
+            Space::Intents,
             INTENT,
             meta::intent(&span.start),
             meta::intent(&span.end),
@@ -162,7 +162,8 @@ pub(super) fn read_rows(mut chunk: Bytes, batch: &mut WriteBatch) -> Result<(), 
         let space = match chunk.get_u8() {
             KV => Space::Newest,
             HISTORY => Space::History,
-            INTENT | RECORD | MERGE_OUTCOME => Space::Meta,
+            INTENT => Space::Intents,
+            RECORD | MERGE_OUTCOME => Space::Meta,
             _ => return Err(malformed()),
         };
         let (key_len, value_len) = (chunk.get_u32() as usize, chunk.get_u32() as usize);

@@ -48,8 +48,8 @@ impl Replica {
                 let bytes = engine.span_bytes(space, &from, &to)?;
                 match space {
                     Space::History => stored.history += bytes,
-                    // `version_spans` never yields `Meta`.
-                    Space::Newest | Space::Meta => stored.rows += bytes,
+                    // `version_spans` yields neither `Meta` nor `Intents`.
+                    Space::Newest | Space::Meta | Space::Intents => stored.rows += bytes,
                 }
             }
             Ok(stored)

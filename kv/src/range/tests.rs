@@ -331,8 +331,7 @@ fn command(body: Body) -> Command {
     }
 }
 
-/// In [`Space::Meta`], keys of intents start with `i`, of transaction records with `t`, and of per-range
-/// metadata with `r`.
+/// In [`Space::Meta`], keys of transaction records start with `t`.
 #[test]
 fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
     let engine = Arc::new(MemoryEngine::new());
@@ -403,10 +402,10 @@ fn intents_and_records_survive_restarts_and_travel_in_snapshots() {
         assert_eq!(get(state, "d", 20).unwrap(), "3");
         assert_eq!(get(state, "c", 20), None);
     }
-    let mut left = engine.snapshot().scan(Space::Meta, b"i", b"u", false);
-    let left = std::iter::from_fn(|| left.next().unwrap());
-    let left: Vec<_> = left.filter(|(key, _)| !key.starts_with(b"r")).collect();
-    assert_eq!(left, [], "nothing is left in the store");
+    for (space, from) in [(Space::Intents, b"i"), (Space::Meta, b"t")] {
+        let mut left = engine.snapshot().scan(space, from, b"u", false);
+        assert_eq!(left.next().unwrap(), None, "nothing is left in {space:?}");
+    }
 }
 
 #[test]

@@ -371,7 +371,7 @@ impl Replica {
         let (mut writes, mut packer) = (Vec::with_capacity(keys.len()), Packer::new(keys.len()));
         let (engine, last) = (&*state.engine, keys.last().map_or(&[][..], |last| last));
         let last_intent = meta::intent(last);
-        let mut stored = Lookup::new(engine, Space::Meta, keys.len(), &last_intent);
+        let mut stored = Lookup::new(engine, Space::Intents, keys.len(), &last_intent);
         let mut versions = Lookup::new(engine, Space::Newest, keys.len(), last);
         for key in keys {
             let Some(intent) = state.intents.get_of(&mut stored, key, start)? else {

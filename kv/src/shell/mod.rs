@@ -213,7 +213,9 @@ pub(crate) fn abort(message: &str) -> ! {
 }
 
 /// The format of a data directory that this version reads and writes.
-const FORMAT: &str = "pontoon 1";
+const FORMAT: &str = "pontoon 2";
+/// The format before it, which opening the store migrates.
+const FORMAT_1: &str = "pontoon 1";
 
 /// A data directory that this process has locked exclusively.
 #[derive(Debug)]
@@ -241,6 +243,8 @@ impl DataDirectory {
         let version = path.join("VERSION");
         match fs::read_to_string(&version) {
             Ok(found) if found.trim() == FORMAT => {}
+            // Marked before the first change, so that an older release never opens a migrated store.
+            Ok(found) if found.trim() == FORMAT_1 => write_durably(path, &version, FORMAT)?,
             Ok(found) => {
                 let message = format!(
                     "data directory {} was written by another version: its format is \"{}\", \

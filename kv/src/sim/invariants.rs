@@ -117,7 +117,7 @@ fn a_stored_intent_that_is_not_indexed_is_found() {
             None,
             &mvcc::CommitProtocolMark::None,
         );
-        batch.put(Space::Meta, meta::intent(&key), intent);
+        batch.put(Space::Intents, meta::intent(&key), intent);
         cluster
             .db(0)
             .unwrap()

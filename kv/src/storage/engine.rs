@@ -16,6 +16,14 @@ pub enum Space {
     History,
     /// The store's own metadata.
     Meta,
+    /// Intents. A large transaction writes them in key order. With no other keys among them their tables do
+    /// not overlap, so compaction moves those instead of rewriting them.
+    Intents,
+}
+
+impl Space {
+    /// Every keyspace.
+    pub const ALL: [Self; 4] = [Self::Newest, Self::History, Self::Meta, Self::Intents];
 }
 
 /// Changes that are written atomically.
@@ -178,6 +186,12 @@ pub trait Engine: Send + Sync + 'static {
     /// Blocks on the disk.
     fn flush_shadowed(&self) -> Result<bool, Error> {
         Ok(false)
+    }
+
+    /// Starts the flushes that let the engine delete old journal files, if they accumulate. Blocks on the
+    /// disk.
+    fn release_journals(&self) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Frees the cached rows and blocks.

@@ -19,11 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
-use fjall::config::{BloomConstructionPolicy, PartitioningPolicy, PinningPolicy};
-use fjall::{AbstractTree, Readable};
-use fjall::{CompressionType, Database, Guard, Keyspace, KeyspaceCreateOptions, PersistMode};
-
+use fjall::{AbstractTree, Database, Guard, Keyspace, PersistMode, Readable};
 use parking_lot::Mutex;
 
 use crate::error::Error;
@@ -35,6 +31,7 @@ use crate::shell::{DataDirectory, wait_for};
 use crate::storage::engine::{
     Cursor, DiskNeeds, Engine, EngineSnapshot, Space, WriteBatch, bounds, count_bytes,
 };
+use crate::storage::keyspaces::{Keyspaces, memtable_limit};
 use crate::storage::shadowed::ShadowedVersions;
 use crate::storage::{block_cache, estimate};
 
@@ -64,7 +61,7 @@ impl Default for FjallConfig {
             cache_bytes: 128 << 20,
             memtable_bytes: 32 << 20,
             journal_bytes_max: 128 << 20,
-            workers: 4,
+            workers: Space::ALL.len() + 1,
             files_max: 900,
         }
     }
@@ -73,7 +70,7 @@ impl Default for FjallConfig {
 /// An engine on disk.
 pub struct FjallEngine {
     database: Database,
-    spaces: Spaces,
+    spaces: Keyspaces,
     /// Counts the overwritten memtable entries that scans of [`Space::Newest`] skip.
     shadowed: Arc<ShadowedVersions>,
     /// Records how far the journal is synced.
@@ -85,6 +82,8 @@ pub struct FjallEngine {
     /// Journal syncs in progress, which block writes.
     syncs: AtomicUsize,
     memtable_bytes: u64,
+    /// The most journal files that exist while fjall deletes them in time.
+    journals_max: usize,
     /// Bytes of the keyspace that [`Engine::shrink`] is compacting.
     rewritten_bytes: AtomicU64,
     /// Declared after the database, so that its `Drop` runs once the database is closed.
@@ -119,8 +118,8 @@ const FLUSH_ACCOUNTING_TIMEOUT: Duration = Duration::from_millis(500);
 const COMPACTION_MEMTABLES: u64 = 16;
 /// A generous bound on the journal overhead per change.
 const JOURNAL_BYTES_PER_CHANGE: u64 = 64;
-/// Large enough for a large transaction's short-lived intents to stay in the [`Space::Meta`] memtable.
-const META_MEMTABLE_BYTES: u64 = 16 << 20;
+/// fjall seals a journal, and begins the next, at the first flush beyond about this size.
+const JOURNAL_FILE_BYTES: u64 = 64 << 20;
 /// A memtable this many bytes short of its limit already counts as full: other writes may be under way.
 const MEMTABLE_SLACK: u64 = 256 << 10;
 /// An idle node does not flush less than this: each flush adds a table to compact.
@@ -141,57 +140,6 @@ const L0_TABLES_STALL: usize = 16;
 const L0_TABLES_BEHIND: usize = 10;
 /// Sealed memtables of a keyspace at which it does so too; at four every write stalls.
 const SEALED_BEHIND: usize = 2;
-
-#[derive(Clone)]
-struct Spaces {
-    kv: Keyspace,
-    history: Keyspace,
-    meta: Keyspace,
-}
-
-impl Spaces {
-    fn of(&self, space: Space) -> &Keyspace {
-        match space {
-            Space::Newest => &self.kv,
-            Space::History => &self.history,
-            Space::Meta => &self.meta,
-        }
-    }
-}
-
-/// The options of every keyspace. fjall stores them when it creates the keyspace, so a change here does not
-/// affect existing stores. A policy has one element per level; its last applies to all deeper levels.
-fn keyspace_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
-    // A compaction finishes its last table under a lock that all reads and writes of the keyspace
-    // take. An unpartitioned filter is built only then, from millions of keys; partitions are built
-    // incrementally. A flush (level 0) finishes its table before it takes the lock.
-    KeyspaceCreateOptions::default()
-        .max_memtable_size(memtable_bytes)
-        .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
-        .data_block_size_policy(BlockSizePolicy::all(8 << 10))
-        .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(
-            BloomConstructionPolicy::BitsPerKey(10.0),
-        )))
-}
-
-/// The options of [`Space::Meta`]. Only the intents of a large transaction reach its deeper levels, and they
-/// are deleted soon, so compression does not pay.
-fn meta_options() -> KeyspaceCreateOptions {
-    keyspace_options(META_MEMTABLE_BYTES)
-        .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))
-}
-
-/// The options of the keyspaces of row versions, [`Space::Newest`] and [`Space::History`].
-fn rows_options(memtable_bytes: u64) -> KeyspaceCreateOptions {
-    keyspace_options(memtable_bytes)
-        .data_block_compression_policy(CompressionPolicy::new([
-            CompressionType::None,
-            CompressionType::None,
-            CompressionType::Lz4,
-        ]))
-        .index_block_pinning_policy(PinningPolicy::all(true))
-        .filter_block_pinning_policy(PinningPolicy::all(true))
-}
 
 impl FjallEngine {
     /// Opens the database of a data directory, which stays locked as long as the engine is open.
@@ -215,7 +163,7 @@ impl FjallEngine {
                 .cache_size(config.cache_bytes)
                 .worker_threads(config.workers.max(1))
                 .max_cached_files(Some(config.files_max.max(1)))
-                .max_journaling_size(config.journal_bytes_max.max(64 << 20))
+                .max_journaling_size(config.journal_bytes_max.max(JOURNAL_FILE_BYTES))
                 .manual_journal_persist(true)
                 .open()
         };
@@ -237,15 +185,7 @@ impl FjallEngine {
         let synced = SyncedMark::open(path, sync).map_err(fail)?;
         let memtable_bytes = config.memtable_bytes.max(1 << 20);
 
-        let spaces = Spaces {
-            kv: database
-                .keyspace("kv", || rows_options(memtable_bytes))
-                .map_err(fail)?,
-            history: database
-                .keyspace("history", || rows_options(memtable_bytes / 2))
-                .map_err(fail)?,
-            meta: database.keyspace("meta", meta_options).map_err(fail)?,
-        };
+        let spaces = Keyspaces::open(&database, memtable_bytes).map_err(fail)?;
         let directory = path.to_path_buf();
         Ok(Self {
             database,
@@ -257,6 +197,7 @@ impl FjallEngine {
             flushes: FlushSpace::new(move || fs2::available_space(&directory).ok()),
             syncs: AtomicUsize::new(0),
             memtable_bytes,
+            journals_max: (config.journal_bytes_max / JOURNAL_FILE_BYTES) as usize + 2,
             rewritten_bytes: AtomicU64::new(0),
             journal_cleanup: JournalCleanup {
                 path: path.to_path_buf(),
@@ -310,8 +251,7 @@ impl FjallEngine {
     /// running compaction the count may not drop until the next flush, so callers must not wait for
     /// it.
     fn has_l0_backlog(&self, tables: usize) -> bool {
-        let Spaces { kv, history, meta } = &self.spaces;
-        let mut spaces = [kv, history, meta].into_iter();
+        let mut spaces = self.spaces.all().into_iter();
         self.database.active_compactions() > 0
             && spaces.any(|space| space.l0_table_count() >= tables)
     }
@@ -327,12 +267,8 @@ impl FjallEngine {
     fn wait_for_flush_space(&self, batch: &WriteBatch, bytes: u64) {
         // A change takes less than twice as much in a memtable as in the journal.
         let growth = bytes.saturating_mul(2);
-        let limits = [
-            (Space::Newest, self.memtable_bytes),
-            (Space::History, self.memtable_bytes / 2),
-            (Space::Meta, META_MEMTABLE_BYTES),
-        ];
-        for (space, limit) in limits {
+        for space in Space::ALL {
+            let limit = memtable_limit(space, self.memtable_bytes);
             let keyspace = self.spaces.of(space);
             let size = keyspace.tree.active_memtable().size();
             let is_written = batch.changes.iter().any(|(changed, ..)| *changed == space);
@@ -370,8 +306,7 @@ impl FjallEngine {
 
     /// Writes the memtables to tables, and waits for that.
     fn flush_memtables(&self) -> Result<(), Error> {
-        let Spaces { kv, history, meta } = &self.spaces;
-        [kv, history, meta].into_iter().try_for_each(|space| {
+        self.spaces.all().into_iter().try_for_each(|space| {
             let flushed = space.rotate_memtable_and_wait();
             flushed.map_err(|error| storage_error(&self.path, "flush", &error))
         })
@@ -383,12 +318,17 @@ impl FjallEngine {
     /// write, because fjall keeps a journal until every keyspace has a table at least as new, and
     /// the newest table may have been removed.
     fn delete_unused_files(&self) -> Result<(), Error> {
-        let mut batch = WriteBatch::default();
-        for space in [Space::Newest, Space::History, Space::Meta] {
-            batch.remove(space, keys::meta::UNUSED);
-        }
-        self.write(batch)?;
+        self.touch(&Space::ALL)?;
         self.flush_memtables()
+    }
+
+    /// Gives each of the keyspaces something to flush, without changing data.
+    fn touch(&self, spaces: &[Space]) -> Result<(), Error> {
+        let mut batch = WriteBatch::default();
+        for space in spaces {
+            batch.remove(*space, keys::meta::UNUSED);
+        }
+        self.write(batch)
     }
 }
 
@@ -442,8 +382,7 @@ impl Engine for FjallEngine {
     }
 
     fn may_stall(&self) -> bool {
-        let Spaces { kv, history, meta } = &self.spaces;
-        let spaces = [kv, history, meta];
+        let spaces = self.spaces.all();
         // A flush begins with a sync of the journal, and is over when nothing is sealed any more.
         self.syncs.load(Ordering::Acquire) > 0
             || self.journal.is_short_of_space()
@@ -453,8 +392,7 @@ impl Engine for FjallEngine {
     }
 
     fn is_behind(&self) -> bool {
-        let Spaces { kv, history, meta } = &self.spaces;
-        let spaces = [kv, history, meta];
+        let spaces = self.spaces.all();
         let sealed = spaces.map(|space| space.sealed_memtable_count());
         sealed.into_iter().any(|count| count >= SEALED_BEHIND)
             || self.has_l0_backlog(L0_TABLES_BEHIND)
@@ -484,7 +422,6 @@ impl Engine for FjallEngine {
     }
 
     fn flushed_memtable_bytes(&self) -> u64 {
-        let Spaces { kv, history, meta } = &self.spaces;
         let stale = |space: &Keyspace| {
             // A version of a tree is its set of memtables and tables at one time. Former versions keep
             // flushed memtables in memory. fjall's sum counts a memtable once for each version that has it.
@@ -492,13 +429,12 @@ impl Engine for FjallEngine {
             let active = versions.latest_version().active_memtable.size();
             versions.memtable_size_sum().saturating_sub(active)
         };
-        [kv, history, meta].into_iter().map(stale).sum()
+        self.spaces.all().into_iter().map(stale).sum()
     }
 
     fn release_stale(&self) -> Result<(), Error> {
-        let Spaces { kv, history, meta } = &self.spaces;
         let has_former = |space: &&Keyspace| space.tree.version_free_list_len() > 0;
-        for space in [kv, history, meta].into_iter().filter(has_former) {
+        for space in self.spaces.all().into_iter().filter(has_former) {
             let oldest = self.advance_watermark();
             // `maintenance` keeps the tree version that a snapshot at `oldest` reads, and all later ones.
             let mut versions = space.tree.get_version_history_lock();
@@ -509,7 +445,7 @@ impl Engine for FjallEngine {
     }
 
     fn flush_shadowed(&self) -> Result<bool, Error> {
-        let rows = &self.spaces.kv;
+        let rows = self.spaces.rows();
         if !self.shadowed.is_worth_a_flush(rows) || self.may_stall() || self.is_behind() {
             return Ok(false);
         }
@@ -521,6 +457,22 @@ impl Engine for FjallEngine {
         self.advance_watermark();
         let sealed = rows.rotate_memtable();
         sealed.map_err(|error| storage_error(&self.path, "flush", &error))
+    }
+
+    fn release_journals(&self) -> Result<(), Error> {
+        if self.database.journal_count() <= self.journals_max || !self.flush_fits() {
+            return Ok(());
+        }
+        // fjall deletes a journal once each keyspace in it has a table at least as new. A compaction that
+        // drops the newest tombstones undoes that, and fjall cannot flush an empty memtable to restore it.
+        let mut idle = Space::ALL.to_vec();
+        idle.retain(|space| self.spaces.of(*space).tree.active_memtable().is_empty());
+        self.touch(&idle)?;
+        for space in idle {
+            let sealed = self.spaces.of(space).rotate_memtable();
+            sealed.map_err(|error| storage_error(&self.path, "flush", &error))?;
+        }
+        Ok(())
     }
 
     fn clear_caches(&self) {
@@ -549,10 +501,10 @@ impl Engine for FjallEngine {
             return Ok(());
         };
         self.delete_unused_files()?;
-        let Spaces { kv, history, meta } = &self.spaces;
         // fjall cannot compact part of a keyspace on demand, so a large one waits for regular
         // compaction.
-        for space in [history, meta, kv] {
+        // The rows are usually the largest, so they come last.
+        for space in self.spaces.all().into_iter().rev() {
             let bytes = space.disk_space();
             // Up to one tombstone per table may be the dummy write of `delete_unused_files`.
             let has_removed = space.tree.tombstone_count() > space.table_count() as u64;
@@ -589,8 +541,7 @@ impl Engine for FjallEngine {
         let in_memtables = self.database.write_buffer_size();
         let starved =
             self.journal.check_space() | self.flushes.check_space(in_memtables + MEMTABLE_SLACK);
-        let Spaces { kv, history, meta } = &self.spaces;
-        let compactions = [kv, history, meta].map(|space| self.compaction_bytes(space));
+        let compactions = self.spaces.all().map(|space| self.compaction_bytes(space));
         let rewritten = self.rewritten_bytes.load(Ordering::Acquire);
         let compactions = compactions.iter().sum::<u64>().max(rewritten);
         DiskNeeds {
@@ -605,7 +556,7 @@ impl Engine for FjallEngine {
 
 struct Snapshot {
     snapshot: fjall::Snapshot,
-    spaces: Spaces,
+    spaces: Keyspaces,
     shadowed: Arc<ShadowedVersions>,
 }
 
@@ -628,8 +579,8 @@ impl EngineSnapshot for Snapshot {
         match space {
             Space::Newest => self
                 .shadowed
-                .sample(rows, &self.spaces.kv, (start, end), reverse),
-            Space::History | Space::Meta => rows,
+                .sample(rows, self.spaces.rows(), (start, end), reverse),
+            Space::History | Space::Meta | Space::Intents => rows,
         }
     }
 }
@@ -715,7 +666,7 @@ mod tests {
     fn compacted_tables_are_deleted_without_a_write_once_no_snapshot_reads_them() {
         let directory = tempfile::tempdir().unwrap();
         let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
-        let rows = &engine.spaces.kv;
+        let rows = engine.spaces.rows();
         let files = || rows.path().join("tables").read_dir().unwrap().count();
         for value in [1, 2] {
             let mut batch = WriteBatch::default();
@@ -734,6 +685,56 @@ mod tests {
         assert!(wait_for(Duration::from_secs(30), || files() == 1));
         assert_eq!(after.get(Space::Newest, &[7]).unwrap().unwrap(), vec![2]);
         assert_eq!(engine.database.seqno(), next_write);
+    }
+
+    #[test]
+    fn ascending_intents_are_not_rewritten_beside_metadata_writes() {
+        const ROUNDS: u8 = 12;
+        let directory = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        for round in 0..ROUNDS {
+            let mut batch = WriteBatch::default();
+            for row in 0..100 {
+                batch.put(Space::Intents, keys::meta::intent(&[round, row]), vec![1]);
+            }
+            batch.put(Space::Meta, keys::meta::applied(1), vec![round]);
+            engine.write(batch).unwrap();
+            engine.flush().unwrap();
+        }
+        let (intents, meta) = (
+            engine.spaces.of(Space::Intents),
+            engine.spaces.of(Space::Meta),
+        );
+        let is_settled = || intents.l0_table_count() == 0 && meta.table_count() < ROUNDS.into();
+        assert!(wait_for(Duration::from_secs(60), is_settled));
+        assert_eq!(intents.table_count(), usize::from(ROUNDS));
+    }
+
+    #[test]
+    fn a_keyspace_that_was_compacted_to_nothing_does_not_keep_the_journals() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut engine = FjallEngine::open(directory.path(), FjallConfig::default()).unwrap();
+        engine.journals_max = 1;
+        let mut batch = WriteBatch::default();
+        batch.remove(Space::History, vec![1]);
+        batch.remove(Space::Intents, vec![1]);
+        // Values this short are not compressed in the journal.
+        for row in 0..=JOURNAL_FILE_BYTES / 4_000 {
+            batch.put(Space::Newest, row.to_be_bytes().to_vec(), vec![1; 4_000]);
+        }
+        engine.write(batch).unwrap();
+        let time_limit = Duration::from_secs(60);
+        assert!(wait_for(time_limit, || engine.file_bytes(Space::Newest) > 0));
+        let history = engine.spaces.of(Space::History);
+        history.rotate_memtable_and_wait().unwrap();
+        history.major_compact().unwrap();
+        engine.flush().unwrap();
+        assert_eq!(
+            (history.table_count(), engine.database.journal_count()),
+            (0, 2)
+        );
+        engine.release_journals().unwrap();
+        assert!(wait_for(time_limit, || engine.database.journal_count() == 1));
     }
 
     #[test]
@@ -774,7 +775,7 @@ mod tests {
         let seen = std::thread::scope(|scope| {
             scope.spawn(|| write(500..2_000));
             let is_starved = wait_for(time_limit, || engine.prepare_disk().starved);
-            let sealed = engine.spaces.kv.sealed_memtable_count();
+            let sealed = engine.spaces.rows().sealed_memtable_count();
             let seen = (is_starved, sealed, engine.file_bytes(Space::Newest));
             free.store(u64::MAX, Ordering::Release);
             seen

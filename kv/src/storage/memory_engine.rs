@@ -22,8 +22,9 @@ struct Maps {
     kv: Arc<Map>,
     /// Replaced versions.
     history: Arc<Map>,
-    /// The store's unversioned records, such as intents and range descriptors.
+    /// The store's unversioned records, such as range descriptors.
     meta: Arc<Map>,
+    intents: Arc<Map>,
 }
 
 impl Maps {
@@ -32,6 +33,7 @@ impl Maps {
             Space::Newest => &self.kv,
             Space::History => &self.history,
             Space::Meta => &self.meta,
+            Space::Intents => &self.intents,
         }
     }
 
@@ -40,6 +42,7 @@ impl Maps {
             Space::Newest => &mut self.kv,
             Space::History => &mut self.history,
             Space::Meta => &mut self.meta,
+            Space::Intents => &mut self.intents,
         })
     }
 }

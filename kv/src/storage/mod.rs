@@ -7,12 +7,13 @@
 //! kv         user key                               newest version (see crate::mvcc)
 //! history    escaped user key ‖ inverted timestamp  a version that is not the newest
 //! meta       crate::keys::meta                      the store's own metadata
+//! intents    crate::keys::meta::intent              a write that is not yet resolved
 //! ```
 //!
 //! This module knows nothing of versions or ranges. Except for [`Engine::get`] and short scans, call an
 //! engine only from threads that may block for long.
 //!
-//! * `Space`: a keyspace. `Lookup`: reads nearby sorted keys with one scan.
+//! * `Space`: a keyspace; `keyspaces`: their options in fjall. `Lookup`: reads nearby sorted keys with one scan.
 //! * `Reserve`: the disk space that commits leave free; part of it is the *ballast*, a preallocated file.
 //! * `Sample`: one measurement of the disk. `DiskNeeds`: the space that accepted writes may still need.
 //! * `DiskStats`: the free space and the state of the `DiskBudget`, for metrics and other users of the disk.
@@ -27,6 +28,7 @@ mod disk_budget;
 mod engine;
 mod estimate;
 mod fjall_engine;
+mod keyspaces;
 mod lookup;
 mod memory_engine;
 mod row_cache;

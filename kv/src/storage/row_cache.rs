@@ -232,6 +232,10 @@ impl Engine for RowCache {
         self.engine.release_stale()
     }
 
+    fn release_journals(&self) -> Result<(), Error> {
+        self.engine.release_journals()
+    }
+
     fn clear_caches(&self) {
         for slot in &self.slots {
             slot.lock().row = None;

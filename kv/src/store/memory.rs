@@ -1,7 +1,7 @@
 //! Maintains the engine's memory between flushes, and frees it on an idle node.
 //!
-//! The engine frees the memory of flushed writes, and drops overwritten entries that slow scans down, at its
-//! next flush. On a node that is written to little, that may never come.
+//! The engine frees the memory of flushed writes, drops overwritten entries that slow scans down, and deletes
+//! old journals at its next flush. In a keyspace that is written to little, that may never come.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -48,6 +48,9 @@ pub(super) async fn maintain_memtables(store: Weak<Store>) {
         let check = move || {
             if let Err(error) = engine.flush_shadowed() {
                 tracing::warn!("could not flush overwritten rows, so scans stay slow: {error}");
+            }
+            if let Err(error) = engine.release_journals() {
+                tracing::warn!("could not free the disk space of old journals: {error}");
             }
             let stale = engine.flushed_memtable_bytes();
             if stale >= STALE_BYTES_MIN

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use super::Failure;
 
 /// The contents of `FORMAT`. Bump it when older versions cannot read the data.
-const FORMAT: &str = "pontoon data format 1\n";
+const FORMAT: &str = "pontoon data format 2\n";
+/// The format before it, which the store migrates when it opens.
+const FORMAT_1: &str = "pontoon data format 1\n";
 
 /// A data directory, locked until this is dropped.
 pub(crate) struct DataDir {
@@ -68,6 +70,7 @@ impl DataDir {
         }
         match fs::read_to_string(path.join("FORMAT")) {
             Ok(text) if text == FORMAT => {}
+            Ok(text) if text == FORMAT_1 => write_format(path).map_err(io_fail)?,
             Ok(text) => {
                 return Err(fail(
                     format!(
@@ -137,6 +140,15 @@ mod tests {
         assert!(refusal(&path).contains("another pontoon process uses it"));
         drop(held);
         assert_eq!(refusal(&path), "");
+    }
+
+    #[test]
+    fn a_directory_of_format_1_is_marked_so_that_older_releases_refuse_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let format = dir.path().join("FORMAT");
+        fs::write(&format, FORMAT_1).unwrap();
+        assert_eq!(refusal(dir.path()), "");
+        assert_eq!(fs::read_to_string(format).unwrap(), FORMAT);
     }
 
     #[test]
