@@ -91,13 +91,21 @@ impl Derivation {
         catalog: &CatalogSnapshot,
         purpose: &str,
     ) -> Result<Option<Oid>, SqlError> {
+        self.resolved_or(catalog, || indeterminate(purpose))
+    }
+
+    /// [`Self::resolved`], with the message for a conflict of implicit collations.
+    pub(crate) fn resolved_or(
+        self,
+        catalog: &CatalogSnapshot,
+        message: impl FnOnce() -> String,
+    ) -> Result<Option<Oid>, SqlError> {
         match self {
             Self::Implicit(oid) | Self::Explicit(oid) => {
                 Ok(Some(oid).filter(|oid| *oid != DEFAULT_COLLATION))
             }
             Self::ImplicitConflict(a, b) if catalog.collations_conflict(Some(a), Some(b)) => {
-                let message = format!("could not determine which collation to use for {purpose}");
-                Err(SqlError::new(SqlState::INDETERMINATE_COLLATION, message)
+                Err(SqlError::new(SqlState::INDETERMINATE_COLLATION, message())
                     .with_hint("Use the COLLATE clause to set the collation explicitly."))
             }
             Self::ExplicitConflict(a, b) if catalog.collations_conflict(Some(a), Some(b)) => {
@@ -106,6 +114,11 @@ impl Derivation {
             _ => Ok(None),
         }
     }
+}
+
+/// The usual message for a conflict of implicit collations.
+pub(crate) fn indeterminate(purpose: &str) -> String {
+    format!("could not determine which collation to use for {purpose}")
 }
 
 fn mismatch(catalog: &CatalogSnapshot, kind: &str, collations: [Oid; 2]) -> SqlError {

@@ -463,6 +463,8 @@ pub struct CatalogSnapshot {
     pub names: SharedMap<(Oid, String), Oid>,
     /// OID of the table of each index and constraint.
     pub owning_tables: SharedMap<Oid, Oid>,
+    /// The schema and name of each constraint, with its table: several tables may use one name.
+    pub constraint_names: SharedMap<(Oid, String, Oid), ()>,
     /// Pairs of an object and a relation that may use it, and of a table and a sequence that it owns.
     pub users: SharedMap<(Oid, Oid), ()>,
     /// The binder's cache of `TableTree`s (a table with its partitions or inheriting tables), by the OID of the
@@ -547,6 +549,7 @@ impl CatalogSnapshot {
             collations: SharedMap::default(),
             names: SharedMap::default(),
             owning_tables: SharedMap::default(),
+            constraint_names: SharedMap::default(),
             users: SharedMap::default(),
             trees: BoundCache::default(),
         }
@@ -562,8 +565,10 @@ impl CatalogSnapshot {
                 .insert((table.schema, index.name.clone()), index.oid);
             self.owning_tables.insert(index.oid, table.oid);
         }
-        for (constraint, ..) in table.constraints() {
+        for (constraint, name, _) in table.constraints() {
             self.owning_tables.insert(constraint, table.oid);
+            self.constraint_names
+                .insert((table.schema, name.to_owned(), table.oid), ());
         }
         for used in table.used_objects() {
             self.users.insert((used, table.oid), ());
@@ -590,8 +595,10 @@ impl CatalogSnapshot {
                 self.names.remove(&(table.schema, index.name.clone()));
                 self.owning_tables.remove(&index.oid);
             }
-            for (constraint, ..) in table.constraints() {
+            for (constraint, name, _) in table.constraints() {
                 self.owning_tables.remove(&constraint);
+                self.constraint_names
+                    .remove(&(table.schema, name.to_owned(), oid));
             }
             for used in table.used_objects() {
                 self.users.remove(&(used, oid));
@@ -653,6 +660,18 @@ impl CatalogSnapshot {
     /// The table of an index or a constraint.
     pub fn owning_table(&self, oid: Oid) -> Option<&Arc<TableDesc>> {
         self.tables.get(self.owning_tables.get(&oid)?)
+    }
+
+    /// The tables of a schema that have a constraint of that name.
+    pub(crate) fn tables_with_constraint(
+        &self,
+        schema: Oid,
+        name: &str,
+    ) -> impl Iterator<Item = &Arc<TableDesc>> {
+        self.constraint_names
+            .keys_from(&(schema, name.to_owned(), Oid::INVALID))
+            .take_while(move |key| key.0 == schema && key.1 == name)
+            .filter_map(|(.., table)| self.tables.get(table))
     }
 
     /// Looks up the OID of a schema by name.

@@ -7,6 +7,7 @@ use sqlparser::ast::Ident;
 
 use super::alter_column::cast_for_rewrite;
 use super::constraint::PRIMARY_INDEX_ID;
+use super::constraint::contains_nulls;
 use super::execute::Ddl;
 use super::expression::is_volatile;
 use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
@@ -325,17 +326,7 @@ impl Ddl {
             names::quote_qualified(&table.schema_name, &table.name)
         );
         if self.any_row(table.oid, &sql).await? {
-            let mut error = SqlError::new(
-                SqlState::NOT_NULL_VIOLATION,
-                format!(
-                    "column \"{}\" of relation \"{}\" contains null values",
-                    column, table.name
-                ),
-            );
-            error.0.schema = Some(table.schema_name.clone());
-            error.0.table = Some(table.name.clone());
-            error.0.column = Some(column.to_owned());
-            return Err(error);
+            return Err(contains_nulls(table, column));
         }
         Ok(())
     }

@@ -50,9 +50,13 @@ fn by_name(attributes: &[(String, String)]) -> Result<BTreeMap<&str, &str>, SqlE
     Ok(given)
 }
 
-/// The provider that the attributes describe. VERSION has no meaning, since no stored key depends on it.
+/// The provider that the attributes describe.
 fn provider_of(attributes: &[(String, String)]) -> Result<Provider, SqlError> {
     let given = by_name(attributes)?;
+    if given.contains_key("version") {
+        return Err(SqlError::unsupported("the VERSION of a collation")
+            .with_hint("Omit it: no stored key depends on the version of ICU."));
+    }
     let locale = |name: &str| {
         let locale = given.get("locale").or(given.get(name));
         locale

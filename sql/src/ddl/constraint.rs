@@ -22,6 +22,31 @@ use crate::types::opclass::IndexMethod;
 /// key given in CREATE TABLE, or else a hidden row id; any other primary key is a secondary index.
 pub(crate) const PRIMARY_INDEX_ID: u32 = 1;
 
+/// The error for a stored row that has NULL in a NOT NULL column.
+pub(super) fn contains_nulls(table: &TableDesc, column: &str) -> SqlError {
+    let message = format!(
+        "column \"{column}\" of relation \"{}\" contains null values",
+        table.name
+    );
+    let mut error = SqlError::new(SqlState::NOT_NULL_VIOLATION, message);
+    error.0.schema = Some(table.schema_name.clone());
+    error.0.table = Some(table.name.clone());
+    error.0.column = Some(column.to_owned());
+    error
+}
+
+/// The error for a stored row that breaks a CHECK.
+pub(super) fn violated_check(table: &TableDesc, check: &str) -> SqlError {
+    let name = &table.name;
+    let message =
+        format!("check constraint \"{check}\" of relation \"{name}\" is violated by some row");
+    SqlError::new(SqlState::CHECK_VIOLATION, message).with_constraint(
+        &table.schema_name,
+        name,
+        check,
+    )
+}
+
 /// `42710`.
 pub(crate) fn duplicate_constraint(table: &str, name: &str) -> SqlError {
     SqlError::new(
@@ -349,17 +374,7 @@ impl Ddl {
             check.expr
         );
         if self.any_row(table.oid, &sql).await? {
-            let message = format!(
-                "check constraint \"{}\" of relation \"{}\" is violated by some row",
-                check.name, table.name
-            );
-            return Err(
-                SqlError::new(SqlState::CHECK_VIOLATION, message).with_constraint(
-                    &table.schema_name,
-                    &table.name,
-                    check.name.clone(),
-                ),
-            );
+            return Err(violated_check(table, &check.name));
         }
         Ok(())
     }
@@ -518,17 +533,7 @@ impl Ddl {
             names::always_quoted(&column.name)
         );
         if self.any_row(table.oid, &sql).await? {
-            let mut error = SqlError::new(
-                SqlState::NOT_NULL_VIOLATION,
-                format!(
-                    "column \"{}\" of relation \"{}\" contains null values",
-                    column.name, table.name
-                ),
-            );
-            error.0.schema = Some(table.schema_name.clone());
-            error.0.table = Some(table.name.clone());
-            error.0.column = Some(column.name.clone());
-            return Err(error);
+            return Err(contains_nulls(table, &column.name));
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{CreateTableAs, Refresh};
 use crate::parse::{Statement, parse_query};
+use crate::types::format_type;
 
 /// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
 type QuerySource = (Runner, Arc<CatalogSnapshot>);
@@ -50,7 +51,10 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::Table)?;
-        self.inherit_from_query(&mut columns, &output)?;
+        self.inherit_from_query(&mut columns, &output, |column| {
+            let (name, ty) = (&column.name, format_type(column.ty, self));
+            format!("no collation was derived for column \"{name}\" with collatable type {ty}")
+        })?;
         columns.push(row_id_column());
         let oid = self.new_oid().await?;
         let mut table = TableDesc {

@@ -372,11 +372,12 @@ impl Ddl {
     }
 
     /// Gives the columns of [`query_columns`] their collations, and the domains of the columns that they are
-    /// copies of.
+    /// copies of. `conflict` gives the message for a column whose collations conflict.
     pub(super) fn inherit_from_query(
         &self,
         columns: &mut [ColumnDesc],
         output: &[OutputColumn],
+        conflict: impl Fn(&ColumnDesc) -> String,
     ) -> Result<(), SqlError> {
         for (column, source) in columns.iter_mut().zip(output) {
             column.domain = source
@@ -384,18 +385,9 @@ impl Ddl {
                 .and_then(|origin| self.catalog().domain_of_column(origin))
                 .filter(|domain| base_of(*domain, self) == Some(column.ty));
             if is_collatable(column.ty.oid) {
-                let resolved = source.collation.resolved(self.catalog(), "a column");
-                column.collation = resolved.map_err(|mut error| {
-                    if error.state == SqlState::INDETERMINATE_COLLATION {
-                        error.0.message = format!(
-                            "no collation was derived for column \"{}\" with collatable type {}",
-                            column.name,
-                            format_type(column.ty, self)
-                        )
-                        .into();
-                    }
-                    error
-                })?;
+                column.collation = source
+                    .collation
+                    .resolved_or(self.catalog(), || conflict(column))?;
             }
         }
         Ok(())

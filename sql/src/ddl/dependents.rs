@@ -153,7 +153,7 @@ impl Ddl {
     }
 
     /// The relations that may use one of `types`, in OID order.
-    fn users_of_types(&self, types: &BTreeSet<Oid>) -> Vec<Arc<TableDesc>> {
+    pub(super) fn users_of_types(&self, types: &BTreeSet<Oid>) -> Vec<Arc<TableDesc>> {
         let users = types.iter().flat_map(|ty| self.catalog().users_of(*ty));
         let users = BTreeMap::from_iter(users.map(|table| (table.oid, Arc::clone(table))));
         users.into_values().collect()

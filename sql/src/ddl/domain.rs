@@ -320,9 +320,9 @@ impl Ddl {
         if let Some((table, position)) = catalog.stored_columns_of(&holders).first() {
             return is_used(table, table.columns.get(*position).map_or("", |c| &c.name));
         }
-        for table in catalog
-            .tables
-            .values()
+        for table in self
+            .users_of_types(&catalog.types_holding(domain.oid))
+            .iter()
             .filter(|table| table.kind == RelationKind::Table && !table.is_unpopulated)
         {
             for (_, column) in table.live_columns() {

@@ -210,9 +210,8 @@ impl Ddl {
         constraint: &Constraint,
         def: &ForeignKeyDef,
     ) -> Result<String, SqlError> {
-        let has = |table: &TableDesc, name: &str| table.constraints().any(|(_, n, _)| n == name);
         if let Some(Ident { value: name, .. }) = &constraint.name {
-            return match has(table, name) {
+            return match table.constraints().any(|(_, known, _)| known == name) {
                 true => Err(duplicate_constraint(&table.name, name)),
                 false => Ok(name.clone()),
             };
@@ -220,8 +219,8 @@ impl Ddl {
         let columns: Vec<&str> = def.columns.iter().map(|c| c.value.as_str()).collect();
         let columns = names::index_columns(&columns);
         Ok(names::choose(&table.name, Some(&columns), "fkey", |name| {
-            let mut tables = self.catalog().tables.values();
-            tables.any(|other| other.schema == table.schema && has(other, name))
+            let mut tables = self.catalog().tables_with_constraint(table.schema, name);
+            tables.next().is_some()
         }))
     }
 

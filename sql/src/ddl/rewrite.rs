@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use super::constraint::{contains_nulls, violated_check};
 use super::execute::Ddl;
 use crate::catalog::desc::TableDesc;
 use crate::catalog::names;
 use crate::catalog::temporary::storage_id;
 use crate::engine::run::rows_of;
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::types::{Datum, PgType, typmod};
 
@@ -23,6 +24,16 @@ pub(super) fn for_copied_rows(table: &TableDesc, changed: &[(usize, String)]) ->
         }
     }
     Arc::new(table)
+}
+
+/// Rewords the error of an insert into `table` for a row that the table already had.
+fn as_stored_row(table: &TableDesc, error: SqlError) -> SqlError {
+    // A domain's violation names no table.
+    match (error.state, &error.table, &error.column, &error.constraint) {
+        (SqlState::NOT_NULL_VIOLATION, Some(_), Some(column), _) => contains_nulls(table, column),
+        (SqlState::CHECK_VIOLATION, Some(_), _, Some(check)) => violated_check(table, check),
+        _ => error,
+    }
 }
 
 impl Ddl {
@@ -87,7 +98,8 @@ impl Ddl {
                     .flatten()
                     .for_each(|value| *value = convert(value));
             }
-            exec::insert_in_batches(&new, rows, &context).await?;
+            let inserted = exec::insert_in_batches(&new, rows, &context).await;
+            inserted.map_err(|error| as_stored_row(&new, error))?;
         }
         // The inserts do not check deferrable keys and exclusion constraints; a backfill does.
         for index in new

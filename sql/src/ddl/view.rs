@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::create_table::query_columns;
 use super::execute::Ddl;
 use crate::bind::ViewText;
+use crate::bind::collation::indeterminate;
 use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Relation, RelationKind, TableDesc};
 use crate::engine::run::output_of;
@@ -39,7 +40,9 @@ impl Ddl {
             ));
         }
         let mut columns = query_columns(&output, &create.columns, RelationKind::View)?;
-        self.inherit_from_query(&mut columns, &output)?;
+        self.inherit_from_query(&mut columns, &output, |column| {
+            indeterminate(&format!("view column \"{}\"", column.name))
+        })?;
         if let Some(old) = &replaced {
             check_replacement(old, &columns, self)?;
             for (column, old_column) in columns.iter_mut().zip(&old.columns) {

@@ -384,6 +384,11 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
                 false => (PG_TYPE, ty, 0, PG_CLASS, table.oid, 0, "i"),
             });
         }
+        edges.extend(
+            table
+                .of_type
+                .map(|ty| (PG_CLASS, table.oid, 0, PG_TYPE, ty, 0, "n")),
+        );
         let mut texts = vec![(PG_REWRITE, derived_oid(table.oid, 0), table.view.as_deref())];
         texts.extend(
             table

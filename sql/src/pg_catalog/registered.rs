@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use super::collations::effective;
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNAL};
 use crate::catalog::listing::Listing;
@@ -203,11 +204,10 @@ fn type_row(
         base.map_or(INVALID_OID, |base| Datum::Oid(base.oid)),
         Datum::Int4(base.map_or(-1, |base| base.typmod)),
         Datum::Int4((domain.is_some() && x.category == 'A').into()),
-        Datum::Oid(
-            domain
-                .and_then(|domain| domain.collation)
-                .unwrap_or(Oid(collation_of(stored_as))),
-        ),
+        Datum::Oid(effective(
+            stored_as,
+            domain.and_then(|domain| domain.collation),
+        )),
         text_or_null(default),
         text_or_null(default.map(|sql| with_type_names(sql, cx))),
         NULL,

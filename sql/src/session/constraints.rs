@@ -78,7 +78,7 @@ fn constraints_named(
         },
     };
     for schema in schemas {
-        let tables = catalog.tables.values().filter(|t| t.schema == schema);
+        let tables = catalog.tables_with_constraint(schema, &name);
         let all = tables.flat_map(|table| table.constraints());
         let found: Vec<_> = all.filter(|(_, known, _)| *known == name).collect();
         if must_be_deferrable && found.iter().any(|(.., when)| !when.is_deferrable()) {

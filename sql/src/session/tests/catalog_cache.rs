@@ -24,6 +24,7 @@ fn contents(snapshot: &CatalogSnapshot) -> String {
         Vec::from_iter(snapshot.names.iter()),
         (
             Vec::from_iter(snapshot.owning_tables.iter()),
+            Vec::from_iter(snapshot.constraint_names.keys()),
             Vec::from_iter(snapshot.users.keys()),
         ),
     );
