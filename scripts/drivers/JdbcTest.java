@@ -35,6 +35,7 @@ public class JdbcTest {
                 + "/" + env("PGDATABASE", "postgres");
         Properties properties = new Properties();
         properties.setProperty("user", env("PGUSER", "postgres"));
+        properties.setProperty("password", env("PGPASSWORD", ""));
         properties.setProperty("sslmode", "prefer");
         for (int i = 0; i + 1 < settings.length; i += 2) {
             properties.setProperty(settings[i], settings[i + 1]);

@@ -30,6 +30,8 @@ mod operational_faults;
 mod ranges;
 #[path = "cluster/restart.rs"]
 mod restart;
+#[path = "cluster/rights.rs"]
+mod rights;
 #[path = "cluster/roles.rs"]
 mod roles;
 #[path = "cluster/row_versions.rs"]

@@ -172,6 +172,25 @@ fn from_now(time: Duration) -> SystemTime {
     now.checked_add(time).unwrap_or(now)
 }
 
+/// Generates a key and a certificate for these host names and addresses, which no authority signs.
+pub(super) fn self_signed(
+    names: Vec<String>,
+) -> Result<(CertificateDer<'static>, KeyPair), String> {
+    let failed = |e| format!("cannot create a certificate: {e}");
+    let (key, mut params) = (
+        KeyPair::generate().map_err(failed)?,
+        CertificateParams::new(names).map_err(failed)?,
+    );
+    // A file of trusted certificates can hold several only if their subjects differ.
+    params.distinguished_name.push(
+        DnType::CommonName,
+        format!("Pontoon {:016x}", rand::random::<u64>()),
+    );
+    (params.not_before, params.not_after) = validity_period(from_now(AUTHORITY_LIFETIME));
+    let certificate = params.self_signed(&key).map_err(failed)?;
+    Ok((certificate.der().clone(), key))
+}
+
 fn validity_period(until: SystemTime) -> (OffsetDateTime, OffsetDateTime) {
     let now = SystemTime::now();
     let from = now.checked_sub(CLOCK_SKEW_MAX).unwrap_or(now);

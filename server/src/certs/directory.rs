@@ -4,6 +4,8 @@
 //! ca.crt     certificate of the cluster's authority
 //! node.key   private key, for the owner of the directory only (0600)
 //! node.crt   certificate of the node; written last, so if it exists the other two do
+//! sql.key    private key for SQL clients, if the user gave none (0600)
+//! sql.crt    its self-signed certificate; written after it
 //! ```
 //!
 //! All files are PEM and are replaced atomically, even across a power failure. The key is generated once, so
@@ -11,6 +13,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -18,11 +21,14 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
+use super::authority::self_signed;
 use super::keyring::LoadedCertificate;
 
 const AUTHORITY: &str = "ca.crt";
 const CERTIFICATE: &str = "node.crt";
 const KEY: &str = "node.key";
+const SQL_CERTIFICATE: &str = "sql.crt";
+const SQL_KEY: &str = "sql.key";
 /// For the owner only.
 const SECRET_MODE: u32 = 0o600;
 const PUBLIC_MODE: u32 = 0o644;
@@ -90,6 +96,33 @@ impl CertDir {
         let key = KeyPair::generate().map_err(|e| format!("cannot generate a key: {e}"))?;
         self.write(KEY, "PRIVATE KEY", key.serialized_der(), SECRET_MODE)?;
         Ok(key)
+    }
+
+    /// The files of the certificate and the key for SQL clients. A new certificate names this machine and the
+    /// address on which the node listens.
+    pub(crate) fn load_or_generate_for_clients(
+        &self,
+        address: IpAddr,
+    ) -> Result<(PathBuf, PathBuf), String> {
+        let files = (self.0.join(SQL_CERTIFICATE), self.0.join(SQL_KEY));
+        if !files.0.exists() {
+            let machine = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+            let address = Some(address)
+                .filter(|address| !address.is_unspecified())
+                .map(|address| address.to_string());
+            let names = [machine.trim(), "localhost", "127.0.0.1"]
+                .map(str::to_owned)
+                .into_iter()
+                .chain(address);
+            let (certificate, key) = self_signed(
+                names
+                    .filter(|name| !name.is_empty() && name.is_ascii())
+                    .collect(),
+            )?;
+            self.write(SQL_KEY, "PRIVATE KEY", key.serialized_der(), SECRET_MODE)?;
+            self.write(SQL_CERTIFICATE, "CERTIFICATE", &certificate, PUBLIC_MODE)?;
+        }
+        Ok(files)
     }
 
     /// Saves the CA's certificate and the node's, which must be issued for the key in `node.key`.

@@ -203,16 +203,28 @@ pub(crate) struct NodeArguments {
     /// Address of the health, metrics and status pages [default: 127.0.0.1:8080].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen_admin: Option<String>,
-    /// Lets other machines connect without a password, and other nodes without certificates:
-    /// connections between nodes are not encrypted then.
+    /// Anyone who reaches the node can read and change all data: other machines connect as
+    /// postgres without a password, and other nodes without certificates or encryption.
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// TLS certificate chain for SQL clients (PEM).
+    /// Lets clients on this machine connect as any role without a password, whatever the host rules
+    /// say; for when they lock everybody out.
+    #[arg(long)]
+    pub(crate) trust_loopback: bool,
+    /// File with the first password of the role postgres, used if that has none. The variable
+    /// PONTOON_PASSWORD does the same.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// TLS certificate chain for SQL clients (PEM) [default: a self-signed one, if other machines can
+    /// connect].
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
     /// Key of the TLS certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Certificates of the authorities that sign those of SQL clients (PEM).
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_client_ca: Option<PathBuf>,
     /// Maximum concurrent SQL sessions, capped by the open file limit [default: 20000].
     #[arg(long, value_name = "N")]
     pub(crate) max_connections: Option<usize>,

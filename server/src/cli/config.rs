@@ -1,12 +1,13 @@
 //! Resolves a node's configuration: flags override the configuration file, which overrides defaults.
 
+use std::path::Path;
 use std::time::Duration;
 
 use pontoon_kv::cluster::Roles;
 
 use super::args::{NodeArguments, Role};
-use super::config_file::File;
-use crate::node::{NodeConfig, PeerMode, SessionLimit, share_open_files};
+use super::config_file::{File, read_text};
+use crate::node::{NodeConfig, Password, PeerMode, SessionLimit, share_open_files};
 
 const SESSIONS_MAX_DEFAULT: usize = 20_000;
 const FORGET_DEAD_AFTER_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -87,7 +88,12 @@ impl NodeConfig {
                 PeerMode::Secure
             },
             join_token,
+            trusts_loopback: args.trust_loopback || file.trust_loopback.unwrap_or(false),
+            first_password: first_password(
+                args.password_file.clone().or(file.password_file).as_deref(),
+            )?,
             tls,
+            tls_client_ca: args.tls_client_ca.clone().or(file.tls_client_ca),
             sessions_wanted: args
                 .max_connections
                 .or(file.max_connections)
@@ -101,6 +107,23 @@ impl NodeConfig {
             forget_dead_after: forget_dead_after.unwrap_or(FORGET_DEAD_AFTER_DEFAULT),
             log_format: args.log_format.or(file.log_format).unwrap_or_default(),
         })
+    }
+}
+
+/// The first line of the file or else, unless it is empty, the variable.
+fn first_password(file: Option<&Path>) -> Result<Option<Password>, String> {
+    let Some(path) = file else {
+        return Ok(std::env::var("PONTOON_PASSWORD")
+            .ok()
+            .filter(|text| !text.is_empty())
+            .map(Password));
+    };
+    match read_text(path, "password file")?.lines().next() {
+        None | Some("") => Err(format!(
+            "the first line of the password file {} is empty",
+            path.display()
+        )),
+        Some(line) => Ok(Some(Password(line.to_owned()))),
     }
 }
 

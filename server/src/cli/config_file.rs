@@ -28,6 +28,9 @@ pub(super) struct File {
     #[serde(deserialize_with = "list")]
     pub(super) role: Option<Vec<Role>>,
     pub(super) insecure: Option<bool>,
+    pub(super) trust_loopback: Option<bool>,
+    pub(super) password_file: Option<PathBuf>,
+    pub(super) tls_client_ca: Option<PathBuf>,
     pub(super) tls_cert: Option<PathBuf>,
     pub(super) tls_key: Option<PathBuf>,
     pub(super) max_connections: Option<usize>,
@@ -49,18 +52,28 @@ pub(super) struct File {
 }
 
 impl File {
-    /// Reads a file in UTF-8 or, with a byte order mark, UTF-16. The error is a message for the user.
+    /// Reads a file. The error is a message for the user.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let shown = path.display();
-        let bytes = std::fs::read(path)
-            .map_err(|e| format!("cannot read the configuration file {shown}: {e}"))?;
-        let text = decoded(&bytes).ok_or_else(|| {
-            format!("the configuration file {shown} is neither UTF-8 nor UTF-16: save it as UTF-8")
-        })?;
-        let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        toml::from_str(text.trim_start_matches('\u{feff}'))
-            .map_err(|e| format!("the configuration file {shown} is not valid: {e}"))
+        toml::from_str(&read_text(path, "configuration file")?).map_err(|e| {
+            format!(
+                "the configuration file {} is not valid: {e}",
+                path.display()
+            )
+        })
     }
+}
+
+/// Reads a file in UTF-8 or, with a byte order mark, UTF-16, with any line ends. Errors call it `what`.
+pub(super) fn read_text(path: &Path, what: &str) -> Result<String, String> {
+    let shown = path.display();
+    let bytes = std::fs::read(path).map_err(|e| format!("cannot read the {what} {shown}: {e}"))?;
+    let text = decoded(&bytes).ok_or_else(|| {
+        format!("the {what} {shown} is neither UTF-8 nor UTF-16: save it as UTF-8")
+    })?;
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
 }
 
 /// Decodes UTF-8 or, after a byte order mark, UTF-16; `None` if the bytes are neither.

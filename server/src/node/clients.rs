@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_sql::engine::Engine;
+use pontoon_sql::session::LoginFlags;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
-use tokio_rustls::TlsAcceptor;
 
 use super::Failure;
 use super::bound::address;
@@ -17,6 +17,7 @@ use crate::pgwire::admission::Admission;
 use crate::pgwire::cancel::{CancelRegistry, PIDS_PER_NODE};
 use crate::pgwire::listener::{self, SqlListener};
 use crate::pgwire::session_threads::SessionThreads;
+use crate::pgwire::tls::Tls;
 
 /// The interval at which running statements are cancelled during shutdown.
 const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -33,7 +34,7 @@ impl Clients {
     /// Serves clients until `shutdown` is true, offering TLS if `tls` is set.
     pub(super) fn serve(
         listener: TcpListener,
-        tls: Option<TlsAcceptor>,
+        tls: Option<Tls>,
         config: &NodeConfig,
         engine: &Arc<Engine>,
         metrics: &Arc<Metrics>,
@@ -53,7 +54,10 @@ impl Clients {
                 config.sessions_max().min(PIDS_PER_NODE as usize / 2),
                 config.files.connecting,
             )),
-            insecure: config.insecure,
+            login_flags: LoginFlags {
+                is_insecure: config.insecure,
+                trusts_loopback: config.trusts_loopback,
+            },
             tls,
             shutdown,
         });

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use pontoon_kv::cluster::Roles;
 
 use crate::certs::JoinToken;
-use crate::node::FileShares;
+use crate::node::{FileShares, Password};
 
 /// How a node communicates with other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,12 +41,18 @@ pub(crate) struct NodeConfig {
     pub(crate) listen_admin: (String, bool),
     /// SQL clients on other machines may connect without a password. `peers` secures the connections of nodes.
     pub(crate) insecure: bool,
+    /// Clients on loopback need no proof, whatever the host rules say.
+    pub(crate) trusts_loopback: bool,
+    /// The password that the first superuser gets if it has none.
+    pub(crate) first_password: Option<Password>,
     /// How the node communicates with other nodes.
     pub(crate) peers: PeerMode,
     /// The token with which a new node joins.
     pub(crate) join_token: Option<JoinToken>,
     /// The certificate file and the key file for TLS with SQL clients.
     pub(crate) tls: Option<(PathBuf, PathBuf)>,
+    /// The file with the authorities of the certificates of SQL clients.
+    pub(crate) tls_client_ca: Option<PathBuf>,
     /// The requested limit on concurrent sessions.
     pub(crate) sessions_wanted: SessionLimit,
     /// The node's file descriptor budget.

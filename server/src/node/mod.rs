@@ -2,6 +2,7 @@
 //!
 //! * `BoundNode`: a starting node, with its data directory locked and its ports bound.
 //! * `clients`: the SQL front end. `peers`: the connections to other nodes.
+//! * `first_password`: gives the first superuser a password.
 //! * `joining`: sends a new node's request to join a cluster.
 //! * `memory`: the default memory limit, and the release of caches when the node is idle.
 //! * `FileShares` (in `limits`): the node's file descriptor budget.
@@ -13,6 +14,7 @@ mod clients;
 mod config;
 mod data_dir;
 mod failure;
+mod first_password;
 mod joining;
 mod limits;
 mod memory;
@@ -22,5 +24,6 @@ mod start;
 pub(crate) use bound::BoundNode;
 pub(crate) use config::{LogFormat, NodeConfig, PeerMode, SessionLimit};
 pub(crate) use failure::Failure;
+pub(crate) use first_password::Password;
 pub(crate) use limits::{FileShares, share_open_files};
 pub(crate) use start::Node;

@@ -22,15 +22,16 @@ use super::bound::{BoundNode, address};
 use super::clients::Clients;
 use super::data_dir::DataDir;
 use super::peers::Peers;
-use super::{Failure, memory};
+use super::{Failure, first_password, memory};
 use crate::admin::pages::PageSources;
 use crate::admin::{StartupPhase, http};
 use crate::allocator;
+use crate::certs::CertDir;
 use crate::health::{EngineSlot, Monitor};
 use crate::metrics::Metrics;
 use crate::node::{NodeConfig, SessionLimit};
 use crate::pgwire::starting::refuse_all;
-use crate::pgwire::tls;
+use crate::pgwire::tls::Tls;
 
 /// How long shutdown waits for the sessions, and then for the store.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -42,6 +43,8 @@ pub(crate) struct Node {
     monitor: Arc<Monitor>,
     /// `None` if the node serves no SQL.
     clients: Option<Clients>,
+    /// Clients on other machines can connect, with a password.
+    needs_password: bool,
     admin_address: SocketAddr,
     rpc_address: Option<SocketAddr>,
     /// Stops the sessions, the SQL and admin listeners and the background tasks.
@@ -68,12 +71,10 @@ impl Node {
         } = bound;
         let (config, data_dir) = (&config, data_dir.as_path());
         let admin_address = address(&admin)?;
-        let tls = match &config.tls {
-            Some((cert, key)) => Some(tls::acceptor(cert, key).map_err(Failure::Message)?),
-            None => None,
-        };
-        if let Some(sql) = &sql {
-            warn_of_limits(config, address(sql)?);
+        let sql_address = sql.as_ref().map(address).transpose()?;
+        let tls = client_tls(config, data_dir, sql_address).map_err(Failure::Message)?;
+        if let Some(sql_address) = sql_address {
+            warn_of_settings(config, sql_address);
         }
 
         let (shutdown, shutdown_rx) = watch::channel(false);
@@ -94,10 +95,14 @@ impl Node {
                 let detail = || phases.borrow().detail();
                 tokio::select! {
                     opened = opening => opened?,
-                    never = refuse_all(sql, tls.as_ref(), config.insecure, detail) => match never {},
+                    never = refuse_all(sql, tls.as_ref().map(|tls| &tls.acceptor), config.insecure, detail) => match never {},
                 }
             }
         };
+        if let Some(password) = &config.first_password {
+            let set = first_password::set_once(&engine, password).await;
+            set.map_err(|e| Failure::Message(format!("cannot set the first password: {e}")))?;
+        }
         let metrics = Arc::new(Metrics::new());
         let serve = |sql| Clients::serve(sql, tls, config, &engine, &metrics, shutdown_rx.clone());
         let clients = sql.map(serve).transpose()?;
@@ -113,6 +118,7 @@ impl Node {
             engine,
             monitor,
             clients,
+            needs_password: sql_address.is_some_and(|address| needs_passwords(config, address)),
             admin_address,
             rpc_address,
             shutdown,
@@ -153,6 +159,9 @@ impl Node {
         let no_signals = |e| Failure::Message(format!("cannot wait for signals: {e}"));
         let mut terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
+        if self.needs_password {
+            tokio::spawn(first_password::ask(Arc::clone(&self.engine)));
+        }
         tokio::select! {
             _ = terminate.recv() => tracing::info!(signal = "SIGTERM", "shutting down"),
             _ = interrupt.recv() => tracing::info!(signal = "SIGINT", "shutting down"),
@@ -296,8 +305,30 @@ async fn close_store(db: &Db) {
     }
 }
 
-/// Warns about settings that may refuse clients unexpectedly.
-fn warn_of_limits(config: &NodeConfig, sql: SocketAddr) {
+/// Whether clients on other machines reach the address, and by default need TLS and a password there.
+fn needs_passwords(config: &NodeConfig, sql: SocketAddr) -> bool {
+    !config.insecure && !sql.ip().is_loopback()
+}
+
+/// TLS for SQL clients with the user's certificate or else, if clients need TLS, with a self-signed one.
+fn client_tls(
+    config: &NodeConfig,
+    data_dir: &Path,
+    sql: Option<SocketAddr>,
+) -> Result<Option<Tls>, String> {
+    let client_ca = config.tls_client_ca.as_deref();
+    let files = match (&config.tls, sql) {
+        (Some(files), _) => files.clone(),
+        (None, Some(sql)) if needs_passwords(config, sql) || client_ca.is_some() => {
+            CertDir::of_data_dir(data_dir).load_or_generate_for_clients(sql.ip())?
+        }
+        (None, _) => return Ok(None),
+    };
+    Tls::read(&files, client_ca).map(Some)
+}
+
+/// Warns about settings that may refuse or admit clients unexpectedly.
+fn warn_of_settings(config: &NodeConfig, sql: SocketAddr) {
     let limit = config.sessions_max();
     if let SessionLimit::Chosen(wanted) = config.sessions_wanted
         && limit < wanted
@@ -309,10 +340,14 @@ fn warn_of_limits(config: &NodeConfig, sql: SocketAddr) {
              (ulimit -n, or LimitNOFILE of systemd)"
         );
     }
-    if !config.insecure && !sql.ip().is_loopback() {
+    if config.insecure && !sql.ip().is_loopback() {
         tracing::warn!(
-            "clients on other machines are refused, as there are no passwords yet. In a network that \
-             you trust, start all nodes with --insecure to let them in."
+            "--insecure: anyone who reaches this node can read and change all data, without a password"
+        );
+    }
+    if config.trusts_loopback {
+        tracing::warn!(
+            "--trust-loopback: anyone on this machine can connect as any role, without a password"
         );
     }
 }

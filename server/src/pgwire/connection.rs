@@ -336,7 +336,7 @@ impl<S: Stream> Connection<S> {
         self.ending |= is_interrupted && self.io.must_end();
         if !self.ending {
             self.write_notices_and_parameters();
-            out::error(&mut self.io.out, &error);
+            out::error(&mut self.io.out, &self.session.redacted(error));
         }
         self.session.fail();
         self.drop_portals();

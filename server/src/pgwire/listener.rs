@@ -5,18 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_sql::engine::Engine;
+use pontoon_sql::session::LoginFlags;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio_rustls::TlsAcceptor;
 
 use super::admission::Admission;
 use super::cancel::CancelRegistry;
 use super::socket::Socket;
 use super::startup;
+use super::tls::Tls;
 use crate::metrics::Metrics;
 use crate::pgwire::session_threads::SessionThreads;
 
-/// Timeout for a client's start-up packet; it begins anew when a TLS handshake starts.
+/// Timeout for a client's start-up packet; it begins anew with a TLS handshake, and with authentication.
 pub(crate) const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(60);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
@@ -33,10 +34,10 @@ pub(crate) struct SqlListener {
     pub(crate) metrics: Arc<Metrics>,
     /// Slots for connections and sessions.
     pub(crate) admission: Arc<Admission>,
-    /// Other machines may connect without a password.
-    pub(crate) insecure: bool,
+    /// The clients that need no proof.
+    pub(crate) login_flags: LoginFlags,
     /// TLS, if configured.
-    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) tls: Option<Tls>,
     /// True when the node shuts down.
     pub(crate) shutdown: watch::Receiver<bool>,
 }

@@ -13,11 +13,14 @@
 //! `io` holds a connection's buffers, `socket` detects a disconnect during a statement, and `shutdown` is a
 //! connection's view of the node's shutdown signal. `transcode` converts frames for a `client_encoding`.
 //!
+//! `authenticate` obtains the proofs that the host rules demand, a password by `scram` and a certificate by `tls`.
+//!
 //! This module must not inspect the text of a statement.
 //!
 //! `starting`, unlike `startup`, concerns the node: it answers clients with `57P03` until the node is ready.
 
 pub(crate) mod admission;
+mod authenticate;
 pub(crate) mod cancel;
 pub(crate) mod connection;
 pub(crate) mod copy;
@@ -27,6 +30,7 @@ pub(crate) mod io;
 pub(crate) mod listener;
 pub(crate) mod out;
 pub(crate) mod rows;
+mod scram;
 pub(crate) mod session_threads;
 mod shutdown;
 pub(crate) mod simple;

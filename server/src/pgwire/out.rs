@@ -56,6 +56,14 @@ pub(crate) const COPY_DONE: &[u8] = b"c\0\0\0\x04";
 /// AuthenticationOk.
 pub(crate) const AUTHENTICATION_OK: &[u8] = b"R\0\0\0\x08\0\0\0\0";
 
+/// A message of the authentication exchange.
+pub(crate) fn authentication(out: &mut Vec<u8>, code: u32, data: &[u8]) {
+    frame(out, b'R', |o| {
+        o.extend_from_slice(&code.to_be_bytes());
+        o.extend_from_slice(data);
+    });
+}
+
 /// ReadyForQuery.
 pub(crate) fn ready(out: &mut Vec<u8>, status: TransactionStatus) {
     let byte = match status {

@@ -1,4 +1,4 @@
-//! From an accepted socket to a session: encryption, cancel requests, protocol version, user and database.
+//! From an accepted socket to a session: encryption, cancel requests, protocol version, login.
 //!
 //! Input that is not a start-up packet (wrong length, another protocol) closes the socket without a response,
 //! as in PostgreSQL, so a scanner learns nothing. So do a timeout, a failed TLS negotiation, and eviction by
@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures::FutureExt;
+use pontoon_sql::catalog::host_rules::LoginRequest;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
 use pontoon_sql::session::Session;
@@ -18,12 +20,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
 use super::admission::{SessionSlot, StartupSlot};
+use super::authenticate::authenticate;
 use super::connection::Connection;
 use super::frames::utf8;
 use super::io::{Io, Stream};
 use super::listener::{AUTHENTICATION_TIME_MAX, SqlListener};
+use super::out;
 use super::socket::{DisconnectProbe, Socket};
-use super::{out, tls};
+use super::tls::{self, Channel};
 
 /// Longest start-up packet, PostgreSQL's number.
 const PACKET_BYTES_MAX: usize = 10_000;
@@ -39,8 +43,9 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// Serves a connection from its first byte to its last.
 pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &SqlListener) {
     let Ok(peer) = socket.peer() else { return };
-    let client = Client {
+    let mut client = Client {
         peer,
+        channel: None,
         disconnect_probe: socket.disconnect_probe(),
     };
     let mut input = BytesMut::with_capacity(1024);
@@ -54,7 +59,7 @@ pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &
             let Some(tls) = &sql_listener.tls else { return };
             scheduling::move_to_pool().await;
             let secured = async {
-                let mut socket = tls.accept(socket).await.ok()?;
+                let mut socket = tls.acceptor.accept(socket).await.ok()?;
                 if is_direct && socket.get_ref().1.alpn_protocol() != Some(tls::PROTOCOL) {
                     return None;
                 }
@@ -62,6 +67,7 @@ pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &
                 Some((socket, packet))
             };
             if let Some((socket, packet)) = with_startup_timeout(&slot, secured).await {
+                client.channel = Some(tls.channel(socket.get_ref().1));
                 Box::pin(session(socket, input, packet, client, slot, sql_listener)).await;
             }
         }
@@ -184,6 +190,8 @@ async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packe
 /// The other end of a connection.
 struct Client {
     peer: SocketAddr,
+    /// `None` without TLS.
+    channel: Option<Channel>,
     disconnect_probe: DisconnectProbe,
 }
 
@@ -210,10 +218,6 @@ async fn session<S: Stream>(
     startup_slot: StartupSlot,
     sql_listener: &SqlListener,
 ) {
-    let Client {
-        peer,
-        disconnect_probe,
-    } = client;
     if packet.code == CANCEL {
         if let Some((pid, secret)) = packet.body.split_first_chunk::<4>() {
             sql_listener
@@ -228,7 +232,16 @@ async fn session<S: Stream>(
     let mut io = Io::new(socket, input, sql_listener.shutdown.clone());
     let pid = sql_listener.cancels.next_pid();
     let opened = match parse_startup(&packet) {
-        Ok(startup) => open(startup, pid, peer, sql_listener, &mut io.out).await,
+        Ok(startup) => {
+            Box::pin(open(
+                &mut io,
+                startup,
+                pid,
+                (&client, &startup_slot),
+                sql_listener,
+            ))
+            .await
+        }
         Err(e) => Err(e),
     };
     match opened {
@@ -236,7 +249,7 @@ async fn session<S: Stream>(
             drop(startup_slot);
             sql_listener.metrics.sessions_started.add();
             let connection = Connection::new(io, session, slot, Arc::clone(&sql_listener.metrics));
-            let hung_up = Box::new(move || disconnect_probe.is_hung_up());
+            let hung_up = Box::new(move || client.disconnect_probe.is_hung_up());
             connection.cancel.watch_client(hung_up);
             let registration =
                 sql_listener
@@ -248,21 +261,20 @@ async fn session<S: Stream>(
         }
         Err(mut e) => {
             e.0.severity = Severity::Fatal;
-            io.out.clear();
             out::error(&mut io.out, &e);
-            io.close().await;
+            with_startup_timeout(&startup_slot, io.close().map(Some)).await;
         }
     }
 }
 
-/// Authorizes the client, opens the session and appends the start-up response to `answer`. The returned bytes
-/// are the secret for cancel requests.
-async fn open(
+/// Authenticates the client, opens the session and appends the start-up response to the output. The returned
+/// bytes are the secret for cancel requests.
+async fn open<S: Stream>(
+    io: &mut Io<S>,
     startup: Startup,
     pid: i32,
-    peer: SocketAddr,
+    (client, startup_slot): (&Client, &StartupSlot),
     sql_listener: &SqlListener,
-    answer: &mut Vec<u8>,
 ) -> Result<(Session, Vec<u8>, SessionSlot), SqlError> {
     let Startup {
         minor,
@@ -272,33 +284,45 @@ async fn open(
         database,
         settings,
     } = startup;
-    let host = peer.ip();
-    if !sql_listener.insecure && !host.to_canonical().is_loopback() {
-        return Err(SqlError::new(
-            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-            format!("connections from other machines are not allowed (host \"{host}\")"),
-        )
-        .with_hint("Start the node with --insecure to allow them without a password."));
-    }
-    if user != "postgres" {
-        return Err(SqlError::new(
-            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-            format!("role \"{user}\" does not exist"),
-        ));
-    }
-    let slot = sql_listener.admission.session(user == "postgres").await?;
+    let (engine, channel) = (&sql_listener.engine, client.channel.as_ref());
+    let request = LoginRequest {
+        user: &user,
+        database: &database,
+        address: client.peer.ip(),
+        is_encrypted: channel.is_some(),
+    };
+    let login = engine.login(&request, sql_listener.login_flags).await?;
     if negotiate {
         let unknown: Vec<&str> = unknown.iter().map(String::as_str).collect();
-        out::negotiate(answer, (3 << 16) | minor, &unknown);
+        out::negotiate(&mut io.out, (3 << 16) | minor, &unknown);
     }
+    let proved = with_startup_timeout(
+        startup_slot,
+        authenticate(io, &login, &user, channel).map(Some),
+    )
+    .await;
+    let Some(proved) = proved else {
+        io.closed = true;
+        return Err(SqlError::new(
+            SqlState::CONNECTION_FAILURE,
+            "authentication timed out",
+        ));
+    };
+    // psql ends its first connection when it is asked for a password.
+    if let Some(error) = proved.as_ref().err().filter(|_| !io.closed) {
+        tracing::info!(client = %client.peer, "{}", error.message.replace(char::is_control, "?"));
+    }
+    proved?;
+    let slot = sql_listener.admission.session(login.is_superuser).await?;
     let start = SessionStart {
         user,
         database,
         settings,
         pid,
-        client: Some(peer),
+        client: Some(client.peer),
     };
-    let session = Box::pin(sql_listener.engine.session(start)).await?;
+    let session = engine.open_session(login, start).await?;
+    let answer = &mut io.out;
     answer.extend_from_slice(out::AUTHENTICATION_OK);
     for (name, value) in session.parameter_statuses() {
         out::parameter_status(answer, name, &value);

@@ -1,31 +1,117 @@
-//! TLS for SQL clients: certificate and key from PEM files.
+//! TLS for SQL clients: certificates and key from PEM files, and what a handshake tells about the client.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ring::digest;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring::default_provider};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::{RootCertStore, ServerConfig, ServerConnection};
+use x509_certificate::{DigestAlgorithm, X509Certificate};
 
 /// PostgreSQL's ALPN identifier.
 pub(crate) const PROTOCOL: &[u8] = b"postgresql";
 
-/// Reads certificate chain and key. The error says which file is wrong.
-pub(crate) fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor, String> {
-    let chain = CertificateDer::pem_file_iter(cert)
+/// The TLS configuration of the SQL listener.
+pub(crate) struct Tls {
+    /// Performs handshakes.
+    pub(crate) acceptor: TlsAcceptor,
+    binding: Option<Arc<[u8]>>,
+    checks_clients: bool,
+}
+
+/// What authentication needs to know of an encrypted connection.
+pub(super) struct Channel {
+    /// The hash of the server's certificate, to which SCRAM binds the exchange.
+    pub(super) binding: Option<Arc<[u8]>>,
+    /// The node has an authority for client certificates.
+    pub(super) checks_clients: bool,
+    /// The common name in the client's verified certificate, empty if it has none; `None` without a certificate.
+    pub(super) client_name: Option<String>,
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all = CertificateDer::pem_file_iter(path)
         .and_then(|certs| certs.collect::<Result<Vec<_>, _>>())
-        .map_err(|e| format!("cannot read the TLS certificate {}: {e}", cert.display()))?;
-    if chain.is_empty() {
-        return Err(format!("there is no certificate in {}", cert.display()));
+        .map_err(|e| format!("cannot read the TLS certificate {}: {e}", path.display()))?;
+    match all.is_empty() {
+        true => Err(format!("there is no certificate in {}", path.display())),
+        false => Ok(all),
     }
-    let private = PrivateKeyDer::from_pem_file(key)
-        .map_err(|e| format!("cannot read the TLS key {}: {e}", key.display()))?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .and_then(|b| b.with_no_client_auth().with_single_cert(chain, private))
-        .map_err(|e| format!("certificate and key do not match: {e}"))?;
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(TlsAcceptor::from(Arc::new(config)))
+}
+
+/// Accepts a client without a certificate, and one whose certificate an authority in the file has signed.
+fn client_verifier(
+    path: &Path,
+    provider: Arc<CryptoProvider>,
+) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let invalid =
+        |e: &dyn std::fmt::Display| format!("invalid authority in {}: {e}", path.display());
+    let mut roots = RootCertStore::empty();
+    for authority in certificates(path)? {
+        roots.add(authority).map_err(|e| invalid(&e))?;
+    }
+    let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+    builder
+        .allow_unauthenticated()
+        .build()
+        .map_err(|e| invalid(&e))
+}
+
+/// `tls-server-end-point` of RFC 5929; `None` if the hash function of the signature is not known.
+fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
+    let signature = X509Certificate::from_der(certificate)
+        .ok()?
+        .signature_algorithm()?;
+    let algorithm = match signature.digest_algorithm()? {
+        DigestAlgorithm::Sha1 | DigestAlgorithm::Sha256 => &digest::SHA256,
+        DigestAlgorithm::Sha384 => &digest::SHA384,
+        DigestAlgorithm::Sha512 => &digest::SHA512,
+    };
+    Some(digest::digest(algorithm, certificate).as_ref().into())
+}
+
+impl Tls {
+    /// Reads the certificate chain, its key and the authorities of clients. The error says which file is wrong.
+    pub(crate) fn read(
+        (cert, key): &(PathBuf, PathBuf),
+        client_ca: Option<&Path>,
+    ) -> Result<Self, String> {
+        let (chain, provider) = (certificates(cert)?, Arc::new(default_provider()));
+        let private = PrivateKeyDer::from_pem_file(key)
+            .map_err(|e| format!("cannot read the TLS key {}: {e}", key.display()))?;
+        let verifier = match client_ca {
+            Some(path) => client_verifier(path, Arc::clone(&provider))?,
+            None => WebPkiClientVerifier::no_client_auth(),
+        };
+        let binding = chain.first().and_then(end_point_hash);
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .and_then(|b| {
+                b.with_client_cert_verifier(verifier)
+                    .with_single_cert(chain, private)
+            })
+            .map_err(|e| format!("certificate and key do not match: {e}"))?;
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        Ok(Self {
+            acceptor: TlsAcceptor::from(Arc::new(config)),
+            binding,
+            checks_clients: client_ca.is_some(),
+        })
+    }
+
+    /// Describes a connection whose handshake is complete.
+    pub(super) fn channel(&self, connection: &ServerConnection) -> Channel {
+        let certificate = connection.peer_certificates().and_then(<[_]>::first);
+        let name = |der| X509Certificate::from_der(der).ok()?.subject_common_name();
+        Channel {
+            binding: self.binding.clone(),
+            checks_clients: self.checks_clients,
+            client_name: certificate.map(|der| name(der).unwrap_or_default()),
+        }
+    }
 }

@@ -176,6 +176,7 @@ impl Binder<'_> {
                 name,
                 expr,
                 origin: None,
+                watch: None,
             });
             exprs.push((value, column));
         }

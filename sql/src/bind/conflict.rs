@@ -56,6 +56,7 @@ impl Binder<'_> {
             .with_hint("For example, ON CONFLICT (column_name).")
             .at(*position));
         }
+        self.require_update(to, set);
         let existing: Vec<(usize, Column)> = t
             .live_columns()
             .map(|(i, d)| (i, self.table_column(d)))

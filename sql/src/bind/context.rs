@@ -92,6 +92,10 @@ pub struct Binder<'a> {
     pub(crate) match_markers: MatchMarkers,
     /// Tables and views referenced, directly or indirectly; `None` if one is a virtual catalog table.
     pub(crate) referenced_tables: RefCell<Option<BTreeSet<Oid>>>,
+    /// The privileges that the statement needs.
+    pub(super) requirements: Vec<super::access::OpenRequirement>,
+    /// Within a view, the role that needs them; `None` for the one that runs the statement.
+    pub(super) view_role: Option<Oid>,
     /// The OIDs of the primary key indexes that let a column stay out of GROUP BY. A view depends on them.
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
@@ -124,6 +128,8 @@ impl<'a> Binder<'a> {
             next_column: 0,
             next_subquery: 0,
             next_cte: 0,
+            requirements: Vec::new(),
+            view_role: None,
             grouped_primary_keys: BTreeSet::new(),
             named_types: BTreeSet::new(),
             domains: BTreeMap::new(),

@@ -114,6 +114,7 @@ impl Binder<'_> {
                 name: Arc::clone(&c.name),
                 expr: Expr::Column(c.id, c.ty),
                 origin: None,
+                watch: None,
             })
             .collect();
         Ok(Some((Rel::CteRef { cte: id, columns }, named)))

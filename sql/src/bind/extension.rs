@@ -38,6 +38,10 @@ impl Binder<'_> {
 
     /// The functions that a possibly qualified name can mean.
     pub(super) fn functions_named(&self, name: &str) -> Cow<'static, [&'static Function]> {
+        // Only the column `xmin` may call it: it would tell any role which keys a table has.
+        if name.ends_with("pontoon_xmin") {
+            return Cow::default();
+        }
         let mut found = Cow::from(registry().functions_named(name));
         if !self.cx.catalog.extensions.is_empty() {
             let (schema, name) = split(name);

@@ -6,6 +6,7 @@ use sqlparser::ast::{
     Ident, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
 };
 
+use super::access::role_within;
 use super::coerce::Context;
 use super::context::Binder;
 use super::index::BoundIndex;
@@ -22,6 +23,7 @@ use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::parse::{TEMPORARY_ALIAS, TableHints};
+use crate::types::acl::Privileges;
 use crate::types::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
 
 /// Maximum nesting depth of views.
@@ -266,8 +268,10 @@ impl Binder<'_> {
             }
             let l = find(left, name, "left")?;
             let r = find(&right, name, "right")?;
-            self.note_reference(&l.expr, None);
-            self.note_reference(&r.expr, None);
+            for side in [&l, &r] {
+                side.note_read();
+                self.note_reference(&side.expr, None);
+            }
             let (lt, rt) = (l.expr.ty(), r.expr.ty());
             let common = self.common_type(&[lt.oid, rt.oid], "JOIN/USING", at)?;
             let typmod = Self::common_typmod(&[&l.expr, &r.expr], common);
@@ -292,6 +296,7 @@ impl Binder<'_> {
                 name: l.name,
                 expr,
                 origin,
+                watch: None,
             });
         }
         let is_merged = |c: &NamedColumn| names.iter().any(|n| *c.name == n.value);
@@ -363,6 +368,7 @@ impl Binder<'_> {
                         name: Arc::clone(&c.name),
                         expr: Expr::Column(c.id, c.ty),
                         origin: *origin,
+                        watch: None,
                     })
                     .collect();
                 let ns = aliased_namespace(String::new(), None, columns, alias.as_ref(), false)?;
@@ -497,6 +503,18 @@ impl Binder<'_> {
             ));
         }
         let relation = self.relation(name)?;
+        self.require_lookup(&relation);
+        if let Relation::Table(t) = &relation
+            && self
+                .locked
+                .contains(alias.map_or(&t.name, |alias| &alias.name.value))
+        {
+            self.require_privilege(
+                (t.oid, self.view_role),
+                Privileges::UPDATE,
+                Some(Vec::new()),
+            );
+        }
         if let Some(edits) = &mut self.view_edits {
             match &relation {
                 Relation::Virtual(v) => {
@@ -521,6 +539,7 @@ impl Binder<'_> {
                         name: Arc::clone(&c.name),
                         expr: Expr::Column(c.id, c.ty),
                         origin: i16::try_from(i + 1).ok().map(|n| (v.oid, n)),
+                        watch: None,
                     })
                     .collect();
                 let mut ns = aliased_namespace(
@@ -548,7 +567,8 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let tree = self.tree_below(&t, hints.only)?;
         let (rel, columns) = self.scan(&t, tree.clone(), true);
-        let named = scope_entry(&t, &t.name, &columns);
+        let mut named = scope_entry(&t, &t.name, &columns);
+        self.require_scan(&t).watch(&mut named.columns);
         self.note_sources(&named.columns);
         self.note_alias(alias, &named.columns);
         let mut ns = aliased_namespace(named.alias, named.schema, named.columns, alias, false)?;
@@ -611,20 +631,25 @@ impl Binder<'_> {
     /// Binds a part of a view's text, which sees nothing of the statement.
     pub(super) fn in_view<T>(
         &mut self,
+        view: &TableDesc,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        self.in_other_text(|binder| binder.in_stored_sql(bind))
+        self.in_other_text(role_within(view), |binder| binder.in_stored_sql(bind))
     }
 
-    /// Binds SQL that is not part of the statement's text, and sees none of its WITH queries.
+    /// Binds SQL that is not part of the statement's text, and sees none of its WITH queries. `role` needs the
+    /// privileges for it; `None` is the one that runs the statement.
     pub(super) fn in_other_text<T>(
         &mut self,
+        role: Option<Oid>,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let ctes = std::mem::take(&mut self.ctes);
         let view_edits = self.view_edits.take();
+        let outer_role = std::mem::replace(&mut self.view_role, role);
         self.view_depth += 1;
         let bound = bind(self);
+        self.view_role = outer_role;
         self.view_depth -= 1;
         (self.view_edits, self.ctes) = (view_edits, ctes);
         bound.map_err(|mut e| {
@@ -648,7 +673,8 @@ impl Binder<'_> {
         self.count_view()?;
         let query = crate::parse::parse_query(text)?;
         let name = alias.map_or(&t.name, |a| &a.name.value);
-        let bound = self.in_view(|binder| binder.item_query(&query, name, None))?;
+        let reads = self.require_scan(t);
+        let bound = self.in_view(t, |binder| binder.item_query(&query, name, None))?;
         super::size::check_depth(&bound.rel)?;
         let mut columns = Vec::new();
         for ((_, desc), c) in t.live_columns().zip(&bound.columns) {
@@ -656,8 +682,10 @@ impl Binder<'_> {
                 name: Arc::from(desc.name.as_str()),
                 expr: Expr::Column(c.id, c.ty),
                 origin: Some((t.oid, desc.attnum)),
+                watch: None,
             });
         }
+        reads.watch(&mut columns);
         self.note_sources(&columns);
         self.note_alias(alias, &columns);
         let ns = aliased_namespace(

@@ -63,6 +63,7 @@ impl Binder<'_> {
             name: Arc::clone(&column.name),
             expr: Expr::Column(column.id, column.ty),
             origin: None,
+            watch: None,
         }];
         let mut exprs = vec![(value, column)];
         if ordinality {
@@ -72,6 +73,7 @@ impl Binder<'_> {
                 name: Arc::clone(&c.name),
                 expr: Expr::Column(c.id, c.ty),
                 origin: None,
+                watch: None,
             });
             exprs.push((Expr::Const(Datum::Int8(1), ty), c));
         }
@@ -187,6 +189,7 @@ impl Binder<'_> {
                 name: Arc::clone(&c.name),
                 expr: Expr::Column(c.id, c.ty),
                 origin: None,
+                watch: None,
             })
             .collect();
         let mut rel = Rel::FunctionScan {
@@ -294,6 +297,7 @@ impl Binder<'_> {
                 name: "ordinality".into(),
                 expr: number,
                 origin: None,
+                watch: None,
             });
         }
         Ok((

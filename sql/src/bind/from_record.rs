@@ -118,6 +118,7 @@ impl Binder<'_> {
                 name,
                 expr: Expr::Column(result.id, ty),
                 origin: None,
+                watch: None,
             });
             columns.push(returned);
             exprs.push((value, result));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr as Ast, Query, SetExpr};
 
+use super::access::attnums;
 use super::coerce::Assignee;
 use super::context::Binder;
 use super::lock::TableKey;
@@ -21,6 +22,7 @@ use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::parse::statement::{Insert, InsertTarget, Overriding};
+use crate::types::acl::Privileges;
 use crate::types::{Datum, Oid, PgType};
 
 /// The columns that an INSERT supplies values for.
@@ -142,6 +144,22 @@ impl<'a> Targets<'a> {
     }
 }
 
+/// The attnums of the columns that an INSERT supplies: those `listed`, or else the first `width`.
+pub(super) fn supplied_attnums(
+    table: &TableDesc,
+    listed: &[InsertTarget],
+    width: usize,
+) -> Vec<i16> {
+    match listed {
+        [] => table
+            .live_columns()
+            .take(width)
+            .map(|(_, c)| c.attnum)
+            .collect(),
+        _ => attnums(table, listed.iter().map(|target| &target.name)),
+    }
+}
+
 /// Fails for a constant that does not fit its column. As in PostgreSQL, no default draws a sequence value then.
 fn check_constant(value: &Expr) -> Result<(), SqlError> {
     match value {
@@ -175,7 +193,18 @@ impl Binder<'_> {
             Arc::clone(&to.table),
             Targets::of(&to, columns, *overriding)?,
         );
-        let rows = match source.as_deref().map(|query| (query, plain_values(query))) {
+        let source = source.as_deref().map(|query| (query, plain_values(query)));
+        let width = match &source {
+            None => 0,
+            Some((_, rows)) => rows
+                .iter()
+                .flatten()
+                .next()
+                .map_or(usize::MAX, |row| row.len()),
+        };
+        let supplied = supplied_attnums(to.named(), columns, width);
+        self.require_write(&to, Privileges::INSERT, Some(supplied));
+        let rows = match source {
             None => self.insert_values(&t, &[&[]], &targets)?,
             Some((_, Some(rows))) => self.insert_values(&t, &rows, &targets)?,
             Some((query, None)) => self.insert_query(&t, query, &targets)?,

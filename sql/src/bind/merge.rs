@@ -4,7 +4,9 @@
 
 use sqlparser::ast::Expr as Ast;
 
+use super::access::{assigned_names, attnums};
 use super::context::Binder;
+use super::insert::supplied_attnums;
 use super::names::{Clause, Level, Namespace};
 use super::position_of;
 use super::steps::{BoundSteps, Step};
@@ -14,6 +16,7 @@ use super::write::scope_entry;
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::merge::{Merge, MergeAction, WhenClause};
+use crate::types::acl::Privileges;
 use crate::types::{Datum, Oid, PgType};
 
 /// The command of [`BoundSteps`] that stand for a MERGE.
@@ -81,13 +84,17 @@ impl Binder<'_> {
     }
 
     fn merge_join(&mut self, merge: &Merge) -> Result<(Rel, MergeScope), SqlError> {
-        let table = self.writable(self.relation(&merge.table)?)?;
+        let relation = self.relation(&merge.table)?;
+        self.require_lookup(&relation);
+        let table = self.writable(relation)?;
         let alias = merge
             .alias
             .as_ref()
             .map_or(&table.name, |alias| &alias.value);
         let (scan, target) = self.target_scan(&table, merge.only)?;
-        let mut both = Namespace::of_table(scope_entry(&table, alias, &target.old));
+        let mut scanned = scope_entry(&table, alias, &target.old);
+        self.require_scan(&table).watch(&mut scanned.columns);
+        let mut both = Namespace::of_table(scanned);
         let (source, mut names) =
             self.additional_tables(&both, std::slice::from_ref(&merge.source))?;
         self.restrict_to_output(&source, &mut names);
@@ -174,6 +181,20 @@ impl Binder<'_> {
         scope: &MergeScope,
     ) -> Result<BoundStatement, SqlError> {
         let target = scope.target.clone();
+        let (privilege, columns) = match action {
+            MergeAction::Delete => (Privileges::DELETE, None),
+            MergeAction::Update(set) => (
+                Privileges::UPDATE,
+                Some(attnums(&target.table, assigned_names(set))),
+            ),
+            MergeAction::Insert {
+                columns, values, ..
+            } => (
+                Privileges::INSERT,
+                Some(supplied_attnums(&target.table, columns, values.len())),
+            ),
+        };
+        self.require_privilege((target.table.oid, None), privilege, columns);
         Ok(match action {
             MergeAction::Delete => BoundStatement::Delete(target.delete(source, None)),
             MergeAction::Update(set) => {

@@ -1,6 +1,7 @@
 //! The binder: resolves names, types, operators and parameters by PostgreSQL's rules and produces the bound
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
+//! * `access`: collects the privileges that a statement needs, and checks them.
 //! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
 //! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. The constant `MERGE`
 //!   is the command name in the steps of a MERGE.
@@ -25,6 +26,7 @@
 //! * `position`: where an expression starts in the statement's text. `statement`: accessors common to all
 //!   kinds of bound statements.
 
+pub(crate) mod access;
 mod aggregate;
 mod call;
 mod cast;

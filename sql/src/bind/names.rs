@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Ident, NamedWindowDefinition};
 
+use super::access::ColumnWatch;
 use super::lock::TableKey;
 use super::match_marker::MatchMarker;
 use super::system_column::{RowVersion, is_system};
@@ -25,6 +26,8 @@ pub(crate) struct NamedColumn {
     pub(crate) expr: Expr,
     /// The source table column: table OID and attnum.
     pub(crate) origin: Option<(Oid, i16)>,
+    /// Set for a column of a stored relation, whose reads need a privilege.
+    pub(crate) watch: Option<ColumnWatch>,
 }
 
 /// A table of FROM, by its alias.
@@ -80,6 +83,7 @@ impl Namespace {
                 name: Arc::clone(&c.name),
                 expr: Expr::Column(c.id, c.ty),
                 origin: None,
+                watch: None,
             })
             .collect();
         Self::of_table(NamedTable {
@@ -304,7 +308,12 @@ impl<'p> Level<'p> {
     }
 
     fn system_column(&self, t: &NamedTable, name: &str, position: usize) -> Result<Expr, SqlError> {
-        let column = t.system_column(name).map_err(|e| e.at(position))?;
+        let mut column = t.system_column(name).map_err(|e| e.at(position))?;
+        column.watch = t
+            .columns
+            .iter()
+            .find_map(|c| c.watch.as_ref())
+            .map(ColumnWatch::of_system_columns);
         Ok(self.use_column(&column, position))
     }
 
@@ -322,6 +331,7 @@ impl<'p> Level<'p> {
 
     fn use_column(&self, c: &NamedColumn, position: usize) -> Expr {
         self.used.set(true);
+        c.note_read();
         for id in c.expr.columns() {
             self.column_references
                 .borrow_mut()

@@ -306,6 +306,7 @@ impl Binder<'_> {
                     }
                     level.used.set(true);
                     for c in &level.ns.columns {
+                        c.note_read();
                         for id in c.expr.columns() {
                             level
                                 .column_references

@@ -173,6 +173,7 @@ impl NamedTable {
             name: Arc::from(name),
             expr,
             origin: Some((table.oid, attnum)),
+            watch: None,
         })
     }
 }

@@ -187,7 +187,7 @@ impl Binder<'_> {
         // A view stores the string as it is, so names in it are neither qualified nor required to be.
         let uses = self.member_uses.get_mut().len();
         let is_in_stored_sql = std::mem::take(&mut self.is_in_stored_sql);
-        let bound = self.in_other_text(|binder| {
+        let bound = self.in_other_text(None, |binder| {
             let query = crate::parse::parse_query(sql.trim_end().trim_end_matches(';'))?;
             binder.bind_query(&query, None, true)
         });

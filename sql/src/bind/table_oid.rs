@@ -47,6 +47,7 @@ impl TableOid {
             name: Arc::from(TABLEOID),
             expr,
             origin: Some((table, ATTNUM)),
+            watch: None,
         };
         Self { column, used }
     }

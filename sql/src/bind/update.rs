@@ -23,6 +23,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::parse::statement::{Delete, SetClause, Update, WriteFilter};
 use crate::types::Datum;
+use crate::types::acl::Privileges;
 
 /// The rows that an UPDATE, DELETE or MERGE changes.
 #[derive(Clone)]
@@ -219,6 +220,7 @@ impl Binder<'_> {
             returning,
         } = u;
         let to = self.destination(table, *only, Write::Update)?;
+        self.require_update(&to, set);
         let (t, alias) = (&to.table, to.alias(alias.as_ref()));
         let (rel, target) = self.target_scan(t, to.only)?;
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
@@ -402,6 +404,7 @@ impl Binder<'_> {
             returning,
         } = d;
         let to = self.destination(table, *only, Write::Delete)?;
+        self.require_write(&to, Privileges::DELETE, None);
         let (rel, target) = self.target_scan(&to.table, to.only)?;
         let mut rel = self.shown_rows(&to, rel, &target.old)?;
         let mut ns = self.target_namespace(&to, to.alias(alias.as_ref()), &target)?;

@@ -10,6 +10,7 @@ use sqlparser::ast::{
     TableFactor, Value,
 };
 
+use super::access::{ColumnReads, assigned_names, attnums, role_within};
 use super::context::{BindContext, Binder};
 use super::from::{Relation, VIEW_DEPTH_MAX, aliased_namespace};
 use super::names::{Clause, Level, NamedColumn, NamedTable};
@@ -21,6 +22,7 @@ use crate::catalog::view_options::CheckOption;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::SetClause;
 use crate::parse::{TableHints, parse_query};
+use crate::types::acl::Privileges;
 use crate::types::{Datum, Oid, PgType};
 
 const NOT_FROM_ONE: &str = "that do not select from a single table or view";
@@ -77,6 +79,8 @@ pub(super) struct Destination {
     layers: Vec<Layer>,
     /// The position in `table` of each column of the view; `None` for a computed one.
     positions: Vec<Option<usize>>,
+    /// The columns of the named relation that the statement reads.
+    reads: ColumnReads,
 }
 
 /// A row of the table as the statement sees it.
@@ -87,13 +91,42 @@ struct SeenRow {
 }
 
 impl Destination {
+    fn new(table: Arc<TableDesc>, only: bool, write: Write, layers: Vec<Layer>) -> Self {
+        Self {
+            table,
+            only,
+            write,
+            layers,
+            positions: Vec::new(),
+            reads: ColumnReads::default(),
+        }
+    }
+
+    /// The relation that the statement names.
+    pub(super) fn named(&self) -> &TableDesc {
+        self.view().unwrap_or(&self.table)
+    }
+
+    /// The views and the table below the named view, each with the role that needs the privileges on it.
+    fn relations_below(&self) -> impl Iterator<Item = (Oid, Option<Oid>)> {
+        let views = self
+            .layers
+            .iter()
+            .filter(|layer| layer.is_outermost)
+            .map(|layer| &*layer.view);
+        let below = views.clone().skip(1).chain([&*self.table]);
+        below
+            .zip(views)
+            .map(|(below, above)| (below.oid, role_within(above)))
+    }
+
     fn view(&self) -> Option<&TableDesc> {
         self.layers.first().map(|layer| &*layer.view)
     }
 
     /// The statement's name for the relation.
     pub(super) fn alias<'a>(&'a self, alias: Option<&'a Ident>) -> &'a str {
-        alias.map_or(&self.view().unwrap_or(&self.table).name, |a| &a.value)
+        alias.map_or(&self.named().name, |a| &a.value)
     }
 
     /// The names of a view's columns.
@@ -213,25 +246,42 @@ impl Binder<'_> {
         only: bool,
         write: Write,
     ) -> Result<Destination, SqlError> {
-        let to = match self.relation(name)? {
+        let relation = self.relation(name)?;
+        self.require_lookup(&relation);
+        let to = match relation {
             Relation::Table(view) if self.is_view(&view) => self.below_view(view, write)?,
-            relation => {
-                let table = self.writable(relation)?;
-                return Ok(Destination {
-                    table,
-                    only,
-                    write,
-                    layers: Vec::new(),
-                    positions: Vec::new(),
-                });
-            }
+            relation => Destination::new(self.writable(relation)?, only, write, Vec::new()),
         };
+        self.require_if_read((to.named().oid, None), &to.reads, true);
+        for below in to.relations_below() {
+            self.require_if_read(below, &to.reads, false);
+        }
         match to.view() {
             Some(view) if write != Write::Delete && to.positions.iter().all(Option::is_none) => {
                 Err(write.refusal(view, "that have no updatable columns"))
             }
             _ => Ok(to),
         }
+    }
+
+    /// Requires the privilege of a write on the named relation or on its `columns`, and on the whole relations
+    /// below it.
+    pub(super) fn require_write(
+        &mut self,
+        to: &Destination,
+        privilege: Privileges,
+        columns: Option<Vec<i16>>,
+    ) {
+        self.require_privilege((to.named().oid, None), privilege, columns);
+        for below in to.relations_below() {
+            self.require_privilege(below, privilege, None);
+        }
+    }
+
+    /// [`Self::require_write`] for the columns that SET assigns.
+    pub(super) fn require_update(&mut self, to: &Destination, set: &[SetClause]) {
+        let columns = attnums(to.named(), assigned_names(set));
+        self.require_write(to, Privileges::UPDATE, Some(columns));
     }
 
     /// Whether a relation is a view, and not a sequence presented as one.
@@ -298,13 +348,7 @@ impl Binder<'_> {
                 _ => return Err(write.refusal(&view, NOT_FROM_ONE)),
             }
         };
-        let mut to = Destination {
-            table,
-            only,
-            write,
-            layers,
-            positions: Vec::new(),
-        };
+        let mut to = Destination::new(table, only, write, layers);
         let (_, row) = self.scan(&to.table, None, false);
         let position = |shown: &NamedColumn| match shown.expr {
             Expr::Column(id, _) => row
@@ -338,7 +382,7 @@ impl Binder<'_> {
             }
             let level = Level::new(ns, None);
             let (columns, condition) =
-                self.in_view(|binder| binder.layer(layer, &level, to.write))?;
+                self.in_view(&layer.view, |binder| binder.layer(layer, &level, to.write))?;
             conditions.insert(0, condition);
             names = NamedTable {
                 columns,
@@ -380,6 +424,7 @@ impl Binder<'_> {
             name: item.name,
             expr: item.expr,
             origin: None,
+            watch: None,
         }));
         if layer.is_outermost {
             columns.truncate(view.columns.len());
@@ -403,10 +448,11 @@ impl Binder<'_> {
         alias: &str,
         row: &[(usize, Column)],
     ) -> Result<NamedTable, SqlError> {
-        if !to.is_view() {
-            return Ok(scope_entry(&to.table, alias, row));
-        }
-        let names = self.seen_row(to, row)?.names;
+        let mut names = match to.is_view() {
+            true => self.seen_row(to, row)?.names,
+            false => scope_entry(&to.table, alias, row),
+        };
+        to.reads.watch(&mut names.columns);
         Ok(NamedTable {
             schema: names.schema.filter(|_| names.alias == alias),
             alias: alias.to_owned(),

@@ -63,6 +63,7 @@ pub(super) fn scope_entry(
                     name: Arc::clone(&c.name),
                     expr: Expr::Column(c.id, c.ty),
                     origin: Some((t.oid, desc.attnum)),
+                    watch: None,
                 })
             })
             .collect(),

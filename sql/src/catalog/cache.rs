@@ -23,27 +23,53 @@ use super::desc::{
 };
 use super::descriptor::{load_all, scan};
 use super::recent::RecentChanges;
+use super::role::Roles;
 use super::rows::{self, RowKind};
 use super::shared_map::SharedMap;
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
+use crate::types::acl::POSTGRES_ROLE;
 
-/// The bootstrap role.
-pub const POSTGRES_ROLE: Oid = Oid(10);
 /// Versions from this one on identify snapshots with uncommitted changes; committed versions are lower.
 pub const UNCOMMITTED_VERSIONS: u64 = 1 << 63;
 
 /// Number of caches at which those that no session uses are evicted.
 const CACHES_MAX: usize = 64;
 
-/// The newest list of databases that the node has loaded, preceded by the catalog version of that list.
-type NewestDatabases = Mutex<(u64, Arc<Databases>)>;
+/// The objects that all databases share.
+#[derive(Clone)]
+pub(crate) struct SharedObjects {
+    pub(crate) databases: Arc<Databases>,
+    pub(crate) roles: Arc<Roles>,
+}
+
+impl Default for SharedObjects {
+    fn default() -> Self {
+        Self {
+            databases: Arc::default(),
+            roles: Roles::built_in(),
+        }
+    }
+}
+
+impl SharedObjects {
+    /// A snapshot of a database that has these objects and none of its own.
+    pub(crate) fn snapshot(self, database: Oid) -> CatalogSnapshot {
+        CatalogSnapshot {
+            roles: self.roles,
+            ..CatalogSnapshot::empty(database, self.databases)
+        }
+    }
+}
+
+/// The newest shared objects that the node has loaded, preceded by their catalog version.
+type NewestShared = Mutex<(u64, SharedObjects)>;
 
 /// The caches of a node, one for each database in use.
 #[derive(Default)]
 pub struct Catalogs {
     caches: Mutex<HashMap<Oid, Arc<CatalogCache>>>,
-    databases: Arc<NewestDatabases>,
+    shared: Arc<NewestShared>,
 }
 
 impl Catalogs {
@@ -58,27 +84,27 @@ impl Catalogs {
         }
         let cache = Arc::new(CatalogCache {
             database,
-            databases: Arc::clone(&self.databases),
-            current: RwLock::new(Arc::new(CatalogSnapshot::empty(
-                database,
-                self.latest_databases(),
-            ))),
+            shared: Arc::clone(&self.shared),
+            current: RwLock::new(Arc::new(self.latest_shared().snapshot(database))),
             valid_snapshot: CatalogCacheEntry::default(),
         });
         caches.insert(database, Arc::clone(&cache));
         cache
     }
 
-    /// The databases that the transaction sees.
-    pub async fn databases(&self, txn: &Txn) -> Result<Arc<Databases>, SqlError> {
-        // Every snapshot lists the databases, and `template0` has nothing else to load.
+    /// The databases and roles that the transaction sees.
+    pub(crate) async fn shared(&self, txn: &Txn) -> Result<SharedObjects, SqlError> {
+        // Every snapshot has them, and `template0` has nothing else to load.
         let snapshot = self.of(TEMPLATE0).load(txn).await?;
-        Ok(Arc::clone(&snapshot.databases))
+        Ok(SharedObjects {
+            databases: Arc::clone(&snapshot.databases),
+            roles: Arc::clone(&snapshot.roles),
+        })
     }
 
-    /// The newest list of databases that this node has loaded; it may be stale.
-    pub fn latest_databases(&self) -> Arc<Databases> {
-        Arc::clone(&self.databases.lock().1)
+    /// The newest databases and roles that this node has loaded; they may be stale.
+    pub(crate) fn latest_shared(&self) -> SharedObjects {
+        self.shared.lock().1.clone()
     }
 }
 
@@ -86,7 +112,7 @@ impl Catalogs {
 pub struct CatalogCache {
     /// The database.
     pub database: Oid,
-    databases: Arc<NewestDatabases>,
+    shared: Arc<NewestShared>,
     current: RwLock<Arc<CatalogSnapshot>>,
     /// A snapshot with the timestamps at which it is known to be valid; a hit saves reading the version row.
     valid_snapshot: CatalogCacheEntry<CatalogSnapshot>,
@@ -155,8 +181,10 @@ impl CatalogCache {
         {
             return Ok(snapshot);
         }
-        let mut snapshot =
-            CatalogSnapshot::empty(self.database, self.scan_databases(txn, version).await?);
+        let mut snapshot = self
+            .scan_shared(txn, version)
+            .await?
+            .snapshot(self.database);
         snapshot.version = version;
         if self.database != POSTGRES_DATABASE {
             snapshot.schemas =
@@ -168,27 +196,34 @@ impl CatalogCache {
         Ok(snapshot)
     }
 
-    async fn scan_databases(&self, txn: &Txn, version: u64) -> Result<Arc<Databases>, SqlError> {
-        let (known_version, known) = self.databases.lock().clone();
+    async fn scan_shared(&self, txn: &Txn, version: u64) -> Result<SharedObjects, SqlError> {
+        let (known_version, mut shared) = self.shared.lock().clone();
         if known_version == version {
-            return Ok(known);
+            return Ok(shared);
         }
-        let mut databases = Databases::default();
+        let (mut databases, mut roles) = (Databases::default(), Roles::clone(&Roles::built_in()));
         let store = |oid, database| match database {
             Some(database) => drop(databases.0.insert(oid, database)),
             None => drop(databases.0.remove(&oid)),
         };
         scan(txn, RowKind::Database.span(self.database), store).await?;
-        let databases = if databases == *known {
-            known
-        } else {
-            Arc::new(databases)
-        };
-        let mut newest = self.databases.lock();
-        if newest.0 < version {
-            *newest = (version, Arc::clone(&databases));
+        let store = |oid, role: Option<_>| roles.by_oid.extend(role.map(|role| (oid, role)));
+        scan(txn, RowKind::Role.span(self.database), store).await?;
+        if let Some(row) = txn.get(&rows::login_key()).await? {
+            roles.login = rows::decode(&row)?;
         }
-        Ok(databases)
+        // Snapshots share what has not changed.
+        if databases != *shared.databases {
+            shared.databases = Arc::new(databases);
+        }
+        if roles != *shared.roles {
+            shared.roles = Arc::new(roles);
+        }
+        let mut newest = self.shared.lock();
+        if newest.0 < version {
+            *newest = (version, shared.clone());
+        }
+        Ok(shared)
     }
 }
 
@@ -200,11 +235,15 @@ pub(crate) fn initial_schemas() -> [SchemaDesc; 3] {
         (PUBLIC, "public", Some("standard public schema")),
         (INFORMATION_SCHEMA, "information_schema", None),
     ];
-    schemas.map(|(oid, name, comment)| SchemaDesc {
-        oid,
-        name: name.to_owned(),
-        owner: POSTGRES_ROLE,
-        comment: comment.map(str::to_owned),
+    schemas.map(|(oid, name, comment)| {
+        SchemaDesc {
+            oid,
+            name: name.to_owned(),
+            owner: POSTGRES_ROLE,
+            comment: comment.map(str::to_owned),
+            grants: None.into(),
+        }
+        .with_initial_grants()
     })
 }
 
@@ -220,7 +259,9 @@ fn add_internal(snapshot: &mut CatalogSnapshot) {
         name: NAME.to_owned(),
         owner: POSTGRES_ROLE,
         comment: Some("cluster state as reported by the coordinator".to_owned()),
-    };
+        grants: None.into(),
+    }
+    .with_initial_grants();
     snapshot.schemas.insert(PONTOON_INTERNAL, Arc::new(schema));
 }
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::cache::POSTGRES_ROLE;
 use crate::error::{SqlError, SqlState};
 use crate::types::Oid;
+use crate::types::acl::{Acl, AclClass, Grants, POSTGRES_ROLE, PUBLIC_ROLE, Privileges};
 
 /// The database `template1`.
 pub const TEMPLATE1: Oid = Oid(1);
@@ -41,6 +41,9 @@ pub struct DatabaseDesc {
     pub settings: Vec<(String, String)>,
     /// COMMENT.
     pub comment: Option<String>,
+    /// The privileges that were granted on it.
+    #[serde(default)]
+    pub grants: Grants,
 }
 
 impl DatabaseDesc {
@@ -55,6 +58,7 @@ impl DatabaseDesc {
             connection_limit: -1,
             settings: Vec::new(),
             comment: None,
+            grants: Grants::default(),
         }
     }
 }
@@ -75,7 +79,14 @@ impl Default for Databases {
             ),
         ];
         Self(BTreeMap::from(first.map(|(oid, name, comment)| {
+            let of_template = [
+                (PUBLIC_ROLE, Privileges::CONNECT),
+                (POSTGRES_ROLE, AclClass::Database.privileges()),
+            ];
             let database = DatabaseDesc {
+                grants: (oid != POSTGRES_DATABASE)
+                    .then(|| Acl::granted_by(POSTGRES_ROLE, of_template))
+                    .into(),
                 is_template: oid != POSTGRES_DATABASE,
                 allows_connections: oid != TEMPLATE0,
                 comment: Some(comment.to_owned()),

@@ -12,12 +12,15 @@ use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
 use super::index::{BoundCache, IndexSql};
 use super::inheritance::Inheritance;
+use super::role::Roles;
+use super::securable::DefaultAclDesc;
 use super::shared_map::SharedMap;
 use super::temporary::TEMPORARY;
 use super::tuning::{ColumnTuning, TableTuning};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Deferral;
 use crate::parse::{OnCommit, is_temporary};
+use crate::types::acl::Grants;
 use crate::types::collation::CollationDesc;
 pub use crate::types::domain::CheckDesc;
 use crate::types::opclass::IndexMethod;
@@ -45,6 +48,9 @@ pub struct SchemaDesc {
     pub owner: Oid,
     /// COMMENT.
     pub comment: Option<String>,
+    /// The privileges that were granted on it.
+    #[serde(default)]
+    pub grants: Grants,
 }
 
 /// Identity columns.
@@ -284,6 +290,9 @@ pub struct TableDesc {
     /// The composite type of a typed table.
     #[serde(default, with = "super::stored_only")]
     pub of_type: Option<Oid>,
+    /// The privileges that were granted on it and on its columns.
+    #[serde(default, with = "super::stored_only")]
+    pub grants: Grants,
     /// Its row type, once that is derived.
     #[serde(skip)]
     pub derived_type: BoundCache,
@@ -413,6 +422,9 @@ pub struct SequenceDesc {
     /// COMMENT.
     #[serde(default)]
     pub comment: Option<String>,
+    /// The privileges that were granted on it.
+    #[serde(default)]
+    pub grants: Grants,
 }
 
 impl SequenceDesc {
@@ -447,6 +459,12 @@ pub struct CatalogSnapshot {
     pub database: Oid,
     /// All databases; excludes this one once it is dropped.
     pub databases: Arc<Databases>,
+    /// All roles.
+    pub roles: Arc<Roles>,
+    /// In a transaction that reads the past, the current snapshot, which decides about its rights.
+    pub present: Option<Arc<Self>>,
+    /// The lists of ALTER DEFAULT PRIVILEGES by OID.
+    pub default_acls: SharedMap<Oid, Arc<DefaultAclDesc>>,
     /// Schemas by OID.
     pub schemas: SharedMap<Oid, Arc<SchemaDesc>>,
     /// Tables and views by OID.
@@ -541,6 +559,9 @@ impl CatalogSnapshot {
             temporary_version: 0,
             database,
             databases,
+            roles: Roles::built_in(),
+            present: None,
+            default_acls: SharedMap::default(),
             schemas: SharedMap::default(),
             tables: SharedMap::default(),
             sequences: SharedMap::default(),

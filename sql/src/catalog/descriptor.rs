@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
 use super::extension::ExtensionDesc;
 use super::rows::{self, RowKind};
-
+use super::securable::DefaultAclDesc;
 use crate::error::SqlError;
 use crate::types::collation::CollationDesc;
 use crate::types::{Oid, TypeDesc};
@@ -64,7 +64,8 @@ macro_rules! descriptors {
 descriptors! {
     SchemaDesc {
         rows: Schema, schema: oid,
-        add: |s, new| drop(s.schemas.insert(new.oid, new)), remove: |s, oid| drop(s.schemas.remove(&oid))
+        add: |s, new| drop(s.schemas.insert(new.oid, Arc::new(Arc::unwrap_or_clone(new).with_initial_grants()))),
+        remove: |s, oid| drop(s.schemas.remove(&oid))
     }
     TableDesc {
         rows: Table, schema: schema,
@@ -81,6 +82,10 @@ descriptors! {
     CollationDesc {
         rows: Collation, schema: schema,
         add: |s, new| drop(s.collations.insert(new.oid, new)), remove: |s, oid| drop(s.collations.remove(&oid))
+    }
+    DefaultAclDesc {
+        rows: DefaultAcl, schema: schema,
+        add: |s, new| drop(s.default_acls.insert(new.oid, new)), remove: |s, oid| drop(s.default_acls.remove(&oid))
     }
     ExtensionDesc {
         rows: Extension, schema: schema,

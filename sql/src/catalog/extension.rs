@@ -36,6 +36,8 @@ pub struct ExtensionDesc {
     /// The schema of its members (types, functions, operators, operator classes).
     pub(crate) schema: Oid,
     pub(crate) comment: Option<String>,
+    #[serde(default = "crate::types::acl::bootstrap_owner")]
+    pub(crate) owner: Oid,
 }
 
 impl ExtensionDesc {
@@ -44,6 +46,7 @@ impl ExtensionDesc {
             oid: extension.oid,
             schema,
             comment: Some(extension.comment.to_owned()),
+            owner: crate::types::acl::POSTGRES_ROLE,
         }
     }
 }

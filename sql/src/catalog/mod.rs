@@ -8,6 +8,8 @@
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types and extensions on a search path.
 //! * `collation`: finds collations by OID, by name and in stored SQL.
+//! * `role`: roles. `verifier`: their stored passwords. `host_rules`: which clients may log in.
+//! * `securable`: objects with an owner and grants. `rights`: what a role may do with them.
 //! * `advisory`: encodes the key of an advisory lock as bytes.
 //! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
@@ -27,6 +29,7 @@ pub(crate) mod descriptor;
 mod domain;
 pub mod extension;
 pub mod foreign_key;
+pub mod host_rules;
 pub mod index;
 pub mod inheritance;
 pub mod listing;
@@ -38,14 +41,18 @@ pub(crate) mod partition_map;
 pub(crate) mod placement;
 pub(crate) mod pretty;
 pub(crate) mod recent;
+pub(crate) mod rights;
+pub mod role;
 mod row_type;
 pub(crate) mod rows;
+pub mod securable;
 pub mod shared_map;
 mod stored_only;
 pub mod temporary;
 pub(crate) mod tuning;
 pub(crate) mod type_scope;
 mod users;
+pub mod verifier;
 pub mod view_options;
 pub mod virtual_tables;
 

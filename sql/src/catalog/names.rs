@@ -78,14 +78,14 @@ pub(crate) fn path_schemas<'a>(
         .chain(listed_schemas(catalog, search_path))
 }
 
-/// The schemas of a search path that exist. `$user` always stands for `postgres`.
+/// The schemas of a search path that exist.
 pub(crate) fn listed_schemas<'a>(
     catalog: &'a CatalogSnapshot,
     search_path: &'a [String],
 ) -> impl Iterator<Item = Oid> + 'a {
     search_path
         .iter()
-        .filter_map(|name| catalog.schema_named(if name == "$user" { "postgres" } else { name }))
+        .filter_map(|name| catalog.schema_named(name))
 }
 
 /// The relation of that name; `None` if it (or its schema) does not exist.

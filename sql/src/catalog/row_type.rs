@@ -28,6 +28,12 @@ impl TableDesc {
                 name: self.name.clone(),
                 schema: self.schema,
                 owner: self.owner,
+                grants: self
+                    .grants
+                    .acl
+                    .clone()
+                    .filter(|_| self.is_composite())
+                    .into(),
                 comment: self.comment.clone().filter(|_| self.is_composite()),
                 definition: TypeDefinition::Composite(self.live_columns().map(attribute).collect()),
             })

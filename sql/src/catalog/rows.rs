@@ -5,12 +5,15 @@
 //! catalog ‖ 'r'                 the descriptors that the latest versions have changed
 //! catalog ‖ 'o'                 next OID (4 bytes)
 //! catalog ‖ 'b' ‖ oid (4)       database
+//! catalog ‖ 'u' ‖ oid (4)       role
+//! catalog ‖ 'l'                 host rules and the secret of logins
 //! catalog ‖ 'n' ‖ oid (4)       schema
 //! catalog ‖ 't' ‖ oid (4)       table or view, with its indexes and constraints
 //! catalog ‖ 's' ‖ oid (4)       sequence
 //! catalog ‖ 'y' ‖ oid (4)       type
 //! catalog ‖ 'x' ‖ oid (4)       extension
 //! catalog ‖ 'c' ‖ oid (4)       collation
+//! catalog ‖ 'p' ‖ oid (4)       default privileges
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
 //! state   ‖ 'd' ‖ storage (4) ‖ index (4)   removal marker of an index
@@ -25,8 +28,8 @@
 //! versions may still exist.
 //!
 //! The table shows the keys for the database `postgres`. Only these differ in other databases:
-//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'` and `'c'` of the catalog, and
-//! `database (4)` follows the OID in a `'u'` key.
+//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'`, `'c'` and `'p'` of the catalog, and
+//! `database (4)` follows the OID in a `'u'` key of `state`.
 //!
 //! Some built-in objects, such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
 //!
@@ -63,6 +66,10 @@ pub(crate) const HISTORY_DISCARDED: &[u8] = &[2];
 pub(crate) enum RowKind {
     /// Databases; these rows are shared by all databases.
     Database,
+    /// Roles, which are shared too.
+    Role,
+    /// Default privileges.
+    DefaultAcl,
     /// Schemas.
     Schema,
     /// Tables and views.
@@ -81,6 +88,8 @@ impl RowKind {
     pub(super) fn byte(self) -> u8 {
         match self {
             Self::Database => b'b',
+            Self::Role => b'u',
+            Self::DefaultAcl => b'p',
             Self::Schema => b'n',
             Self::Table => b't',
             Self::Sequence => b's',
@@ -92,7 +101,7 @@ impl RowKind {
 
     fn prefix(self, database: Oid) -> Vec<u8> {
         let mut prefix = keys::catalog_prefix();
-        if database != POSTGRES_DATABASE && self != Self::Database {
+        if database != POSTGRES_DATABASE && !matches!(self, Self::Database | Self::Role) {
             prefix.push(b'D');
             prefix.extend_from_slice(&database.0.to_be_bytes());
         }
@@ -122,6 +131,13 @@ pub(crate) fn version_key() -> Key {
 pub(crate) fn recent_changes_key() -> Key {
     let mut key = keys::catalog_prefix();
     key.push(b'r');
+    key.into()
+}
+
+/// Key of [`LoginDesc`](super::role::LoginDesc).
+pub(crate) fn login_key() -> Key {
+    let mut key = keys::catalog_prefix();
+    key.push(b'l');
     key.into()
 }
 

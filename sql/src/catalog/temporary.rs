@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use pontoon_kv::{FIRST_PRIVATE_TABLE_ID, Key, Span, Txn, keys};
 
-use super::cache::POSTGRES_ROLE;
 use super::desc::{CatalogSnapshot, SchemaDesc, SequenceDesc, TableDesc};
 use super::descriptor::load;
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::types::Oid;
+use crate::types::acl::POSTGRES_ROLE;
 
 /// OID of the temporary schema, the same in every session.
 pub const TEMPORARY: Oid = Oid(15_998);
@@ -50,6 +50,7 @@ pub(crate) fn add_schema(snapshot: &mut CatalogSnapshot) {
         name: TEMPORARY_SCHEMA_NAME.to_owned(),
         owner: POSTGRES_ROLE,
         comment: None,
+        grants: None.into(),
     };
     snapshot.schemas.insert(TEMPORARY, Arc::new(schema));
 }

@@ -32,6 +32,12 @@ impl CheckOption {
 }
 
 impl TableDesc {
+    /// Whether a boolean option is set and true.
+    pub(crate) fn is_option_on(&self, name: &str) -> bool {
+        let value = self.option(name);
+        value.is_some_and(|value| crate::types::io::parse_bool(value).unwrap_or(true))
+    }
+
     /// The check option of a view.
     pub fn check_option(&self) -> Option<CheckOption> {
         let mut options = self

@@ -24,6 +24,7 @@ use crate::exec::{self, ExecContext};
 use crate::parse::statement::Name;
 use crate::result::{CopySink, Outcome};
 use crate::scheduling;
+use crate::types::acl::Privileges;
 use crate::types::backend::Progress;
 
 /// Input beyond this size is converted on another thread, and this much is collected for it: several batches.
@@ -237,6 +238,7 @@ pub(crate) fn copied_table(
     direction: &str,
 ) -> Result<Arc<TableDesc>, SqlError> {
     let (schema, relation) = names::split(catalog, name)?;
+    runner.rights(catalog).check_qualifier(name)?;
     match names::find(
         catalog,
         &runner.values.search_path,
@@ -280,6 +282,10 @@ pub(crate) fn copy_in(
 ) -> Result<Outcome, SqlError> {
     let table = copied_table(catalog, runner, name, "to")?;
     let positions = copy_columns(&table, columns)?;
+    let attnums = Vec::from_iter(table.columns_at(&positions).map(|column| column.attnum));
+    runner
+        .rights(catalog)
+        .check_columns(&table, Privileges::INSERT, &attnums)?;
     let eval = runner.eval(catalog);
     let path = Arc::clone(&runner.values.search_path);
     let row = position_columns(&table);

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use sqlparser::ast::Ident;
 
 use super::alter_column::cast_for_rewrite;
-use super::constraint::PRIMARY_INDEX_ID;
-use super::constraint::contains_nulls;
+use super::constraint::{PRIMARY_INDEX_ID, contains_nulls};
 use super::execute::Ddl;
 use super::expression::is_volatile;
 use crate::catalog::desc::{ColumnDesc, Relation, TableDesc};
@@ -140,7 +139,7 @@ impl Ddl {
         match action {
             AlterAction::Rename(to) => return self.rename_relation(&relation, to).await,
             AlterAction::SetSchema(to) => return self.set_schema(&relation, to),
-            AlterAction::Owner(role) => return check_owner(role),
+            AlterAction::Owner(role) => return self.change_relation_owner(relation, role),
             AlterAction::Ignored => return Ok(()),
             AlterAction::Tune(action) => {
                 return match (&relation, action) {
@@ -490,15 +489,4 @@ pub(crate) fn not_a_table(relation: &Relation) -> SqlError {
         SqlState::WRONG_OBJECT_TYPE,
         format!("\"{}\" is not a table", relation.name()),
     )
-}
-
-/// Rejects any owner but the single existing role.
-pub(crate) fn check_owner(role: &str) -> Result<(), SqlError> {
-    match role {
-        "postgres" | "current_user" | "session_user" | "current_role" => Ok(()),
-        _ => Err(SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("role \"{role}\" does not exist"),
-        )),
-    }
 }

@@ -27,7 +27,9 @@ use crate::catalog::index::BoundCache;
 use crate::catalog::names;
 use crate::catalog::placement::rule_of;
 use crate::catalog::recent::RecentChanges;
+use crate::catalog::role::{LoginDesc, RoleDesc};
 use crate::catalog::rows::{self, DroppedName, RowKind};
+use crate::catalog::securable::Securable;
 use crate::catalog::temporary::{self, TEMPORARY};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
@@ -170,6 +172,43 @@ impl CatalogChange {
         Ok(())
     }
 
+    /// Writes a role, new or changed.
+    pub(crate) fn put_role(&mut self, role: RoleDesc) -> Result<(), SqlError> {
+        self.touch()?;
+        self.txn
+            .put(self.key(RowKind::Role, role.oid), rows::encode(&role)?)?;
+        Arc::make_mut(&mut self.snapshot.roles)
+            .by_oid
+            .insert(role.oid, Arc::new(role));
+        Ok(())
+    }
+
+    pub(crate) fn remove_role(&mut self, role: Oid) -> Result<(), SqlError> {
+        self.touch()?;
+        Arc::make_mut(&mut self.snapshot.roles).by_oid.remove(&role);
+        Ok(self.txn.delete(self.key(RowKind::Role, role))?)
+    }
+
+    pub(crate) fn put_login(&mut self, login: LoginDesc) -> Result<(), SqlError> {
+        self.touch()?;
+        self.txn.put(rows::login_key(), rows::encode(&login)?)?;
+        Arc::make_mut(&mut self.snapshot.roles).login = login;
+        Ok(())
+    }
+
+    /// Writes an object of any kind.
+    pub(crate) fn put_securable(&mut self, object: Securable) -> Result<(), SqlError> {
+        match object {
+            Securable::Relation(table) => self.put_table(Arc::unwrap_or_clone(table)).map(drop),
+            Securable::Sequence(sequence) => self.put_sequence(Arc::unwrap_or_clone(sequence)),
+            Securable::Schema(schema) => self.put_schema(Arc::unwrap_or_clone(schema)),
+            Securable::Database(database) => self.put_database(Arc::unwrap_or_clone(database)),
+            Securable::Type(ty) => self.put(Arc::unwrap_or_clone(ty)).map(drop),
+            Securable::Collation(collation) => self.put(Arc::unwrap_or_clone(collation)).map(drop),
+            Securable::Extension(extension) => self.put(Arc::unwrap_or_clone(extension)).map(drop),
+        }
+    }
+
     /// Removes a database with all of its objects; their storage is deleted after the commit.
     pub(crate) fn remove_database(&mut self, objects: &CatalogSnapshot) -> Result<(), SqlError> {
         let mut nested = self.of_database(objects.clone())?;
@@ -184,6 +223,9 @@ impl CatalogChange {
         }
         for collation in objects.collations.values() {
             nested.remove(&**collation)?;
+        }
+        for default_acl in objects.default_acls.values() {
+            nested.remove(&**default_acl)?;
         }
         for ty in objects.types.values() {
             nested.remove(&**ty)?;
@@ -254,6 +296,12 @@ impl CatalogChange {
         table
             .constraint_comments
             .retain(|(oid, _)| constraints.contains(oid));
+        table.grants.columns.retain(|attnum, _| {
+            table
+                .columns
+                .iter()
+                .any(|c| c.attnum == *attnum && !c.dropped)
+        });
         let old = self.snapshot.tables.get(&table.oid).map(Arc::clone);
         self.sync_placement_rule(old.as_deref(), Some(&table))?;
         if old.as_ref().is_none_or(|old| old.columns != table.columns) {
@@ -475,6 +523,14 @@ impl CatalogChange {
     /// Removes a schema.
     pub(crate) fn remove_schema(&mut self, schema: Oid) -> Result<(), SqlError> {
         self.touch()?;
+        let own = self
+            .snapshot
+            .default_acls
+            .values()
+            .filter(|own| own.schema == schema);
+        Vec::from_iter(own.cloned())
+            .iter()
+            .try_for_each(|own| self.remove(&**own))?;
         // `public` exists without a row in every database but `postgres`.
         let is_built_in = schema == PUBLIC && self.snapshot.database != POSTGRES_DATABASE;
         self.remove_row(self.key(RowKind::Schema, schema), is_built_in)?;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::alter::check_owner;
 use super::change::{check_user_schema, creation_target};
 use super::execute::Ddl;
 use crate::bind::collation::{is_collatable, not_collatable};
 use crate::catalog::collation::{libc_locale_error, user_defined};
 use crate::catalog::desc::{ColumnDesc, PG_CATALOG};
+use crate::catalog::securable::Securable;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::collation::CreateCollation;
@@ -198,6 +198,7 @@ impl Ddl {
             schema,
             comment,
             provider,
+            owner: self.user(),
         }) {
             Err(error) if create.if_not_exists && error.state == SqlState::DUPLICATE_OBJECT => {
                 self.notice(error.state, format!("{}, skipping", error.message));
@@ -228,7 +229,9 @@ impl Ddl {
                 collation.schema = self.schema(schema)?.oid;
                 check_user_schema(collation.schema, schema, &collation.name)?;
             }
-            AlterType::Owner(role) => check_owner(role)?,
+            AlterType::Owner(role) => {
+                return self.change_owner(Securable::Collation(collation.into()), role);
+            }
             _ => return Err(SqlError::internal("unexpected ALTER COLLATION action")),
         }
         self.put_collation(collation)

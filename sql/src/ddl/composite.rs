@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 
-use super::alter::{check_owner, column};
+use super::alter::column;
 use super::change::creation_target;
 use super::create_table::{check_column_type, next_attnum};
 use super::execute::Ddl;
 use crate::bind::resolve_with_domain;
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, IndexDesc, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::type_scope::builds_value_of;
@@ -21,6 +20,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
 use crate::parse::user_type::{AlterAttribute, AlterType, AttributeDef};
 use crate::types::Oid;
+use crate::types::acl::AclClass;
 use crate::types::composite::{Reshaping, has_domain, reshaped};
 
 /// How deep composite types may be nested. A stored value that is nested much deeper could not be decoded.
@@ -42,7 +42,8 @@ impl Ddl {
             schema,
             schema_name,
             kind: RelationKind::Composite,
-            owner: POSTGRES_ROLE,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Type),
             ..TableDesc::default()
         };
         for def in attributes {
@@ -91,7 +92,7 @@ impl Ddl {
             }
             AlterType::Rename(new) => self.rename_relation(&whole, &Ident::new(new)).await,
             AlterType::SetSchema(schema) => self.set_schema(&whole, &Ident::new(schema)),
-            AlterType::Owner(role) => check_owner(role),
+            AlterType::Owner(role) => self.change_owner(whole.into(), role),
             AlterType::Attributes(actions) => {
                 let mut new = TableDesc::clone(&relation);
                 for (action, cascade) in actions {
@@ -158,6 +159,7 @@ impl Ddl {
             };
             if let Some(new) = &new {
                 self.check_column_types(new, ty)?;
+                self.check_uses_new_types(old.as_ref(), new)?;
             }
             match (old, new) {
                 (Some(old), Some(new)) if self.is_type_used(ty) => {

@@ -9,7 +9,7 @@ use super::create_table::{query_columns, row_id_column};
 use super::execute::Ddl;
 use super::options;
 use super::temporary::on_commit_in;
-use crate::catalog::cache::POSTGRES_ROLE;
+use crate::bind::access::check_lookups;
 use crate::catalog::desc::{CatalogSnapshot, Relation, RelationKind, TableDesc};
 use crate::catalog::temporary::storage_id;
 use crate::catalog::tuning::TableTuning;
@@ -18,6 +18,7 @@ use crate::error::{SqlError, SqlState};
 use crate::exec;
 use crate::parse::statement::{CreateTableAs, Refresh};
 use crate::parse::{Statement, parse_query};
+use crate::types::acl::AclClass;
 use crate::types::format_type;
 
 /// The runner (transaction and settings) and catalog snapshot with which the filling query reads.
@@ -43,6 +44,7 @@ impl Ddl {
         let source = self.query_source().await?;
         let (reader, source_catalog) = &source;
         let bound = reader.bind(source_catalog, &Statement::Query(create.query.clone()), &[])?;
+        check_lookups(&bound.statement.requirements, &self.rights())?;
         let output = output_of(&bound.statement).unwrap_or_default();
         if create.columns.len() > output.len() {
             return Err(SqlError::new(
@@ -68,7 +70,8 @@ impl Ddl {
             on_commit: on_commit_in(schema, create.on_commit)?,
             tuning: TableTuning::new(create.is_unlogged),
             next_index: 2, // Index 1 holds the rows.
-            owner: POSTGRES_ROLE,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Relation),
             options: options::of_new_table(&create.options)?,
             ..TableDesc::default()
         };
@@ -116,7 +119,8 @@ impl Ddl {
         if refresh.concurrently {
             check_concurrent(&old, refresh.with_data)?;
         }
-        let source = self.query_source().await?;
+        let (reader, catalog) = self.query_source().await?;
+        let source = (reader.as_role(old.owner, &catalog), catalog);
         let new = TableDesc {
             storage: self.new_oid().await?.0,
             is_unpopulated: !refresh.with_data,

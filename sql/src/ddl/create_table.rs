@@ -13,7 +13,6 @@ use super::temporary::on_commit_in;
 use crate::bind::collation::is_collatable;
 use crate::bind::resolve_with_domain;
 use crate::bind::tree::OutputColumn;
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{
     ColumnDesc, Identity, IndexDesc, IndexKind, Relation, RelationKind, SequenceDesc, TableDesc,
 };
@@ -27,6 +26,7 @@ use crate::parse::statement::{
     SequenceOptions, TableElement,
 };
 use crate::types::NoUserTypes;
+use crate::types::acl::AclClass;
 use crate::types::domain::base_of;
 use crate::types::registry::registry;
 use crate::types::{Oid, PgType, Representation, format_type};
@@ -221,7 +221,8 @@ impl Ddl {
             on_commit: on_commit_in(schema, create.on_commit)?,
             tuning: TableTuning::new(create.is_unlogged),
             next_index: 2, // Index 1 holds the rows.
-            owner: POSTGRES_ROLE,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Relation),
             comment: None,
             options: options::of_new_table(&create.options)?,
             ..TableDesc::default()
@@ -484,6 +485,10 @@ impl Ddl {
                 )
                 .await?;
             sequence.owned_by = Some((table.oid, want.column));
+            sequence.grants.change_owner(
+                std::mem::replace(&mut sequence.owner, table.owner),
+                table.owner,
+            );
             let oid = sequence.oid;
             if let Some(column) = table.columns.get_mut(want.column) {
                 column.sequence = Some(oid);

@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use super::alter::check_owner;
 use super::execute::Ddl;
 use crate::catalog::cache::initial_schemas;
 use crate::catalog::database::{DatabaseDesc, LOCALE};
@@ -14,6 +13,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
 };
 use crate::catalog::rows;
+use crate::catalog::securable::Securable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{DatabaseCommand, DatabaseOption, SetValue};
 use crate::settings::values::Settings;
@@ -75,26 +75,26 @@ fn set_option(database: &mut DatabaseDesc, option: &DatabaseOption) -> Result<()
     Ok(())
 }
 
-/// SET of a variable for the database's future sessions, or RESET if `values` is `None`.
-fn set_variable(
-    database: &mut DatabaseDesc,
-    name: &str,
-    values: Option<&[SetValue]>,
+/// Changes the `settings` of future sessions: SET of a variable, RESET if it has no values, or RESET ALL if
+/// there is none. What only a superuser may set, only a superuser removes.
+pub(super) fn set_variable(
+    settings: &mut Vec<(String, String)>,
+    variable: Option<(&str, Option<&[SetValue]>)>,
+    is_superuser: bool,
 ) -> Result<(), SqlError> {
+    let Some((name, values)) = variable else {
+        settings.retain(|(name, _)| variables::check_settable(name, is_superuser).is_err());
+        return Ok(());
+    };
+    variables::check_settable(name, is_superuser)?;
     let value = values.map_or(Ok(None), |values| join_set_values(name, values))?;
     // Validates the name and the value on settings that are then discarded.
     Settings::new(&[])?.assign(name, value.as_deref(), false, false)?;
     let name = variables::find(name).map_or(name, |variable| variable.name);
-    match (
-        database
-            .settings
-            .iter_mut()
-            .find(|(known, _)| known == name),
-        value,
-    ) {
+    match (settings.iter_mut().find(|(known, _)| known == name), value) {
         (Some((_, known)), Some(value)) => *known = value,
-        (None, Some(value)) => database.settings.push((name.to_owned(), value)),
-        (_, None) => database.settings.retain(|(known, _)| known != name),
+        (None, Some(value)) => settings.push((name.to_owned(), value)),
+        (_, None) => settings.retain(|(known, _)| known != name),
     }
     Ok(())
 }
@@ -129,19 +129,30 @@ impl Ddl {
             }
             DatabaseCommand::Alter(options) => self.with_options(existing?, options)?,
             DatabaseCommand::Rename(to) => self.renamed(existing?, to)?,
-            DatabaseCommand::Owner(role) => check_owner(role).and(existing)?,
-            DatabaseCommand::Set(variable, values) => {
-                let mut database = existing?;
-                set_variable(&mut database, variable, values.as_deref())?;
-                database
+            DatabaseCommand::Owner(role) => {
+                let database = Securable::Database(existing?.into());
+                return self.change_owner(database, role).map(|()| "ALTER DATABASE");
             }
-            DatabaseCommand::ResetAll => DatabaseDesc {
-                settings: Vec::new(),
-                ..existing?
-            },
+            DatabaseCommand::Set(variable, values) => {
+                self.with_setting(existing?, Some((variable, values.as_deref())))?
+            }
+            DatabaseCommand::ResetAll => self.with_setting(existing?, None)?,
         };
         self.change.put_database(changed)?;
         Ok("ALTER DATABASE")
+    }
+
+    fn with_setting(
+        &self,
+        mut database: DatabaseDesc,
+        variable: Option<(&str, Option<&[SetValue]>)>,
+    ) -> Result<DatabaseDesc, SqlError> {
+        set_variable(
+            &mut database.settings,
+            variable,
+            self.rights().is_superuser(),
+        )
+        .map(|()| database)
     }
 
     fn with_options(
@@ -195,7 +206,10 @@ impl Ddl {
             };
         };
         match (name, folded(value).as_str()) {
-            ("owner", _) => check_owner(value)?,
+            ("owner", _) => {
+                database.owner = self.catalog().roles.named(value)?.oid;
+                self.rights().check_member_of(database.owner)?;
+            }
             ("template", _)
             | ("strategy", "wallog" | "filecopy")
             | ("encoding", "utf8" | "unicode" | "6")
@@ -233,6 +247,7 @@ impl Ddl {
         options: &[DatabaseOption],
     ) -> Result<(), SqlError> {
         let mut database = DatabaseDesc::new(self.new_oid().await?, name);
+        database.owner = self.user();
         for option in options {
             self.set_create_option(&mut database, option)?;
         }
@@ -260,6 +275,9 @@ impl Ddl {
         }
         for collation in from.collations.values() {
             copy.put(collation.as_ref().clone())?;
+        }
+        for default_acl in from.default_acls.values() {
+            copy.put(default_acl.as_ref().clone())?;
         }
         for ty in from.types.values() {
             copy.put(ty.as_ref().clone())?;

@@ -14,13 +14,13 @@ use crate::bind::collation::is_collatable;
 use crate::bind::domain::VALUE;
 use crate::bind::tree::{ColId, Column, Derivation};
 use crate::bind::{StoredKind, resolve_with_domain, type_named};
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CheckDesc, RelationKind, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
 use crate::parse::domain::AlterDomain;
 use crate::parse::statement::{ColumnDef, Constraint, ConstraintKind, Name};
 use crate::types::UserTypes;
+use crate::types::acl::AclClass;
 use crate::types::collation::DEFAULT_COLLATION;
 use crate::types::domain::DomainDesc;
 use crate::types::registry::registry;
@@ -99,6 +99,7 @@ impl Ddl {
             );
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
+        self.check_uses_type(parent.unwrap_or(base.oid))?;
         let collation = self.declared_collation(def.collation.as_ref(), base, parent)?;
         let default = match &def.default {
             Some(default) => self.domain_default(default, &name, base)?,
@@ -123,7 +124,8 @@ impl Ddl {
             oid,
             name,
             schema,
-            owner: POSTGRES_ROLE,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Type),
             comment: None,
             definition,
         })?;

@@ -7,6 +7,8 @@ use super::index_build::IndexBuild;
 use super::temporary::changes_only_temporary;
 use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
 use crate::catalog::names;
+use crate::catalog::rights::Rights;
+use crate::catalog::securable::Securable;
 use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::run::Runner;
@@ -68,6 +70,7 @@ pub(crate) async fn execute(
         is_whole_txn,
         index_build: None,
     };
+    ddl.authorize(statement)?;
     let own_name = |()| statement.name().to_owned();
     let tag = match statement {
         SchemaChange::CreateTable(s) => ddl.create_table(s).await?.to_owned(),
@@ -96,7 +99,9 @@ pub(crate) async fn execute(
         }
         SchemaChange::CreateSchema(s) => ddl.create_schema(s).await?.to_owned(),
         SchemaChange::RenameSchema { name, to } => ddl.rename_schema(name, to)?.to_owned(),
-        SchemaChange::SchemaOwner(name, role) => ddl.alter_schema_owner(name, role)?.to_owned(),
+        SchemaChange::SchemaOwner(name, role) => ddl
+            .change_owner(Securable::Schema(ddl.schema(&name.value)?), role)
+            .map(own_name)?,
         SchemaChange::Database(name, command) => ddl
             .execute_database_command(name, command)
             .await?
@@ -108,6 +113,7 @@ pub(crate) async fn execute(
         SchemaChange::Truncate(s) => ddl.truncate(s).await?.to_owned(),
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),
         SchemaChange::Comment(s) => ddl.comment(s)?.to_owned(),
+        SchemaChange::Access(s) => Box::pin(ddl.change_access(s)).await.map(own_name)?,
     };
     ddl.follow_row_types().await?;
     Ok(DdlResult {
@@ -142,6 +148,21 @@ impl Ddl {
         self.change.catalog()
     }
 
+    /// The current role.
+    pub(super) fn user(&self) -> Oid {
+        self.runner.values.identity.current()
+    }
+
+    pub(super) fn rights(&self) -> Rights<'_> {
+        self.runner.rights(self.catalog())
+    }
+
+    /// Queues a WARNING for the client.
+    pub(super) fn warn(&mut self, state: SqlState, message: String) {
+        self.notices
+            .push(SqlError::notice(Severity::Warning, state, message));
+    }
+
     /// Queues a NOTICE for the client.
     pub(crate) fn notice(&mut self, state: SqlState, message: String) {
         self.notices
@@ -159,6 +180,7 @@ impl Ddl {
                 format!("permission denied: \"{relation}\" is a system catalog"),
             ));
         }
+        self.rights().check_qualifier(name)?;
         Ok(names::find(
             self.catalog(),
             self.search_path(),
@@ -179,6 +201,7 @@ impl Ddl {
 
     /// The table of that name.
     pub(crate) fn table(&self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
+        self.rights().check_qualifier(name)?;
         names::table(self.catalog(), self.search_path(), name)
     }
 

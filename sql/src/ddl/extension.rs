@@ -104,7 +104,10 @@ impl Ddl {
             Some(schema) => self.schema(schema)?.oid,
             None => self.first_schema()?,
         };
-        self.put_extension(ExtensionDesc::new(extension, schema))
+        self.put_extension(ExtensionDesc {
+            owner: self.user(),
+            ..ExtensionDesc::new(extension, schema)
+        })
     }
 
     pub(super) fn alter_extension(

@@ -13,10 +13,12 @@ use super::temporary::check_parent_lifetime;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
 use crate::catalog::foreign_key::{ForeignKeyDesc, compared_types};
 use crate::catalog::names;
+use crate::catalog::rights::denied;
 use crate::error::{SqlError, SqlState};
 use crate::exec::integrity::validate_rows;
 use crate::parse::statement::{Constraint, Deferral, ForeignKeyDef, ReferentialAction, Triggers};
 use crate::types::UserTypes;
+use crate::types::acl::Privileges;
 use crate::types::{Oid, PgType, format_type};
 
 /// Maximum number of columns in a foreign key, as in PostgreSQL.
@@ -187,6 +189,13 @@ impl Ddl {
         let columns = positions(&table, &def.columns)?;
         let delete_sets = delete_sets(&table, def, &columns)?;
         let (parent_columns, parent_index) = referenced_key(&parent, &def.parent_columns)?;
+        let referenced = Vec::from_iter(
+            parent
+                .columns_at(&parent_columns)
+                .map(|column| column.attnum),
+        );
+        self.rights()
+            .check_columns(&parent, Privileges::REFERENCES, &referenced)?;
         let key = ForeignKeyDesc {
             oid: self.new_oid().await?,
             name,
@@ -287,6 +296,11 @@ impl Ddl {
                 let table = &table.name;
                 let message = format!("trigger \"{name}\" for table \"{table}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+            }
+            Triggers::All if !self.rights().is_superuser() && table.has_checks_after_write() => {
+                return Err(denied(
+                    "permission denied: the triggers of constraints are system triggers",
+                ));
             }
             Triggers::All if enabled => Vec::new(),
             Triggers::All => {

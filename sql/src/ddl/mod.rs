@@ -6,6 +6,7 @@
 //!
 //! * `change`: the catalog writes of one statement. `options`: storage parameters.
 //! * `inherit`, `partition`: link a table to a parent. `alter_tree`: carries a change down to its children.
+//! * `authorize`: whether the current role may run a statement. `role`, `grant`, `ownership`: change that.
 //! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
 //! * `dependents`: drops types and extensions with the columns, indexes and other objects that use them.
 //! * `composite`: composite types, and the stored values of any row type that changes.
@@ -19,6 +20,7 @@
 pub(crate) mod alter;
 mod alter_column;
 mod alter_tree;
+mod authorize;
 mod change;
 mod collation;
 mod comment;
@@ -34,16 +36,19 @@ mod execute;
 mod expression;
 mod extension;
 mod foreign_key;
+mod grant;
 mod index;
 mod index_build;
 mod index_method;
 mod inherit;
 mod options;
+mod ownership;
 mod partition;
 mod partition_bound;
 mod reindex;
 mod rename;
 mod rewrite;
+mod role;
 mod schema;
 mod sequence;
 mod temporary;
@@ -55,6 +60,7 @@ mod user_type;
 mod view;
 mod view_use;
 
+pub(crate) use authorize::authorize_database_command;
 pub(crate) use database::template_name;
 pub(crate) use execute::{execute, lock_catalog};
 pub(crate) use expression::column_default;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 
-use super::alter::check_owner;
 use super::execute::Ddl;
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{SchemaDesc, SequenceDesc, TableDesc};
 use crate::catalog::names;
 use crate::error::{SqlError, SqlState};
-use crate::parse::statement::CreateSchema;
-use crate::parse::statement::SchemaChange;
+use crate::parse::access::RoleName;
+use crate::parse::statement::{CreateSchema, SchemaChange};
+use crate::types::Oid;
+use crate::types::acl::AclClass;
 
 fn check_name(name: &str) -> Result<(), SqlError> {
     if name.starts_with("pg_") {
@@ -40,11 +40,14 @@ impl Ddl {
         create: &CreateSchema,
     ) -> Result<&'static str, SqlError> {
         const TAG: &str = "CREATE SCHEMA";
-        check_name(&create.name)?;
-        if let Some(owner) = &create.owner {
-            check_owner(owner)?;
-        }
-        if let Err(error) = self.check_schema_name_unused(&create.name) {
+        let owner = self.role(create.owner.as_ref().unwrap_or(&RoleName::Current))?;
+        let (owner, name) = (
+            owner.oid,
+            create.name.as_ref().unwrap_or(&owner.name).clone(),
+        );
+        self.rights().check_member_of(owner)?;
+        check_name(&name)?;
+        if let Err(error) = self.check_schema_name_unused(&name) {
             if create.if_not_exists {
                 self.notice(
                     SqlState::DUPLICATE_SCHEMA,
@@ -55,46 +58,54 @@ impl Ddl {
             return Err(error);
         }
         let oid = self.new_oid().await?;
-        let name = create.name.clone();
         self.change.put_schema(SchemaDesc {
             oid,
-            name,
-            owner: POSTGRES_ROLE,
+            name: name.clone(),
+            owner,
+            grants: self
+                .catalog()
+                .grants_of_new(owner, Oid::INVALID, AclClass::Schema),
             comment: None,
         })?;
         if !create.elements.is_empty() {
-            Box::pin(self.create_elements(create)).await?;
+            self.runner = self.runner.as_role(owner, self.catalog());
+            Box::pin(self.create_elements(&name, &create.elements)).await?;
         }
         Ok(TAG)
     }
 
     /// Creates the objects of CREATE SCHEMA, kind by kind, with the schema first on the search path.
-    async fn create_elements(&mut self, create: &CreateSchema) -> Result<(), SqlError> {
-        Arc::make_mut(&mut self.runner.values).search_path = std::iter::once(&create.name)
+    async fn create_elements(
+        &mut self,
+        schema: &String,
+        elements: &[SchemaChange],
+    ) -> Result<(), SqlError> {
+        Arc::make_mut(&mut self.runner.values).search_path = std::iter::once(schema)
             .chain(self.search_path())
             .cloned()
             .collect();
-        let mut elements =
-            Vec::from_iter(create.elements.iter().filter_map(|element| match element {
-                SchemaChange::CreateSequence(s) => Some((0, &s.name, element)),
-                SchemaChange::CreateTable(s) => Some((1, &s.name, element)),
-                SchemaChange::CreateView(s) => Some((2, &s.name, element)),
-                SchemaChange::CreateIndex(s) => Some((3, &s.table, element)),
-                _ => None,
-            }));
+        let mut elements = Vec::from_iter(elements.iter().filter_map(|element| match element {
+            SchemaChange::CreateSequence(s) => Some((0, Some(&s.name), element)),
+            SchemaChange::CreateTable(s) => Some((1, Some(&s.name), element)),
+            SchemaChange::CreateView(s) => Some((2, Some(&s.name), element)),
+            SchemaChange::CreateIndex(s) => Some((3, Some(&s.table), element)),
+            SchemaChange::Access(_) => Some((4, None, element)),
+            _ => None,
+        }));
         elements.sort_by_key(|(rank, ..)| *rank);
         for (_, name, element) in elements {
-            if let Some(other) = names::split(self.catalog(), name)?
-                .0
-                .filter(|schema| *schema != create.name)
-            {
+            let parts = name
+                .map(|name| names::split(self.catalog(), name))
+                .transpose()?;
+            if let Some(other) = parts.and_then(|(own, _)| own).filter(|own| own != schema) {
                 let message = format!(
-                    "CREATE specifies a schema ({other}) different from the one being created ({})",
-                    create.name
+                    "CREATE specifies a schema ({other}) different from the one being created ({schema})"
                 );
                 return Err(SqlError::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
             }
+            self.authorize(element)?;
             match element {
+                SchemaChange::Access(s) => self.change_access(s).await.map(|()| "GRANT")?,
                 SchemaChange::CreateSequence(s) => self.create_sequence(s).await?,
                 SchemaChange::CreateTable(s) => self.create_table(s).await?,
                 SchemaChange::CreateView(s) => self.create_view(s).await?,
@@ -112,19 +123,6 @@ impl Ddl {
         found
             .map(Arc::clone)
             .ok_or_else(|| SqlError::new(SqlState::INVALID_SCHEMA_NAME, missing()))
-    }
-
-    /// OWNER TO only checks the names, since there is one role. That role owns every database, so
-    /// `pg_database_owner` means it too.
-    pub(crate) fn alter_schema_owner(
-        &self,
-        name: &Ident,
-        role: &str,
-    ) -> Result<&'static str, SqlError> {
-        if role != "pg_database_owner" {
-            check_owner(role)?;
-        }
-        self.schema(&name.value).map(|_| "ALTER SCHEMA")
     }
 
     pub(crate) fn rename_schema(

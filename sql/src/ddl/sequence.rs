@@ -3,7 +3,6 @@
 use super::change::creation_target;
 use super::execute::Ddl;
 use crate::bind::resolve_type;
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{CatalogSnapshot, ColumnDesc, Relation, SequenceDesc, TableDesc};
 use crate::catalog::named_relations::uses_sequence;
 use crate::catalog::temporary::storage_id;
@@ -12,6 +11,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{AlterSequence, CreateSequence, Name, SequenceOptions};
 use crate::types::Oid;
 use crate::types::UserTypes;
+use crate::types::acl::{AclClass, Privileges};
 
 fn invalid(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -142,6 +142,7 @@ impl Ddl {
         ty: Oid,
         options: &SequenceOptions,
     ) -> Result<SequenceDesc, SqlError> {
+        self.rights().check_schema(schema, Privileges::CREATE)?;
         let oid = self.new_oid().await?;
         let mut sequence = SequenceDesc {
             oid,
@@ -156,7 +157,8 @@ impl Ddl {
             cache: 1,
             cycle: false,
             owned_by: None,
-            owner: POSTGRES_ROLE,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Sequence),
             storage: storage_id(schema, oid),
             comment: None,
         };
@@ -193,7 +195,7 @@ impl Ddl {
             .new_sequence(schema, &schema_name, &name, Oid::INT8, &create.options)
             .await?;
         if let Some(owned_by) = &create.options.owned_by {
-            sequence.owned_by = self.owner_column(owned_by.as_ref())?;
+            sequence.owned_by = self.owner_column(owned_by.as_ref(), sequence.owner)?;
         }
         self.change.put_sequence(sequence)?;
         Ok(TAG)
@@ -233,7 +235,11 @@ impl Ddl {
     }
 
     /// Resolves OWNED BY table.column to the table's OID and the column's position. `None` is OWNED BY NONE.
-    fn owner_column(&self, name: Option<&Name>) -> Result<Option<(Oid, usize)>, SqlError> {
+    fn owner_column(
+        &self,
+        name: Option<&Name>,
+        owner: Oid,
+    ) -> Result<Option<(Oid, usize)>, SqlError> {
         let Some(name) = name else { return Ok(None) };
         let mut table = name.clone();
         let column = table
@@ -246,6 +252,13 @@ impl Ddl {
                     .with_hint("Specify OWNED BY table.column or OWNED BY NONE.")
             })?;
         let table = self.table(&table)?;
+        if table.owner != owner {
+            let message = "sequence must have same owner as table it is linked to";
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
+        }
         Ok(Some((table.oid, super::alter::column(&table, &column)?)))
     }
 
@@ -296,7 +309,7 @@ impl Ddl {
         let mut new = SequenceDesc::clone(&old);
         apply(&mut new, options, false, self)?;
         if let Some(owned_by) = &options.owned_by {
-            new.owned_by = self.owner_column(owned_by.as_ref())?;
+            new.owned_by = self.owner_column(owned_by.as_ref(), new.owner)?;
         }
         let position = match options.restart {
             Some(Some(value)) => Position {

@@ -69,6 +69,7 @@ pub(super) fn changes_only_temporary(
         | SchemaChange::Refresh(_)
         | SchemaChange::Reindex(_)
         | SchemaChange::Undrop(_)
+        | SchemaChange::Access(_)
         | SchemaChange::Comment(_) => false,
     }
 }

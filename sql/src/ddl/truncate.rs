@@ -7,16 +7,22 @@ use super::alter::not_a_table;
 use super::execute::Ddl;
 use super::inherit::wrong_type;
 use crate::catalog::desc::{Relation, SequenceDesc, TableDesc};
+use crate::catalog::securable::Securable;
 use crate::catalog::temporary::storage_id;
 use crate::engine::sequences::Position;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Truncate;
+use crate::types::acl::Privileges;
 
 impl Ddl {
     pub(crate) async fn truncate(&mut self, truncate: &Truncate) -> Result<&'static str, SqlError> {
         let mut tables = Vec::with_capacity(truncate.tables.len());
         for (name, only) in &truncate.tables {
-            match self.find(name)? {
+            let found = self.find(name)?;
+            if let Some(table @ Relation::Table(_)) = found.clone() {
+                self.rights().check(&table.into(), Privileges::TRUNCATE)?;
+            }
+            match found {
                 Some(Relation::Table(table)) if *only && table.is_partitioned() => {
                     return Err(wrong_type("cannot truncate only a partitioned table").with_hint(
                         "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
@@ -36,7 +42,14 @@ impl Ddl {
         }
         let mut seen = BTreeSet::new();
         tables.retain(|table| seen.insert(table.oid));
+        let named = tables.len();
         self.add_referencing_tables(&mut tables, truncate.cascade)?;
+        for table in tables.iter().skip(named) {
+            self.rights().check(
+                &Securable::Relation(Arc::clone(table)),
+                Privileges::TRUNCATE,
+            )?;
+        }
         for table in tables {
             self.check_nothing_deferred(&table, "TRUNCATE")?;
             let mut new = TableDesc::clone(&table);
@@ -48,14 +61,9 @@ impl Ddl {
             self.change.put_table(new)?;
             self.change.drop_storage(table.storage)?;
             if truncate.restart_identity {
-                let owned: Vec<_> = self
-                    .catalog()
-                    .sequences
-                    .values()
-                    .filter(|s| s.owned_by.is_some_and(|(t, _)| t == table.oid))
-                    .map(Arc::clone)
-                    .collect();
-                for sequence in owned {
+                for sequence in self.owned_sequences(table.oid) {
+                    self.rights()
+                        .check_owner(&Securable::Sequence(Arc::clone(&sequence)))?;
                     let position = Position {
                         last: sequence.start,
                         called: false,

@@ -5,6 +5,8 @@
 //! under a new storage id (the table's key prefix): nothing is revalidated or rebuilt, and foreign keys
 //! return as NOT VALID.
 
+use std::sync::Arc;
+
 use pontoon_kv::{Key, ScanOptions, Timestamp, Value, keys};
 
 use super::execute::Ddl;
@@ -12,10 +14,13 @@ use crate::catalog::database::POSTGRES_DATABASE;
 use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::catalog::inheritance::Inheritance;
 use crate::catalog::names;
+use crate::catalog::rights::denied;
 use crate::catalog::rows::{self, DroppedName};
+use crate::catalog::securable::Securable;
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::Name;
+use crate::types::acl::Privileges;
 
 impl Ddl {
     pub(crate) async fn undrop(&mut self, name: &Name) -> Result<&'static str, SqlError> {
@@ -37,6 +42,7 @@ impl Ddl {
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
                 .with_detail(format!("Its name is \"{}\" now.", now.name)));
         }
+        self.authorize_undrop(&old)?;
         self.check_restorable_names(&old)?;
         self.restore_types(&past, &old)?;
         let mut table = TableDesc::clone(&old);
@@ -54,13 +60,32 @@ impl Ddl {
             table.schema_name.clone_from(&schema.name);
         }
         self.restore_sequences(&reader, &past, &table).await?;
-        let table = self.change.put_table(table)?;
+        let storage = table.storage;
+        self.restore(Securable::Relation(table.into()))?;
         self.runner
             .txn
             .delete(rows::undrop_key(past.database, old.oid))?;
-        self.copy_keys(&reader, old.storage, table.storage).await?;
+        self.copy_keys(&reader, old.storage, storage).await?;
         self.restore_foreign_keys(&old).await?;
         Ok("UNDROP TABLE")
+    }
+
+    /// The last owner may restore a table. At another time it may have had another owner, so naming one takes a
+    /// superuser.
+    fn authorize_undrop(&self, table: &Arc<TableDesc>) -> Result<(), SqlError> {
+        let rights = self.rights();
+        if self.runner.source_as_of.is_some() && !rights.is_superuser() {
+            return Err(denied(
+                "must be superuser to restore a table as of a given time",
+            ));
+        }
+        rights.check_owner(&Securable::Relation(Arc::clone(table)))?;
+        rights.check_schema(table.schema, Privileges::CREATE)
+    }
+
+    /// Writes an object of the past.
+    fn restore(&mut self, object: Securable) -> Result<(), SqlError> {
+        self.change.put_securable(self.with_existing_roles(object)?)
     }
 
     /// The timestamp just before the latest drop of a table of that name. Each drop leaves a [`DroppedName`]
@@ -118,7 +143,8 @@ impl Ddl {
                 extension.schema = table.schema;
             }
             if !self.catalog().extensions.contains_key(&extension.oid) {
-                self.put_extension(extension)?;
+                self.put_extension(extension.clone())?;
+                self.restore(Securable::Extension(extension.into()))?;
             }
         }
         for collation in used.iter().filter_map(|oid| past.collations.get(oid)) {
@@ -127,7 +153,8 @@ impl Ddl {
                 collation.schema = table.schema;
             }
             if !self.catalog().collations.contains_key(&collation.oid) {
-                self.put_collation(collation)?;
+                self.put_collation(collation.clone())?;
+                self.restore(Securable::Collation(collation.into()))?;
             }
         }
         for ty in used.iter().filter_map(|oid| past.types.get(oid)) {
@@ -139,7 +166,7 @@ impl Ddl {
                 ty.schema = table.schema;
             }
             self.check_free_type(ty.schema, &ty.name)?;
-            self.change.put(ty)?;
+            self.restore(Securable::Type(ty.into()))?;
         }
         Ok(())
     }
@@ -165,7 +192,7 @@ impl Ddl {
                 let key = rows::sequence_key(sequence.storage);
                 self.runner.txn.put(key, position)?;
             }
-            self.change.put_sequence(sequence)?;
+            self.restore(Securable::Sequence(sequence.into()))?;
         }
         Ok(())
     }

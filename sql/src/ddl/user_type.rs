@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::alter::check_owner;
 use super::change::{check_user_schema, creation_target};
 use super::execute::Ddl;
 use crate::bind::type_named;
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{Relation, TableDesc};
 use crate::catalog::names;
+use crate::catalog::securable::Securable;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};
 use crate::parse::user_type::{AlterType, NewLabel};
+use crate::types::acl::AclClass;
 use crate::types::enumeration::EnumValues;
 use crate::types::{Oid, PgType, TypeDefinition, TypeDesc, format_type};
 
@@ -111,7 +111,8 @@ impl Ddl {
             oid,
             name,
             schema,
-            owner: POSTGRES_ROLE,
+            owner: self.user(),
+            grants: self.grants_of_new(schema, AclClass::Type),
             comment: None,
             definition: TypeDefinition::Enum(values),
         })?;
@@ -146,7 +147,11 @@ impl Ddl {
                 }
                 ty.schema = schema;
             }
-            AlterType::Owner(role) => check_owner(role)?,
+            AlterType::Owner(role) => {
+                return self
+                    .change_owner(Securable::Type(ty.into()), role)
+                    .map(|()| "ALTER TYPE");
+            }
         }
         self.change.put(ty)?;
         Ok("ALTER TYPE")

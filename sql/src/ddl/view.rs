@@ -5,13 +5,14 @@ use std::sync::Arc;
 use super::create_table::query_columns;
 use super::execute::Ddl;
 use crate::bind::ViewText;
+use crate::bind::access::check_lookups;
 use crate::bind::collation::indeterminate;
-use crate::catalog::cache::POSTGRES_ROLE;
 use crate::catalog::desc::{ColumnDesc, Relation, RelationKind, TableDesc};
 use crate::engine::run::output_of;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
 use crate::parse::statement::CreateView;
+use crate::types::acl::{AclClass, Privileges};
 use crate::types::format_type;
 use crate::types::{Oid, UserTypes};
 
@@ -31,6 +32,7 @@ impl Ddl {
             ..
         } = self.runner.view_text(&catalog, &create.query_text)?;
         let (schema, schema_name, name) = self.view_creation_target(&create.name, &reads)?;
+        check_lookups(&bound.requirements, &self.rights())?;
         let replaced = self.replaced_view(create, schema, &name)?;
         let output = output_of(&bound).unwrap_or_else(|| Arc::from([]));
         if create.columns.len() > output.len() {
@@ -68,7 +70,11 @@ impl Ddl {
             version: replaced.as_ref().map_or(0, |v| v.version),
             columns,
             next_index: 2, // As for a table, where ids 0 and 1 are reserved.
-            owner: POSTGRES_ROLE,
+            owner: replaced.as_ref().map_or(self.user(), |v| v.owner),
+            grants: replaced.as_ref().map_or_else(
+                || self.grants_of_new(schema, AclClass::Relation),
+                |v| v.grants.clone(),
+            ),
             view: Some(sql),
             depends,
             comment: replaced.as_ref().and_then(|v| v.comment.clone()),
@@ -85,9 +91,14 @@ impl Ddl {
         schema: Oid,
         name: &str,
     ) -> Result<Option<Arc<TableDesc>>, SqlError> {
+        self.rights().check_schema(schema, Privileges::CREATE)?;
         Ok(match self.change.relation_in(schema, name) {
             None => None,
-            Some(Relation::View(view)) if create.replace => Some(view),
+            Some(Relation::View(view)) if create.replace => {
+                self.rights()
+                    .check_owner(&Relation::View(Arc::clone(&view)).into())?;
+                Some(view)
+            }
             Some(other) if create.replace => {
                 return Err(SqlError::new(
                     SqlState::WRONG_OBJECT_TYPE,

@@ -16,11 +16,14 @@ use rand::{RngCore, SeedableRng};
 use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
 use super::cursor_keys::CursorKeys;
+use super::identity::is_role_variable;
 use super::sequences::{Position, Sequences};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
 use crate::catalog::CatalogCache;
 use crate::catalog::desc::{CatalogSnapshot, Relation, SequenceDesc};
+use crate::catalog::rights::{Rights, denied, denied_for};
+use crate::catalog::securable::Securable;
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
@@ -32,8 +35,10 @@ use crate::exec::write::table_lock::WrittenTables;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
 use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
+use crate::settings::variables::check_settable;
 use crate::table::key;
 use crate::types::UserTypes;
+use crate::types::acl::Privileges;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{Activity, Backend, BackendState, Progress, Signal};
 use crate::types::datetime::Zone;
@@ -42,9 +47,6 @@ use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 use crate::types::stored::StoredObject;
 use crate::types::{Datum, Oid};
-
-/// The only role that can connect; internal sessions run as it too.
-pub(crate) const DATABASE_OWNER: &str = "postgres";
 
 /// State that a session shares with its statements.
 pub(crate) struct SharedSession {
@@ -55,6 +57,8 @@ pub(crate) struct SharedSession {
     /// Client address and connection time in microseconds since 1970; `None` for an internal session.
     pub(crate) connection: Option<(SocketAddr, i64)>,
     pub(crate) activity: Mutex<Activity>,
+    /// The role that has logged in, and its name at that time.
+    pub(crate) login_role: Oid,
     pub(crate) user: String,
     pub(crate) pid: i32,
     pub(crate) settings: Mutex<Settings>,
@@ -87,6 +91,10 @@ struct SessionSequenceValues {
     replay_values: BTreeMap<Oid, VecDeque<i64>>,
 }
 
+/// The privileges of which one is needed for `nextval`, and for reading the state of a sequence.
+const DRAWING: Privileges = Privileges::USAGE.with(Privileges::UPDATE);
+const READING: Privileges = Privileges::USAGE.with(Privileges::SELECT);
+
 /// Maximum number of sequence values recorded for replay.
 const REPLAY_VALUES_MAX: usize = 10_000;
 
@@ -106,14 +114,10 @@ impl SessionSequenceValues {
 }
 
 impl SharedSession {
-    pub(crate) fn new(
-        engine: Arc<Engine>,
-        database: Oid,
-        user: String,
-        pid: i32,
-        settings: Settings,
-    ) -> Self {
+    pub(crate) fn new(engine: Arc<Engine>, database: Oid, pid: i32, settings: Settings) -> Self {
+        let (login_role, user) = settings.current().identity.session.clone();
         Self {
+            login_role,
             catalog: engine.catalogs.of(database),
             termination: Termination::default(),
             connection: None,
@@ -148,13 +152,24 @@ impl SharedSession {
         Arc::clone(self.settings.lock().current())
     }
 
-    /// SET, or SET LOCAL if `local`; a `value` of `None` is RESET.
+    /// SET, or SET LOCAL if `local`; a `value` of `None` is RESET. `catalog` decides whether the session
+    /// may set a [guarded](super::identity::is_guarded_variable) variable.
     pub(crate) fn assign(
         &self,
         name: &str,
         value: Option<&str>,
         local: bool,
+        catalog: &CatalogSnapshot,
     ) -> Result<(), SqlError> {
+        if is_role_variable(name) {
+            return self.assign_role(name, value, local, catalog);
+        }
+        check_settable(
+            name,
+            catalog
+                .rights(self.values().identity.current())
+                .is_superuser(),
+        )?;
         self.settings.lock().assign(name, value, local, false)?;
         if name.eq_ignore_ascii_case("seed") {
             let seed: f64 = value.and_then(|v| v.trim().parse().ok()).unwrap_or(0.0);
@@ -280,9 +295,23 @@ impl StatementContext {
         txn.ok_or_else(|| SqlError::unsupported("a function of the transaction here"))
     }
 
-    fn sequence(&self, oid: Oid) -> Result<Arc<SequenceDesc>, SqlError> {
+    fn rights(&self) -> Rights<'_> {
+        self.catalog.rights(self.current_role())
+    }
+
+    /// A sequence on which the current role has one of the privileges.
+    fn sequence(&self, oid: Oid, any_of: Privileges) -> Result<Arc<SequenceDesc>, SqlError> {
+        let rights = self.rights();
         match self.catalog.relation(oid) {
-            Some(Relation::Sequence(sequence)) => Ok(sequence),
+            Some(Relation::Sequence(sequence)) => {
+                let now = rights.catalog.sequences.get(&oid).unwrap_or(&sequence);
+                let object = Securable::Sequence(Arc::clone(now));
+                let is_allowed = rights.has(&object, any_of)
+                    || (any_of == DRAWING && rights.may_fill_identity(&sequence));
+                is_allowed
+                    .then_some(sequence)
+                    .ok_or_else(|| denied_for(&object))
+            }
             Some(other) => Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("\"{}\" is not a sequence", other.name()),
@@ -354,13 +383,13 @@ impl EvalContext for StatementContext {
         value: Option<&str>,
         local: bool,
     ) -> Result<String, SqlError> {
-        self.shared.assign(name, value, local)?;
+        self.shared.assign(name, value, local, &self.catalog)?;
         Ok(self.show(name).unwrap_or_default())
     }
 
     fn sequence_next(&self, sequence: Oid) -> Result<i64, SqlError> {
         self.check_writable("nextval")?;
-        let desc = self.sequence(sequence)?;
+        let desc = self.sequence(sequence, DRAWING)?;
         let engine = &self.shared.engine;
         let replayed = self.shared.sequences.lock().next_replay_value(sequence);
         let value = match replayed {
@@ -383,11 +412,12 @@ impl EvalContext for StatementContext {
             let last = sequence_values
                 .last
                 .filter(|oid| self.catalog.sequences.contains_key(oid));
+            last.map(|oid| self.sequence(oid, READING)).transpose()?;
             return last
                 .and_then(|oid| sequence_values.by_sequence.get(&oid).copied())
                 .ok_or_else(|| not_yet("lastval".to_owned()));
         };
-        let desc = self.sequence(oid)?;
+        let desc = self.sequence(oid, READING)?;
         let sequence_values = self.shared.sequences.lock();
         sequence_values
             .by_sequence
@@ -398,7 +428,7 @@ impl EvalContext for StatementContext {
 
     fn sequence_set(&self, sequence: Oid, value: i64, called: bool) -> Result<i64, SqlError> {
         self.check_writable("setval")?;
-        let desc = self.sequence(sequence)?;
+        let desc = self.sequence(sequence, Privileges::UPDATE)?;
         let engine = &self.shared.engine;
         self.shared.sequences_of(&desc).set(
             &engine.db,
@@ -426,7 +456,7 @@ impl EvalContext for StatementContext {
     }
 
     fn sequence_position(&self, sequence: Oid) -> Result<(i64, bool), SqlError> {
-        let (engine, desc) = (&self.shared.engine, self.sequence(sequence)?);
+        let (engine, desc) = (&self.shared.engine, self.sequence(sequence, READING)?);
         let position = wait_blocking(
             self.interrupts
                 .run(self.shared.sequences_of(&desc).position(&engine.db, &desc)),
@@ -442,8 +472,12 @@ impl EvalContext for StatementContext {
         self
     }
 
-    fn current_user(&self) -> &str {
-        &self.shared.user
+    fn current_role(&self) -> Oid {
+        self.values.identity.current()
+    }
+
+    fn session_role(&self) -> Oid {
+        self.values.identity.session.0
     }
 
     fn current_database(&self) -> &str {
@@ -481,6 +515,11 @@ impl EvalContext for StatementContext {
     }
 
     fn reset_statistics(&self, filter: StatementFilter) -> Result<(), SqlError> {
+        if !self.rights().is_superuser() {
+            return Err(denied(
+                "permission denied for function pg_stat_statements_reset",
+            ));
+        }
         let reset = self.shared.statistics(StatisticsRequest {
             reset: Some(filter),
         });
@@ -495,6 +534,21 @@ impl EvalContext for StatementContext {
     }
 
     fn signal(&self, backend: i32, signal: Signal, wait_max: Duration) -> Result<bool, SqlError> {
+        if !self.rights().is_superuser() {
+            let found = self.shared.backends(BackendsRequest {
+                pid: Some(backend),
+                signal: None,
+            });
+            match wait_blocking(self.interrupts.run(found.map(Ok)))?.first() {
+                Some(found) => self
+                    .rights()
+                    .check_signal(&found.user, signal == Signal::Cancel)?,
+                None => {
+                    self.shared.warn_of_unknown_pid(backend);
+                    return Ok(false);
+                }
+            }
+        }
         let signalled = self.shared.signal(backend, signal, wait_max);
         let is_done = wait_blocking(self.interrupts.run(signalled.map(Ok)))?;
         // The session may have signalled itself.
@@ -606,14 +660,8 @@ impl CatalogLookup for StatementContext {
             .values
             .search_path
             .iter()
-            .map(|n| {
-                if n == "$user" {
-                    self.shared.user.clone()
-                } else {
-                    n.clone()
-                }
-            })
             .filter(|n| self.catalog.schema_named(n).is_some())
+            .cloned()
             .collect();
         if implicit && !path.iter().any(|n| n == "pg_catalog") {
             path.insert(0, "pg_catalog".to_owned());

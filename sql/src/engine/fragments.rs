@@ -12,7 +12,7 @@ use super::cancel::Interrupts;
 use super::run::Runner;
 use crate::catalog::database::TEMPLATE0;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::engine::context::{DATABASE_OWNER, SharedSession};
+use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::SqlError;
 use crate::exec::ExecContext;
@@ -62,13 +62,7 @@ impl Engine {
         txn: Txn,
     ) -> Result<Runner, SqlError> {
         let settings = Settings::new(&[])?;
-        let shared = SharedSession::new(
-            Arc::clone(self),
-            database,
-            DATABASE_OWNER.to_owned(),
-            0,
-            settings,
-        );
+        let shared = SharedSession::new(Arc::clone(self), database, 0, settings);
         let interrupts = Interrupts {
             cancel: shared.cancel.clone(),
             deadline: None,

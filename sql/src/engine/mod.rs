@@ -9,6 +9,7 @@
 //! * `removal`: deletes the data of dropped objects in the background.
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
+//! * `identity`: the roles that a session assumes.
 //! * `cursor_keys`: the rows that a session's cursors are on.
 //! * `table_lock`: keeps writers out of a table while a schema change reads its rows.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
@@ -19,6 +20,7 @@ pub(crate) mod cancel;
 pub(crate) mod context;
 pub(crate) mod cursor_keys;
 mod fragments;
+pub(crate) mod identity;
 pub(crate) mod lock_log;
 pub(crate) mod node;
 pub(crate) mod registry;

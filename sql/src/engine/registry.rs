@@ -187,6 +187,10 @@ impl SharedSession {
         ));
     }
 
+    pub(super) fn warn_of_unknown_pid(&self, pid: i32) {
+        self.warn(format!("PID {pid} is not a PostgreSQL backend process"));
+    }
+
     /// Collects the responses of all peers. Warns about each unresponsive one, naming the `effect`.
     async fn ask_others<T, F>(&self, effect: &str, ask: impl Fn(NodeId) -> F) -> Vec<T>
     where
@@ -274,7 +278,7 @@ impl SharedSession {
             signal,
         };
         if self.backends(request(Some(signal))).await.is_empty() {
-            self.warn(format!("PID {pid} is not a PostgreSQL backend process"));
+            self.warn_of_unknown_pid(pid);
             return false;
         }
         let began = Instant::now();

@@ -11,6 +11,7 @@ use super::cancel::Interrupts;
 use crate::bind::tree::OutputColumn;
 use crate::bind::{BindContext, Binder, ViewText};
 use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::rights::Rights;
 use crate::catalog::rows::RowKind;
 use crate::engine::context::{SharedSession, StatementContext};
 use crate::engine::node::virtual_table;
@@ -104,6 +105,11 @@ impl Runner {
         }
     }
 
+    /// The rights of the current role.
+    pub(crate) fn rights<'a>(&self, catalog: &'a CatalogSnapshot) -> Rights<'a> {
+        catalog.rights(self.values.identity.current())
+    }
+
     /// The lock wait policy, from `lock_timeout`.
     pub(crate) fn lock_wait(&self) -> LockWait {
         let ms = self.values.lock_timeout_ms;
@@ -149,10 +155,12 @@ impl Runner {
             .map(|used| used.extension);
         binder.named_types.extend(extensions);
         let named = binder.referenced_tables.take();
+        let mut executable = Executable::from(bound);
+        executable.requirements = binder.take_requirements();
         Ok(BoundExecutable {
             is_long: binder.has_long_call.get(),
             params: binder.parameter_types()?,
-            statement: Arc::new(bound.into()),
+            statement: Arc::new(executable),
             dependencies: named
                 .map(|named| dependency_rows(catalog, &named, binder.named_types).collect()),
         })
@@ -198,7 +206,8 @@ impl Runner {
         Ok(rows)
     }
 
-    /// Runs an internal query and streams its rows.
+    /// Runs an internal query and streams its rows. It needs no privilege on its tables: the caller has checked
+    /// the statement on whose behalf it runs.
     pub(crate) async fn stream(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -208,18 +217,30 @@ impl Runner {
         let Some(first) = parsed.first() else {
             return Err(SqlError::internal("empty internal statement"));
         };
-        self.stream_statement(catalog, &first.statement).await
+        let mut bound = self.bind(catalog, &first.statement, &[])?.statement;
+        Arc::get_mut(&mut bound)
+            .into_iter()
+            .for_each(|own| own.requirements.clear());
+        self.stream_bound(catalog, &bound).await
     }
 
-    /// Runs a parsed internal statement and streams its rows.
+    /// Runs a query of the client within another statement, and streams its rows.
     pub(crate) async fn stream_statement(
         &self,
         catalog: &Arc<CatalogSnapshot>,
         statement: &Statement,
     ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
-        let bound = self.bind(catalog, statement, &[])?;
+        let bound = self.bind(catalog, statement, &[])?.statement;
+        self.stream_bound(catalog, &bound).await
+    }
+
+    async fn stream_bound(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        bound: &Executable,
+    ) -> Result<(Box<dyn RowSource>, Arc<[OutputColumn]>), SqlError> {
         let context = self.context(catalog, Arc::from([]));
-        match exec::execute(&bound.statement, context).await? {
+        match exec::execute(bound, context).await? {
             Outcome::Rows {
                 columns, source, ..
             } => Ok((source, columns)),

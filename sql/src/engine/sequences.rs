@@ -312,6 +312,7 @@ mod tests {
 
     fn sequence(increment: i64, min: i64, max: i64, cycle: bool) -> SequenceDesc {
         SequenceDesc {
+            grants: crate::types::acl::Grants::default(),
             oid: Oid(1),
             name: "s".into(),
             schema: Oid(2200),

@@ -23,8 +23,8 @@ struct Entry {
     usage: f64,
 }
 
-/// A statement, by its database and its fingerprint (`queryid`).
-type Key = (Oid, i64);
+/// A statement, by its role, its database and its fingerprint (`queryid`).
+type Key = (Oid, Oid, i64);
 
 /// The statements of a node.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(crate) struct StatementStatsTable {
 }
 
 impl StatementStatsTable {
-    fn shard(&self, (_, id): Key) -> Option<&Mutex<HashMap<Key, Entry>>> {
+    fn shard(&self, (.., id): Key) -> Option<&Mutex<HashMap<Key, Entry>>> {
         // The fingerprint is an FNV hash, whose low bits are poorly distributed, so a middle byte is used.
         self.shards.get(usize::from(id.to_be_bytes()[3]) % SHARDS)
     }
@@ -51,8 +51,9 @@ impl StatementStatsTable {
         }
         // Outside the lock: normalizing a long statement is slow.
         let statistics = StatementStatistics {
-            database: key.0,
-            id: key.1,
+            role: key.0,
+            database: key.1,
+            id: key.2,
             query: normal::text(text),
             rows,
             times,
@@ -86,8 +87,9 @@ impl StatementStatsTable {
     }
 
     pub(crate) fn reset(&self, filter: StatementFilter) {
-        let is_chosen = |(database, id): Key| {
-            filter.database.is_none_or(|filter| filter == database)
+        let is_chosen = |(role, database, id): Key| {
+            filter.role.is_none_or(|filter| filter == role)
+                && filter.database.is_none_or(|filter| filter == database)
                 && filter.id.is_none_or(|filter| filter == id)
         };
         for shard in &self.shards {
@@ -113,10 +115,12 @@ fn evict(entries: &mut HashMap<Key, Entry>) {
 pub(crate) fn summed(all: impl Iterator<Item = StatementStatistics>) -> Vec<StatementStatistics> {
     let mut sums: BTreeMap<Key, StatementStatistics> = BTreeMap::new();
     for one in all {
-        let entry = sums.entry((one.database, one.id)).and_modify(|sum| {
-            sum.times.add(one.times);
-            sum.rows += one.rows;
-        });
+        let entry = sums
+            .entry((one.role, one.database, one.id))
+            .and_modify(|sum| {
+                sum.times.add(one.times);
+                sum.rows += one.rows;
+            });
         entry.or_insert(one);
     }
     sums.into_values().collect()
@@ -129,7 +133,8 @@ mod tests {
     #[test]
     fn a_flood_of_statements_is_bounded_and_keeps_a_frequent_one() {
         let statistics = StatementStatsTable::default();
-        let count = |id| statistics.record_call((Oid(5), id), "SELECT 1", Duration::ZERO, 1);
+        let count =
+            |id| statistics.record_call((Oid(10), Oid(5), id), "SELECT 1", Duration::ZERO, 1);
         for id in 1..50_000_i64 {
             count(id << 32);
             if id % 1_000 == 0 {

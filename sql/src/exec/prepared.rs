@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use crate::bind::access::{self, Requirement};
 use crate::bind::tree::{BoundStatement, Column, Expr, Rel};
 use crate::bind::walk::{any_expr, every_expr_mut, is_volatile};
 use crate::catalog::desc::TableDesc;
@@ -24,6 +25,8 @@ const LONG_LIST: usize = 100;
 pub struct Executable {
     /// The statement.
     pub statement: BoundStatement,
+    /// The privileges that it needs.
+    pub(crate) requirements: Vec<Requirement>,
     point: OnceLock<Option<PointPlan>>,
     plan: OnceLock<Arc<Plan>>,
     /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
@@ -34,6 +37,7 @@ impl From<BoundStatement> for Executable {
     fn from(statement: BoundStatement) -> Self {
         Self {
             statement,
+            requirements: Vec::new(),
             point: OnceLock::new(),
             plan: OnceLock::new(),
             has_arrays: OnceLock::new(),
@@ -42,6 +46,11 @@ impl From<BoundStatement> for Executable {
 }
 
 impl Executable {
+    /// Fails unless the current role may run it.
+    pub(super) fn check_rights(&self, cx: &ExecContext) -> Result<(), SqlError> {
+        access::check(&self.requirements, &cx.catalog, cx.eval.current_role())
+    }
+
     /// The table that it writes; `None` for a query.
     pub fn target_table(&self) -> Option<&TableDesc> {
         self.statement.target_table()

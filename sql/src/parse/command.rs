@@ -7,18 +7,7 @@ use super::cursor::{Parse, ParseError, Parser};
 use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
 use super::user_type;
 use super::with::top_statement;
-use super::{database, dml, extension, index, object, storage, table, utility};
-
-/// The attributes of the role `postgres`. ALTER ROLE may only restate them, as pg_dumpall does.
-const POSTGRES_ROLE_ATTRIBUTES: [&str; 7] = [
-    "superuser",
-    "inherit",
-    "createrole",
-    "createdb",
-    "login",
-    "replication",
-    "bypassrls",
-];
+use super::{database, dml, extension, grant, index, object, role, storage, table, utility};
 
 /// Consumes the remaining tokens of an unsupported statement.
 pub(super) fn skip_unsupported(p: &mut Parser<'_>, what: &'static str) -> Statement {
@@ -59,14 +48,13 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
             p.advance();
             utility::declare(p)
         }
-        "grant" => Ok(skip_unsupported(p, "GRANT")),
-        "revoke" => Ok(skip_unsupported(p, "REVOKE")),
+        "grant" | "revoke" => grant::grant(p),
         "do" => Ok(skip_unsupported(p, "DO")),
         "call" => Ok(skip_unsupported(p, "CALL")),
         "reindex" => index::reindex(p),
         "cluster" => object::cluster(p),
         "refresh" => object::refresh(p),
-        "reassign" => Ok(skip_unsupported(p, "REASSIGN OWNED")),
+        "reassign" => role::reassign_owned(p),
         "security" => Ok(skip_unsupported(p, "SECURITY LABEL")),
         "import" => Ok(skip_unsupported(p, "IMPORT FOREIGN SCHEMA")),
         "load" => Ok(skip_unsupported(p, "LOAD")),
@@ -224,9 +212,8 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["domain"]) {
         return super::domain::create(p);
     }
-    if p.at(&["role", "postgres"]) {
-        skip_unsupported(p, "CREATE ROLE");
-        return Ok(Statement::CreatePostgresRole);
+    if role::at_role(p) {
+        return role::create(p);
     }
     if p.eat(&["extension"]) {
         return extension::create(p);
@@ -251,7 +238,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "procedure" => Some("CREATE PROCEDURE"),
         "trigger" | "constraint" => Some("CREATE TRIGGER"),
         "event" => Some("CREATE EVENT TRIGGER"),
-        "role" | "user" | "group" => Some("CREATE ROLE"),
+        "user" => Some("USER MAPPING"),
         "aggregate" => Some("CREATE AGGREGATE"),
         "operator" => Some("CREATE OPERATOR"),
         "rule" => Some("CREATE RULE"),
@@ -302,6 +289,12 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["database"]) {
         return database::drop(p);
     }
+    if role::at_role(p) {
+        return role::drop(p);
+    }
+    if p.eat(&["owned"]) {
+        return role::drop_owned(p);
+    }
     if let Some(kind) = object::object_kind(p) {
         return object::drop_objects(p, kind);
     }
@@ -309,14 +302,13 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "function" | "routine" => "DROP FUNCTION",
         "procedure" => "DROP PROCEDURE",
         "trigger" => "DROP TRIGGER",
-        "role" | "user" | "group" => "DROP ROLE",
+        "user" => "USER MAPPING",
         "aggregate" => "DROP AGGREGATE",
         "operator" => "DROP OPERATOR",
         "rule" => "DROP RULE",
         "policy" => "DROP POLICY",
         "statistics" => "DROP STATISTICS",
         "cast" => "DROP CAST",
-        "owned" => "DROP OWNED",
         "publication" => "DROP PUBLICATION",
         "subscription" => "DROP SUBSCRIPTION",
         "foreign" => "DROP FOREIGN TABLE",
@@ -348,14 +340,14 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["collation"]) {
         return super::collation::alter(p);
     }
-    if p.eat(&["role", "postgres"]) {
-        p.eat(&["with"]);
-        while POSTGRES_ROLE_ATTRIBUTES.iter().any(|word| p.eat(&[word])) {}
-        return Ok(if p.finished() {
-            Statement::AlterPostgresRole
-        } else {
-            skip_unsupported(p, "ALTER ROLE")
-        });
+    if role::at_role(p) {
+        return role::alter(p);
+    }
+    if p.eat(&["default", "privileges"]) {
+        return grant::default_privileges(p);
+    }
+    if p.eat(&["system"]) {
+        return role::alter_system(p);
     }
     let what = match p.word().unwrap_or("") {
         "table" => {
@@ -383,7 +375,7 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             if p.eat(&["owner", "to"]) {
                 return Ok(Statement::Ddl(SchemaChange::SchemaOwner(
                     name,
-                    p.label()?.value,
+                    role::role_name(p)?,
                 )));
             }
             p.expect_words(&["rename", "to"])?;
@@ -393,9 +385,7 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             }));
         }
         "function" | "procedure" | "routine" => "ALTER FUNCTION",
-        "role" | "user" | "group" => "ALTER ROLE",
-        "system" => "ALTER SYSTEM",
-        "default" => "ALTER DEFAULT PRIVILEGES",
+        "user" => "USER MAPPING",
         "trigger" | "event" => "ALTER TRIGGER",
         "materialized" => {
             p.expect_words(&["materialized", "view"])?;

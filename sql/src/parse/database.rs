@@ -50,7 +50,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     let command = if p.eat(&["rename", "to"]) {
         DatabaseCommand::Rename(p.column_id()?.value)
     } else if p.eat(&["owner", "to"]) {
-        DatabaseCommand::Owner(p.label()?.value)
+        DatabaseCommand::Owner(super::role::role_name(p)?)
     } else if p.at(&["refresh"]) || p.at(&["set", "tablespace"]) {
         return refuse(p, "this form of ALTER DATABASE");
     } else if p.at(&["set"]) || p.at(&["reset"]) {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::{DataType, Expr, Ident, Query};
 
+use super::access::RoleName;
 use super::inheritance::{BoundClause, PartitionBy, Relink};
 use super::statement::{Name, SetValue};
 use crate::parse::OnCommit;
@@ -358,7 +359,7 @@ pub enum AlterAction {
     /// ALTER COLUMN DROP EXPRESSION; true with IF EXISTS.
     DropExpression(Ident, bool),
     /// OWNER TO.
-    Owner(String),
+    Owner(RoleName),
     /// SET SCHEMA.
     SetSchema(Ident),
     /// ALTER CONSTRAINT.
@@ -508,12 +509,12 @@ pub struct CreateView {
 /// CREATE SCHEMA.
 #[derive(Debug, Clone)]
 pub struct CreateSchema {
-    /// Its name.
-    pub name: String,
+    /// Its name; `None` for that of its owner.
+    pub name: Option<String>,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
     /// AUTHORIZATION.
-    pub owner: Option<String>,
+    pub owner: Option<RoleName>,
     /// The tables, views, indexes and sequences that are created in it.
     pub elements: Vec<super::statement::SchemaChange>,
 }
@@ -561,7 +562,7 @@ pub enum DatabaseCommand {
     /// RENAME TO.
     Rename(String),
     /// OWNER TO.
-    Owner(String),
+    Owner(RoleName),
     /// SET a variable; without values, RESET it.
     Set(String, Option<Vec<SetValue>>),
     /// RESET ALL.

@@ -5,6 +5,7 @@
 //! * `command`: chooses a statement's grammar rule. `cursor`: the token cursor. `depth`: nesting limits.
 //! * `primary`: operands, such as names and calls. `special`: expressions that start with a keyword.
 //! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
+//! * `role`, `grant`: the statements about roles and privileges, whose AST is `access`.
 //! * `normal`: removes constants for `pg_stat_statements`. `as_of`: `AS OF SYSTEM TIME`.
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
@@ -14,6 +15,7 @@
 //!   and EXCLUDE of a window frame (`Exclusion`).
 //! * `tuning`: table properties that only PostgreSQL acts on, such as CLUSTER ON.
 
+pub mod access;
 mod as_of;
 pub(crate) mod collation;
 mod command;
@@ -27,6 +29,7 @@ pub(crate) mod domain;
 mod expr;
 pub mod extension;
 mod from;
+mod grant;
 pub mod index;
 pub mod inheritance;
 pub(crate) mod keywords;
@@ -37,6 +40,7 @@ pub(crate) mod normal;
 mod object;
 mod primary;
 mod query;
+mod role;
 mod special;
 mod split;
 pub mod statement;

@@ -121,7 +121,7 @@ pub(super) fn alter_sequence(p: &mut Parser<'_>) -> Parse<Statement> {
     } else if p.eat(&["set", "schema"]) {
         Some(AlterAction::SetSchema(p.column_id()?))
     } else if p.eat(&["owner", "to"]) {
-        Some(AlterAction::Owner(p.label()?.value))
+        Some(AlterAction::Owner(super::role::role_name(p)?))
     } else if p.eat(&["set", "logged"]) || p.eat(&["set", "unlogged"]) {
         Some(AlterAction::Ignored)
     } else {
@@ -252,7 +252,7 @@ pub(super) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
         name = Some(p.column_id()?.value);
     }
     let owner = if p.eat(&["authorization"]) {
-        Some(p.label()?.value)
+        Some(super::role::role_name(p)?)
     } else {
         None
     };
@@ -264,29 +264,24 @@ pub(super) fn create_schema(p: &mut Parser<'_>) -> Parse<Statement> {
         let message = "CREATE SCHEMA IF NOT EXISTS cannot include schema elements";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
     }
-    match name.or_else(|| owner.clone()) {
-        Some(name) => Ok(Statement::Ddl(SchemaChange::CreateSchema(CreateSchema {
-            name,
-            if_not_exists,
-            owner,
-            elements,
-        }))),
-        None => p.unexpected(),
-    }
+    Ok(Statement::Ddl(SchemaChange::CreateSchema(CreateSchema {
+        name,
+        if_not_exists,
+        owner,
+        elements,
+    })))
 }
 
 /// Parses an object within CREATE SCHEMA.
 fn schema_element(p: &mut Parser<'_>) -> Parse<SchemaChange> {
-    use SchemaChange::{CreateIndex, CreateSequence, CreateTable, CreateView};
+    use SchemaChange::{Access, CreateIndex, CreateSequence, CreateTable, CreateView};
     let position = p.position();
-    match p
-        .at(&["create"])
-        .then(|| p.nested(super::command::create))
-        .transpose()?
-    {
-        Some(Statement::Ddl(
+    let is_grant = p.at(&["grant"]);
+    match p.nested(super::command::statement)? {
+        Statement::Ddl(
             element @ (CreateTable(_) | CreateView(_) | CreateIndex(_) | CreateSequence(_)),
-        )) => Ok(element),
+        ) => Ok(element),
+        Statement::Ddl(element @ Access(_)) if is_grant => Ok(element),
         _ => Err(SqlError::unsupported("this object within CREATE SCHEMA")
             .at(position)
             .into()),
@@ -374,6 +369,9 @@ pub(super) fn truncate(p: &mut Parser<'_>) -> Parse<Statement> {
 /// COMMENT ON.
 pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
     p.expect_words(&["comment", "on"])?;
+    if p.eat(&["role"]) {
+        return super::role::comment(p);
+    }
     let target = if p.eat(&["column"]) {
         CommentTarget::Column(p.qualified()?)
     } else if p.eat(&["constraint"]) {

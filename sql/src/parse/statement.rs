@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{Expr, Ident, ObjectName, Query, SelectItem, TableWithJoins, With};
 
+use super::access::{AccessChange, RoleName};
 use super::domain::AlterDomain;
 use super::extension::{AlterExtension, CreateExtension};
 use super::index::{Reindex, ReindexScope};
@@ -101,10 +102,6 @@ pub enum Statement {
     },
     /// SET TRANSACTION SNAPSHOT.
     SetSnapshot(String),
-    /// CREATE ROLE postgres, which pg_dumpall emits. It fails as a duplicate, because that role is built in.
-    CreatePostgresRole,
-    /// ALTER ROLE postgres that restates its existing attributes.
-    AlterPostgresRole,
     /// SET CONSTRAINTS.
     SetConstraints {
         /// The constraints; empty for ALL.
@@ -195,8 +192,6 @@ impl Statement {
             | Self::Close(..) => StatementClass::Short,
             Self::Ddl(..)
             | Self::AlterSplitPoints(..)
-            | Self::CreatePostgresRole
-            | Self::AlterPostgresRole
             | Self::Prepare(..)
             | Self::Declare(..)
             | Self::Copy(..)
@@ -264,7 +259,7 @@ pub enum SchemaChange {
         to: Ident,
     },
     /// ALTER SCHEMA name OWNER TO role.
-    SchemaOwner(Ident, String),
+    SchemaOwner(Ident, RoleName),
     /// CREATE, ALTER or DROP DATABASE, with its name.
     Database(String, DatabaseCommand),
     /// REFRESH MATERIALIZED VIEW.
@@ -275,6 +270,8 @@ pub enum SchemaChange {
     Undrop(Name),
     /// COMMENT ON.
     Comment(Comment),
+    /// A statement about roles, privileges or host rules.
+    Access(Box<AccessChange>),
 }
 
 impl SchemaChange {
@@ -349,6 +346,7 @@ impl SchemaChange {
             Self::Truncate(_) => "TRUNCATE TABLE",
             Self::Undrop(_) => "UNDROP TABLE",
             Self::Comment(_) => "COMMENT",
+            Self::Access(change) => change.tag(),
         }
     }
 }

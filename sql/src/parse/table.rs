@@ -427,7 +427,7 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
         }
         Some("owner") => {
             p.expect_words(&["owner", "to"])?;
-            Ok(AlterAction::Owner(p.label()?.value))
+            Ok(AlterAction::Owner(super::role::role_name(p)?))
         }
         Some("validate") => {
             p.expect_words(&["validate", "constraint"])?;

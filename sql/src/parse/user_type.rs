@@ -21,7 +21,7 @@ pub enum AlterType {
     /// SET SCHEMA.
     SetSchema(String),
     /// OWNER TO.
-    Owner(String),
+    Owner(super::access::RoleName),
 }
 
 /// An action of ALTER TYPE on an attribute.
@@ -157,7 +157,7 @@ pub(super) fn common_action(p: &mut Parser<'_>) -> Parse<Option<AlterType>> {
     } else if p.eat(&["set", "schema"]) {
         AlterType::SetSchema(p.column_id()?.value)
     } else if p.eat(&["owner", "to"]) {
-        AlterType::Owner(p.label()?.value)
+        AlterType::Owner(super::role::role_name(p)?)
     } else {
         return Ok(None);
     }))

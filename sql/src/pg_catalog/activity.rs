@@ -10,22 +10,29 @@ use crate::types::Datum;
 use crate::types::backend::{Backend, BackendState};
 use crate::types::registry::EvalContext;
 
+/// What stands for the statement of another role.
+pub(super) const HIDDEN_QUERY: &str = "<insufficient privilege>";
+/// The columns from `datid` to `application_name`, which every role sees.
+const PUBLIC_COLUMNS: usize = 7;
+
 pub(super) fn pg_stat_activity(
     locks: &[LockInfo],
     catalog: &CatalogSnapshot,
     cx: &dyn EvalContext,
 ) -> Result<Vec<Row>, SqlError> {
     let time = |micros: Option<i64>| micros.map_or(NULL, Datum::Timestamptz);
+    let rights = catalog.rights(cx.current_role());
     let row = |backend: Backend| {
+        let role = rights.role_of_session(&backend.user);
         let (state, wait) = state_and_wait(&backend, locks);
         let database = catalog.databases.0.get(&backend.database);
         let ((address, port), activity) = (backend.client, backend.activity);
-        vec![
+        let mut row = vec![
             Datum::Oid(backend.database),
             database.map_or(NULL, |database| Datum::text(database.name.as_str())),
             Datum::Int4(backend.pid),
             NULL,
-            fixed_oid(10),
+            Datum::Oid(role),
             Datum::text(backend.user),
             Datum::text(backend.application),
             Datum::text(address),
@@ -41,9 +48,16 @@ pub(super) fn pg_stat_activity(
             NULL,
             NULL,
             NULL,
-            Datum::text(activity.query),
-            Datum::text("client backend"),
-        ]
+        ];
+        if rights.may_watch(role) {
+            row.extend([Datum::text(activity.query), Datum::text("client backend")]);
+        } else {
+            row.iter_mut()
+                .skip(PUBLIC_COLUMNS)
+                .for_each(|value| *value = NULL);
+            row.extend([Datum::text(HIDDEN_QUERY), NULL]);
+        }
+        row
     };
     Ok(cx.backends()?.into_iter().map(row).collect())
 }

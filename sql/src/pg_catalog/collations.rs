@@ -52,7 +52,7 @@ pub(super) fn pg_collation(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::Oid(collation.oid),
             Datum::text(collation.name.as_str()),
             Datum::Oid(collation.schema),
-            fixed_oid(10),
+            Datum::Oid(collation.owner),
             Datum::text(provider),
             Datum::Bool(true),
             Datum::Int4(-1),

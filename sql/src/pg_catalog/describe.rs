@@ -14,7 +14,6 @@ use super::partitions;
 use super::registered::PG_TYPE;
 use super::registered::arguments;
 use super::relations::PG_CLASS;
-use super::roles::{role_name, role_oid};
 use super::row::*;
 use super::sizes::{SizeParts, database_size, relation_size, tablespace_size};
 use super::tables::find;
@@ -98,8 +97,13 @@ pub fn describe(
     let flag = |i: usize| matches!(args.get(i), Some(Datum::Bool(true)));
     let number = |i: usize| args.get(i).and_then(Datum::as_i64).unwrap_or(0);
     Ok(match function {
-        "pg_get_userbyid" => Datum::text(role_name(oid(0))),
-        "to_regrole" => text(0).and_then(role_oid).map_or(NULL, Datum::Oid),
+        "pg_get_userbyid" => Datum::text(s.roles.name_of(oid(0))),
+        "to_regrole" => text(0)
+            .and_then(|name| s.roles.named(name).ok())
+            .map_or(NULL, |role| Datum::Oid(role.oid)),
+        name if name.starts_with("has_") || name == "pg_has_role" => {
+            super::inquiry::has_privilege(s, cx, name, args)?
+        }
         // A partition bound is no expression.
         "pg_get_expr" if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) => {
             text_or_null(text(0))
@@ -139,14 +143,15 @@ pub fn describe(
             });
             text_or_null(column.and_then(|c| c.comment.as_deref()))
         }
-        "shobj_description" => {
-            let database = s
+        "shobj_description" => text_or_null(match text(1) {
+            Some("pg_database") => s
                 .databases
                 .0
                 .get(&oid(0))
-                .filter(|_| text(1) == Some("pg_database"));
-            text_or_null(database.and_then(|d| d.comment.as_deref()))
-        }
+                .and_then(|d| d.comment.as_deref()),
+            Some("pg_authid") => s.roles.get(oid(0)).and_then(|role| role.comment.as_deref()),
+            _ => None,
+        }),
         "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
             text_or_null(registry().function(oid(0)).map(function_arguments))
         }

@@ -31,7 +31,7 @@ pub(super) fn pg_extension(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         vec![
             Datum::Oid(extension.oid),
             Datum::text(extension.name),
-            fixed_oid(10),
+            Datum::Oid(installed.owner),
             Datum::Oid(installed.schema),
             Datum::Bool(!extension.is_preinstalled()),
             Datum::text(extension.version),

@@ -1,8 +1,10 @@
 //! The views of information_schema.
 //!
-//! As in PostgreSQL they show what the user may see: everything, as there is one role.
+//! `schemata`, `tables` and `columns` show what the current role has a privilege on. The others show all objects,
+//! as pg_catalog does.
 
-use super::collations;
+use std::sync::Arc;
+
 use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
 use super::definitions::{
     check_constraint, is_writable, parenthesized, referenced_columns, view_definition,
@@ -11,16 +13,21 @@ use super::definitions::{
 use super::domains;
 use super::row::*;
 use super::tables::TABLES;
+use super::{collations, grants, roles};
 use crate::catalog::desc::{
-    CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SequenceDesc, TableDesc,
+    CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SchemaDesc, SequenceDesc,
+    TableDesc,
 };
 use crate::catalog::listing::Listing;
 use crate::catalog::named_relations::for_search_path;
+use crate::catalog::rights::Rights;
+use crate::catalog::securable::Securable;
 use crate::catalog::type_scope::with_type_names;
 use crate::catalog::virtual_tables::CatalogRowsFn;
 use crate::error::SqlError;
 use crate::parse::is_temporary;
 use crate::parse::statement::Deferral;
+use crate::types::acl::HeldPrivileges;
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType};
 
@@ -51,40 +58,48 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
         "character_sets" => character_sets,
         "collations" => collations::collations,
         "collation_character_set_applicability" => collations::character_sets,
-        "enabled_roles" => |_, _| Ok(vec![vec![Datum::text("postgres")]]),
-        "table_privileges" | "role_table_grants" => table_privileges,
-        "column_privileges" | "role_column_grants" => column_privileges,
+        "enabled_roles" => roles::enabled_roles,
+        "applicable_roles" => roles::applicable_roles,
+        "table_privileges" => grants::table_privileges::<true>,
+        "role_table_grants" => grants::table_privileges::<false>,
+        "column_privileges" => grants::column_privileges::<true>,
+        "role_column_grants" => grants::column_privileges::<false>,
+        "usage_privileges" => grants::usage_privileges::<true>,
+        "role_usage_grants" => grants::usage_privileges::<false>,
         _ => return None,
     })
 }
 
-/// Tables and views without materialized views, which the SQL standard lacks.
+/// The tables and views on which a role has any privilege or that it owns. The SQL standard has no materialized
+/// views.
 fn standard_tables<'a>(
     s: &'a CatalogSnapshot,
     listing: &Listing,
-) -> impl Iterator<Item = &'a TableDesc> + use<'a> {
-    let listed = listing.tables(s).into_iter().map(AsRef::as_ref);
-    listed.filter(|x: &&TableDesc| !x.is_materialized() && !x.is_composite())
+    rights: &Rights<'_>,
+) -> Vec<&'a Arc<TableDesc>> {
+    let mut listed = listing.tables(s);
+    listed.retain(|x| {
+        !x.is_materialized()
+            && !x.is_composite()
+            && rights.held_on_any_column(x) != HeldPrivileges::default()
+    });
+    listed
 }
 
-fn schemata(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |name: &str| {
-        let owner = if name == "public" {
-            "pg_database_owner"
-        } else {
-            "postgres"
-        };
-        vec![
-            catalog(s),
-            Datum::text(name),
-            Datum::text(owner),
-            NULL,
-            NULL,
-            NULL,
-            NULL,
-        ]
+fn schemata(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
+    let is_shown = |x: &&Arc<SchemaDesc>| {
+        rights.held(&Securable::Schema(Arc::clone(x))) != HeldPrivileges::default()
     };
-    Ok(s.schemas.values().map(|x| row(&x.name)).collect())
+    let row = |x: &Arc<SchemaDesc>| {
+        let names = [
+            catalog(s),
+            Datum::text(x.name.as_str()),
+            Datum::text(s.roles.name_of(x.owner)),
+        ];
+        names.into_iter().chain([NULL; 4]).collect()
+    };
+    Ok(s.schemas.values().filter(is_shown).map(row).collect())
 }
 
 /// `of_type` is the relation of a typed table's type.
@@ -120,7 +135,7 @@ pub(super) fn tables(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContex
         .among(&TABLES)
         .map(|v| table_row(s, (v.schema, v.name), v.kind == 'v', false, None))
         .collect();
-    for x in standard_tables(s, listing) {
+    for x in standard_tables(s, listing, &s.rights(cx.current_role())) {
         let view = x.kind == RelationKind::View;
         let of_type = x
             .of_type
@@ -243,9 +258,15 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
             ));
         }
     }
-    for table in standard_tables(s, listing) {
+    let rights = s.rights(cx.current_role());
+    for table in standard_tables(s, listing, &rights) {
         let mut writable = writable_columns(table.oid, s, cx).into_iter().flatten();
+        let whole = rights.held(&Securable::Relation(Arc::clone(table)));
         for (_, column) in table.live_columns() {
+            let writable = writable.next().unwrap_or_default();
+            if whole | rights.held_on_column(table, column.attnum) == HeldPrivileges::default() {
+                continue;
+            }
             rows.push(column_row(
                 s,
                 cx,
@@ -257,7 +278,7 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
                     ordinal: i32::from(column.attnum),
                     ty: column.ty,
                     column: Some(column),
-                    writable: writable.next().unwrap_or_default(),
+                    writable,
                 },
             ));
         }
@@ -682,53 +703,4 @@ fn character_sets(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         Datum::text("pg_catalog"),
         Datum::text("default"),
     ]])
-}
-
-fn table_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let privileges = [
-        "INSERT",
-        "SELECT",
-        "UPDATE",
-        "DELETE",
-        "TRUNCATE",
-        "REFERENCES",
-        "TRIGGER",
-    ];
-    let mut rows = Vec::new();
-    for x in standard_tables(s, &Listing::default()) {
-        for privilege in privileges {
-            rows.push(vec![
-                Datum::text("postgres"),
-                Datum::text("postgres"),
-                catalog(s),
-                Datum::text(x.schema_name.as_str()),
-                Datum::text(x.name.as_str()),
-                Datum::text(privilege),
-                yes_or_no(true),
-                yes_or_no(privilege == "SELECT"),
-            ]);
-        }
-    }
-    Ok(rows)
-}
-
-fn column_privileges(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let mut rows = Vec::new();
-    for x in standard_tables(s, &Listing::default()) {
-        for (_, column) in x.live_columns() {
-            for privilege in ["INSERT", "SELECT", "UPDATE", "REFERENCES"] {
-                rows.push(vec![
-                    Datum::text("postgres"),
-                    Datum::text("postgres"),
-                    catalog(s),
-                    Datum::text(x.schema_name.as_str()),
-                    Datum::text(x.name.as_str()),
-                    Datum::text(column.name.as_str()),
-                    Datum::text(privilege),
-                    yes_or_no(true),
-                ]);
-            }
-        }
-    }
-    Ok(rows)
 }

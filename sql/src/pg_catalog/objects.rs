@@ -1,19 +1,20 @@
 //! The catalog rows of schemas, databases and comments, and of the built-in languages and
-//! tablespaces. Literal OIDs are PostgreSQL's: 10 is the role `postgres`, 6171 the role `pg_database_owner`.
+//! tablespaces. Literal OIDs are PostgreSQL's: 10 is the role `postgres`.
 
 use super::access_methods::{ACCESS_METHODS, PG_AM};
 use super::collations::PG_COLLATION;
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use super::extension::PG_EXTENSION;
+use super::grants::acl_array;
 use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
+use super::roles::PG_AUTHID;
 use super::row::*;
 use crate::catalog::database::LOCALE;
-use crate::catalog::desc::{
-    CatalogSnapshot, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, SchemaDesc,
-};
+use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL, SchemaDesc};
 use crate::catalog::listing::Listing;
 use crate::error::SqlError;
+use crate::types::acl::{Acl, AclClass, POSTGRES_ROLE, PUBLIC_ROLE, Privileges};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
@@ -55,27 +56,23 @@ pub(super) fn pg_tablespace(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     ])
 }
 
-/// Privileges as an array of aclitem texts.
-fn acl(items: &[&str]) -> Datum {
-    array(
-        Oid::ACLITEM,
-        items.iter().map(|i| Datum::text(*i)).collect(),
-    )
-}
-
-/// The privileges on system schemas.
-const SYSTEM_RIGHTS: &[&str] = &["postgres=UC/postgres", "=U/postgres"];
-
-/// The initial privileges of pg_catalog and pontoon_internal. They equal those in pg_namespace, so pg_dump
-/// writes no GRANT for these schemas.
-pub(super) fn pg_init_privs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+/// The initial privileges of pg_catalog and pontoon_internal, so that pg_dump writes no GRANT for these schemas
+/// unless they have changed.
+pub(super) fn pg_init_privs(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let initial = Acl::granted_by(
+        POSTGRES_ROLE,
+        [
+            (POSTGRES_ROLE, AclClass::Schema.privileges()),
+            (PUBLIC_ROLE, Privileges::USAGE),
+        ],
+    );
     let row = |(schema, source): (Oid, &str)| {
         vec![
             Datum::Oid(schema),
             fixed_oid(PG_NAMESPACE),
             Datum::Int4(0),
             Datum::text(source),
-            acl(SYSTEM_RIGHTS),
+            acl_array(s, Some(&initial)),
         ]
     };
     Ok([(PG_CATALOG, "i"), (PONTOON_INTERNAL, "e")].map(row).into())
@@ -83,24 +80,11 @@ pub(super) fn pg_init_privs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 
 pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |schema: &SchemaDesc| {
-        let (owner, rights) = match schema.oid {
-            PUBLIC => (
-                Oid(6171),
-                acl(&[
-                    "pg_database_owner=UC/pg_database_owner",
-                    "=U/pg_database_owner",
-                ]),
-            ),
-            PG_CATALOG | INFORMATION_SCHEMA | PONTOON_INTERNAL => {
-                (schema.owner, acl(SYSTEM_RIGHTS))
-            }
-            _ => (schema.owner, NULL),
-        };
         vec![
             Datum::Oid(schema.oid),
             Datum::text(schema.name.as_str()),
-            Datum::Oid(owner),
-            rights,
+            Datum::Oid(schema.owner),
+            acl_array(s, schema.grants.acl.as_ref()),
         ]
     };
     Ok(s.schemas.values().map(|x| row(x)).collect())
@@ -124,23 +108,7 @@ pub(super) fn pg_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::text(LOCALE),
             NULL,
             NULL,
-            NULL,
-        ]
-    });
-    Ok(rows.collect())
-}
-
-pub(super) fn pg_db_role_setting(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let databases = s.databases.0.values().filter(|d| !d.settings.is_empty());
-    let rows = databases.map(|d| {
-        let settings = d
-            .settings
-            .iter()
-            .map(|(name, value)| Datum::text(format!("{name}={value}")));
-        vec![
-            Datum::Oid(d.oid),
-            INVALID_OID,
-            array(Oid::TEXT, settings.collect()),
+            acl_array(s, d.grants.acl.as_ref()),
         ]
     });
     Ok(rows.collect())
@@ -207,11 +175,21 @@ pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
 }
 
 pub(super) fn pg_shdescription(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = s.databases.0.values().filter_map(|d| {
+    let databases = s
+        .databases
+        .0
+        .values()
+        .map(|d| (d.oid, PG_DATABASE, &d.comment));
+    let all = databases.chain(
+        s.roles
+            .all()
+            .map(|role| (role.oid, PG_AUTHID, &role.comment)),
+    );
+    let rows = all.filter_map(|(oid, class, comment)| {
         Some(vec![
-            Datum::Oid(d.oid),
-            fixed_oid(PG_DATABASE),
-            Datum::text(d.comment.as_deref()?),
+            Datum::Oid(oid),
+            fixed_oid(class),
+            Datum::text(comment.as_deref()?),
         ])
     });
     Ok(rows.collect())

@@ -18,6 +18,7 @@ fn rows(
     cx: &dyn EvalContext,
     columns: fn(Progress) -> Option<Row>,
 ) -> Result<Vec<Row>, SqlError> {
+    let rights = catalog.rights(cx.current_role());
     let rows = cx
         .backends_with_progress()?
         .into_iter()
@@ -28,7 +29,9 @@ fn rows(
                 Datum::Oid(backend.database),
                 text_or_null(database.map(|database| database.name.as_str())),
             ];
-            row.extend(columns(backend.activity.progress?)?);
+            let is_shown = rights.may_watch(rights.role_of_session(&backend.user));
+            let values = columns(backend.activity.progress?)?.into_iter();
+            row.extend(values.map(|value| if is_shown { value } else { NULL }));
             Some(row)
         });
     Ok(rows.collect())

@@ -105,8 +105,15 @@ pub(super) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
         .tables(s)
         .into_iter()
         .filter_map(|table| table.row_type());
-    let built_in =
-        built_in.filter_map(|x| Some(type_row(x, x.name, s.schema_of_built_in(x.oid)?, None, cx)));
+    let built_in = built_in.filter_map(|x| {
+        Some(type_row(
+            x,
+            x.name,
+            (s.schema_of_built_in(x.oid)?, Oid(10), NULL),
+            None,
+            cx,
+        ))
+    });
     let user = s
         .types
         .values()
@@ -132,7 +139,15 @@ pub(super) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
                     },
                     None => type_facts(oid)?,
                 };
-                Some(type_row(&facts, &name, ty.schema, s.domain(oid), cx))
+                let acl =
+                    super::grants::acl_array(s, ty.grants.acl.as_ref().filter(|_| oid == ty.oid));
+                Some(type_row(
+                    &facts,
+                    &name,
+                    (ty.schema, ty.owner, acl),
+                    s.domain(oid),
+                    cx,
+                ))
             })
         });
     Ok(built_in.chain(user.flatten()).collect())
@@ -159,7 +174,7 @@ pub(super) fn pg_enum(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 fn type_row(
     x: &TypeInfo,
     name: &str,
-    schema: Oid,
+    (schema, owner, acl): (Oid, Oid, Datum),
     domain: Option<&DomainDesc>,
     cx: &dyn EvalContext,
 ) -> Row {
@@ -179,7 +194,7 @@ fn type_row(
         Datum::Oid(x.oid),
         Datum::text(name),
         Datum::Oid(schema),
-        fixed_oid(10),
+        Datum::Oid(owner),
         Datum::Int2(x.len),
         Datum::Bool(x.by_value),
         Datum::text(x.kind.to_string()),
@@ -210,7 +225,7 @@ fn type_row(
         )),
         text_or_null(default),
         text_or_null(default.map(|sql| with_type_names(sql, cx))),
-        NULL,
+        acl,
     ]
 }
 

@@ -5,8 +5,8 @@
 use super::access_methods::default_opclass;
 use super::collations;
 use super::definitions::{default_text, index_definition, qualified, view_definition};
+use super::grants::acl_array;
 use super::registered::{storage_of, type_facts};
-use super::roles::role_name;
 use super::row::*;
 use super::tables::TABLES;
 use crate::catalog::desc::{
@@ -76,6 +76,8 @@ struct Class<'a> {
     options: &'a [String],
     /// The source of `relpersistence` and `relreplident`. An index has the value of its table.
     tuning: TableTuning,
+    /// `relacl`.
+    acl: Datum,
 }
 
 /// A one-letter catalog code as text, or `default` if there is none.
@@ -146,7 +148,7 @@ fn class_row(c: &Class<'_>) -> Row {
         INVALID_OID,
         INVALID_OID,
         INVALID_OID,
-        NULL,
+        c.acl.clone(),
         options_array(c.options),
         text_or_null(c.bound.as_deref()),
     ]
@@ -182,6 +184,10 @@ impl<'a> Class<'a> {
             bound: super::partitions::bound_definition(s, table, cx),
             options: &table.options,
             tuning: table.tuning,
+            acl: acl_array(
+                s,
+                table.grants.acl.as_ref().filter(|_| !table.is_composite()),
+            ),
         }
     }
 
@@ -234,6 +240,7 @@ pub(super) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCont
             schema: seq.schema,
             owner: seq.owner,
             kind: "S",
+            acl: acl_array(s, seq.grants.acl.as_ref()),
             columns: 3,
             ..Class::default()
         }));
@@ -261,6 +268,8 @@ struct Attribute<'a> {
     is_inherited: bool,
     /// `attinhcount`: the number of parent tables that have the column.
     sources: usize,
+    /// `attacl`.
+    acl: Datum,
 }
 
 impl<'a> Attribute<'a> {
@@ -281,6 +290,7 @@ impl<'a> Attribute<'a> {
             dropped: false,
             is_inherited: false,
             sources: 0,
+            acl: NULL,
         }
     }
 
@@ -322,7 +332,7 @@ impl<'a> Attribute<'a> {
             } else {
                 Datum::Oid(collations::effective(self.ty.oid, self.collation))
             },
-            NULL,
+            self.acl.clone(),
             options_array(&self.tuning.options),
             NULL,
             NULL,
@@ -369,6 +379,7 @@ fn column_row(s: &CatalogSnapshot, table: &TableDesc, column: &ColumnDesc) -> Ro
         dropped: column.dropped,
         is_inherited: table.inheritance.inherited_columns.contains(&column.attnum),
         sources: s.column_sources(table, &column.name),
+        acl: acl_array(s, table.grants.columns.get(&column.attnum)),
     }
     .row()
 }
@@ -579,7 +590,7 @@ pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         vec![
             Datum::text(v.schema_name.as_str()),
             Datum::text(v.name.as_str()),
-            Datum::text(role_name(v.owner)),
+            Datum::text(s.roles.name_of(v.owner)),
             NULL,
             Datum::Bool(!v.indexes.is_empty()),
             Datum::Bool(!v.is_unpopulated),
@@ -594,7 +605,7 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         vec![
             Datum::text(schema),
             Datum::text(name),
-            Datum::text(role_name(owner)),
+            Datum::text(s.roles.name_of(owner)),
             NULL,
             Datum::Bool(indexed),
             Datum::Bool(false),
@@ -621,7 +632,7 @@ pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             vec![
                 Datum::text(v.schema),
                 Datum::text(v.name),
-                Datum::text("postgres"),
+                Datum::text(s.roles.name_of(Oid(10))),
                 NULL,
             ]
         })
@@ -630,7 +641,7 @@ pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         vec![
             Datum::text(v.schema_name.as_str()),
             Datum::text(v.name.as_str()),
-            Datum::text(role_name(v.owner)),
+            Datum::text(s.roles.name_of(v.owner)),
             Datum::text(view_definition(v, s, cx)),
         ]
     }));
@@ -660,11 +671,16 @@ pub(super) fn pg_indexes(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 
 pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |q: &SequenceDesc| {
-        let (last, called) = cx.sequence_position(q.oid)?;
+        let (last, called) = match cx.sequence_position(q.oid) {
+            Err(error) if error.state == crate::error::SqlState::INSUFFICIENT_PRIVILEGE => {
+                (0, false)
+            }
+            position => position?,
+        };
         Ok(vec![
             Datum::text(q.schema_name.as_str()),
             Datum::text(q.name.as_str()),
-            Datum::text(role_name(q.owner)),
+            Datum::text(s.roles.name_of(q.owner)),
             Datum::Oid(q.ty),
             Datum::Int8(q.start),
             Datum::Int8(q.min),

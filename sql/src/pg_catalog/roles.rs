@@ -1,147 +1,240 @@
-//! Roles: the superuser and PostgreSQL's predefined ones. There are no others yet.
+//! The catalog rows of roles, their memberships and their variables, and of the host rules.
 
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::host_rules::{Addresses, CertificateDemand, HostRule, ListedName};
+use crate::catalog::role::{DATABASE_OWNER, RoleDesc};
 use crate::error::SqlError;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
-/// OID and name.
-const ROLES: &[(u32, &str)] = &[
-    (10, "postgres"),
-    (6171, "pg_database_owner"),
-    (6181, "pg_read_all_data"),
-    (6182, "pg_write_all_data"),
-    (3373, "pg_monitor"),
-    (3374, "pg_read_all_settings"),
-    (3375, "pg_read_all_stats"),
-    (3377, "pg_stat_scan_tables"),
-    (4569, "pg_read_server_files"),
-    (4570, "pg_write_server_files"),
-    (4571, "pg_execute_server_program"),
-    (4200, "pg_signal_backend"),
-    (4544, "pg_checkpoint"),
-];
+/// OID of pg_authid.
+pub(super) const PG_AUTHID: u32 = 1260;
+/// What the public views show of a password.
+const HIDDEN: &str = "********";
 
 type Rows = Result<Vec<Row>, SqlError>;
 
-/// Name of a role; PostgreSQL's text for one that does not exist.
-pub(super) fn role_name(oid: Oid) -> String {
-    let found = ROLES.iter().find(|(n, _)| *n == oid.0);
-    found.map_or_else(
-        || format!("unknown (OID={})", oid.0),
-        |(_, name)| (*name).to_owned(),
-    )
-}
-
-/// The OID of a role.
-pub(super) fn role_oid(name: &str) -> Option<Oid> {
-    ROLES
+/// Variables as an array of `name=value`.
+pub(super) fn settings_array(settings: &[(String, String)]) -> Datum {
+    let texts = settings
         .iter()
-        .find(|(_, n)| *n == name)
-        .map(|(oid, _)| Oid(*oid))
+        .map(|(name, value)| Datum::text(format!("{name}={value}")));
+    array(Oid::TEXT, texts.collect())
 }
 
-/// The attributes of a role: superuser, inherit, create role, create database, log in, replication, bypass
-/// row security.
-fn attributes(oid: u32) -> [Datum; 7] {
-    let is_superuser = oid == 10;
-    [
-        Datum::Bool(is_superuser),
-        Datum::Bool(true),
-        Datum::Bool(is_superuser),
-        Datum::Bool(is_superuser),
-        Datum::Bool(is_superuser),
-        Datum::Bool(is_superuser),
-        Datum::Bool(is_superuser),
-    ]
+/// `rolconfig`: the variables of a role in all databases.
+fn config(role: &RoleDesc) -> Datum {
+    role.settings
+        .get(&0)
+        .map_or(NULL, |settings| settings_array(settings))
 }
 
-pub(super) fn pg_authid(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |&(oid, name): &(u32, &str)| {
-        let mut row = vec![fixed_oid(oid), Datum::text(name)];
-        row.extend(attributes(oid));
-        row.extend([Datum::Int4(-1), NULL, NULL]);
+fn valid_until(role: &RoleDesc) -> Datum {
+    role.valid_until.map_or(NULL, Datum::Timestamptz)
+}
+
+/// The columns from `rolname` to `rolreplication`.
+fn name_and_flags(role: &RoleDesc) -> impl Iterator<Item = Datum> {
+    let flags = [
+        role.is_superuser,
+        role.inherits,
+        role.creates_roles,
+        role.creates_databases,
+        role.can_log_in,
+        role.replicates,
+    ];
+    std::iter::once(Datum::text(role.name.as_str())).chain(flags.map(Datum::Bool))
+}
+
+pub(super) fn pg_authid(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |role: &RoleDesc| {
+        let mut row = vec![Datum::Oid(role.oid)];
+        row.extend(name_and_flags(role));
+        row.extend([
+            Datum::Bool(role.bypasses_row_security),
+            Datum::Int4(role.connection_limit),
+        ]);
+        row.extend([text_or_null(role.password.as_deref()), valid_until(role)]);
         row
     };
-    Ok(ROLES.iter().map(row).collect())
+    Ok(s.roles.all().map(row).collect())
 }
 
-pub(super) fn pg_roles(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |&(oid, name): &(u32, &str)| {
-        let [
-            superuser,
-            inherit,
-            role,
-            database,
-            login,
-            replication,
-            bypass,
-        ] = attributes(oid);
-        vec![
-            Datum::text(name),
-            superuser,
-            inherit,
-            role,
-            database,
-            login,
-            replication,
-            Datum::Int4(-1),
-            Datum::text("********"),
-            NULL,
-            bypass,
-            NULL,
-            fixed_oid(oid),
-        ]
+pub(super) fn pg_roles(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |role: &RoleDesc| {
+        let mut row = Vec::from_iter(name_and_flags(role));
+        row.extend([
+            Datum::Int4(role.connection_limit),
+            Datum::text(HIDDEN),
+            valid_until(role),
+        ]);
+        row.extend([
+            Datum::Bool(role.bypasses_row_security),
+            config(role),
+            Datum::Oid(role.oid),
+        ]);
+        row
     };
-    Ok(ROLES.iter().map(row).collect())
+    Ok(s.roles.all().map(row).collect())
 }
 
-fn user_row(password: Datum) -> Row {
-    vec![
-        Datum::text("postgres"),
-        fixed_oid(10),
-        Datum::Bool(true),
-        Datum::Bool(true),
-        Datum::Bool(true),
-        Datum::Bool(true),
-        password,
-        NULL,
-        NULL,
-    ]
-}
-
-pub(super) fn pg_user(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(vec![user_row(Datum::text("********"))])
-}
-
-pub(super) fn pg_shadow(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(vec![user_row(NULL)])
-}
-
-pub(super) fn pg_group(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let groups = ROLES.iter().filter(|(oid, _)| *oid != 10);
-    Ok(groups
-        .map(|&(oid, name)| {
-            let members = if matches!(oid, 3374 | 3375 | 3377) {
-                vec![fixed_oid(3373)]
-            } else {
-                vec![]
-            };
-            vec![Datum::text(name), fixed_oid(oid), array(Oid::OID, members)]
-        })
+fn users(s: &CatalogSnapshot, password: fn(&RoleDesc) -> Option<&str>) -> Rows {
+    let row = |role: &RoleDesc| {
+        let flags = [
+            role.creates_databases,
+            role.is_superuser,
+            role.replicates,
+            role.bypasses_row_security,
+        ];
+        let mut row = vec![Datum::text(role.name.as_str()), Datum::Oid(role.oid)];
+        row.extend(flags.map(Datum::Bool));
+        row.extend([
+            text_or_null(password(role)),
+            valid_until(role),
+            config(role),
+        ]);
+        row
+    };
+    Ok(s.roles
+        .all()
+        .filter(|role| role.can_log_in)
+        .map(row)
         .collect())
 }
 
-pub(super) fn pg_auth_members(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok([3374, 3375, 3377]
-        .map(|role| {
+pub(super) fn pg_user(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    users(s, |_| Some(HIDDEN))
+}
+
+pub(super) fn pg_shadow(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    users(s, |role| role.password.as_deref())
+}
+
+pub(super) fn pg_group(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |group: &RoleDesc| {
+        let members = s
+            .roles
+            .all()
+            .filter(|role| role.member_of.iter().any(|of| of.role == group.oid));
+        let members = array(Oid::OID, members.map(|role| Datum::Oid(role.oid)).collect());
+        vec![
+            Datum::text(group.name.as_str()),
+            Datum::Oid(group.oid),
+            members,
+        ]
+    };
+    Ok(s.roles
+        .all()
+        .filter(|role| !role.can_log_in)
+        .map(row)
+        .collect())
+}
+
+pub(super) fn pg_auth_members(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = s.roles.all().flat_map(|member| {
+        member.member_of.iter().map(|of| {
             vec![
-                fixed_oid(role),
-                fixed_oid(3373),
-                fixed_oid(10),
-                Datum::Bool(false),
+                Datum::Oid(of.role),
+                Datum::Oid(member.oid),
+                Datum::Oid(of.grantor),
+                Datum::Bool(of.is_admin),
             ]
         })
-        .to_vec())
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn pg_db_role_setting(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let of_databases = s
+        .databases
+        .0
+        .values()
+        .map(|d| (d.oid, Oid::INVALID, &d.settings));
+    let of_roles = s.roles.all().flat_map(|role| {
+        role.settings
+            .iter()
+            .map(|(database, settings)| (Oid(*database), role.oid, settings))
+    });
+    // A role keeps its variables for a database that is dropped.
+    let exists = |database| database == Oid::INVALID || s.databases.0.contains_key(&database);
+    let all = of_databases
+        .chain(of_roles)
+        .filter(|(database, _, settings)| !settings.is_empty() && exists(*database));
+    let rows = all.map(|(database, role, settings)| {
+        vec![
+            Datum::Oid(database),
+            Datum::Oid(role),
+            settings_array(settings),
+        ]
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn pg_hba_file_rules(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let list = |names: &[ListedName]| {
+        array(
+            Oid::TEXT,
+            names
+                .iter()
+                .map(|name| Datum::text(name.text.as_str()))
+                .collect(),
+        )
+    };
+    let row = |rule: HostRule| {
+        let [address, mask] = match rule.addresses {
+            None => [NULL; 2],
+            Some(Addresses::All) => [Datum::text("all"), NULL],
+            Some(Addresses::Loopback) => [Datum::text("localhost"), NULL],
+            Some(Addresses::Network(address, mask)) => {
+                [address, mask].map(|ip| Datum::text(ip.to_string()))
+            }
+        };
+        let option = rule.certificate.map(|demand| match demand {
+            CertificateDemand::Signed => "clientcert=verify-ca",
+            CertificateDemand::Named => "clientcert=verify-full",
+        });
+        let options = option.map_or(NULL, |option| array(Oid::TEXT, vec![Datum::text(option)]));
+        let mut row = vec![
+            Datum::Int4(rule.line),
+            Datum::text(rule.connection),
+            list(&rule.databases),
+            list(&rule.users),
+        ];
+        row.extend([address, mask, Datum::text(rule.method_name), options, NULL]);
+        row
+    };
+    Ok(s.roles.host_rules()?.into_iter().map(row).collect())
+}
+
+/// `information_schema.enabled_roles`.
+pub(super) fn enabled_roles(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
+    let enabled = s
+        .roles
+        .all()
+        .filter(|role| rights.has_privileges_of(role.oid));
+    Ok(enabled
+        .map(|role| vec![Datum::text(role.name.as_str())])
+        .collect())
+}
+
+/// `information_schema.applicable_roles`.
+pub(super) fn applicable_roles(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
+    let explicit = s.roles.all().flat_map(|role| {
+        role.member_of
+            .iter()
+            .map(|of| (role.oid, of.role, of.is_admin))
+    });
+    let all = explicit.chain(
+        rights
+            .database()
+            .map(|database| (database.owner(), DATABASE_OWNER, false)),
+    );
+    let name = |role| Datum::text(s.roles.name_of(role));
+    let own = all.filter(|(member, ..)| rights.has_privileges_of(*member));
+    Ok(own
+        .map(|(member, role, is_admin)| vec![name(member), name(role), yes_or_no(is_admin)])
+        .collect())
 }

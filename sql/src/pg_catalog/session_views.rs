@@ -40,6 +40,7 @@ fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {
         Kind::Text => ("string", NULL, NULL, NULL),
     };
     let context = match v.changeable {
+        Changeable::User if crate::settings::variables::needs_superuser(v.name) => "superuser",
         Changeable::User => "user",
         Changeable::Internal => "internal",
         Changeable::Restart => "postmaster",

@@ -22,19 +22,29 @@ jit_inlining_time:float8 jit_optimization_count:int8 jit_optimization_time:float
 jit_emission_count:int8 jit_emission_time:float8";
 
 pub(super) fn pg_stat_statements(
-    _: &CatalogSnapshot,
+    catalog: &CatalogSnapshot,
     cx: &dyn EvalContext,
 ) -> Result<Vec<Row>, SqlError> {
+    let rights = catalog.rights(cx.current_role());
     let row = |statement: StatementStatistics| {
-        let times = statement.times;
+        let (times, is_shown) = (statement.times, rights.may_watch(statement.role));
         let mut row = vec![
-            fixed_oid(10),
+            Datum::Oid(statement.role),
             Datum::Oid(statement.database),
             Datum::Bool(true),
-            Datum::Int8(statement.id),
+            if is_shown {
+                Datum::Int8(statement.id)
+            } else {
+                NULL
+            },
+            Datum::text(if is_shown {
+                &statement.query
+            } else {
+                super::activity::HIDDEN_QUERY
+            }),
         ];
         // As in PostgreSQL while `pg_stat_statements.track_planning` is off.
-        row.extend([Datum::text(statement.query), Datum::Int8(0)]);
+        row.push(Datum::Int8(0));
         row.extend([0.0; 5].map(Datum::Float8));
         row.push(number(times.calls));
         let (mean, deviation) = (times.mean_ms(), times.deviation_ms());

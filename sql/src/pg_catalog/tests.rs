@@ -42,6 +42,7 @@ fn sample() -> CatalogSnapshot {
         (INFORMATION_SCHEMA, "information_schema"),
     ] {
         let schema = SchemaDesc {
+            grants: crate::types::acl::Grants::default(),
             oid,
             name: name.to_owned(),
             owner: Oid(10),
@@ -139,6 +140,7 @@ fn sample() -> CatalogSnapshot {
         ..table.clone()
     };
     let sequence = SequenceDesc {
+        grants: crate::types::acl::Grants::default(),
         oid: Oid(20_001),
         name: "thing_id_seq".to_owned(),
         schema: PUBLIC,

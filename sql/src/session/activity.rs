@@ -140,13 +140,14 @@ impl Session {
                 .map(|prepared| &*prepared.parsed),
             _ => Some(parsed),
         };
+        self.last_rights.0 = self.shared.settings.lock().current().identity.current();
         self.statistics_key = counted.map(|parsed| (parsed.fingerprint, Arc::clone(&parsed.text)));
     }
 
     /// Counts the statement that has just ended, unless it has failed and so has no `rows`.
     pub(super) fn end_counting(&mut self, duration: Duration, rows: Option<u64>) {
         if let (Some((id, text)), Some(rows)) = (self.statistics_key.take(), rows) {
-            let key = (self.shared.catalog.database, id);
+            let key = (self.last_rights.0, self.shared.catalog.database, id);
             self.shared
                 .engine
                 .statement_stats
@@ -161,7 +162,11 @@ impl Session {
 
     /// Adds the further rows of a suspended portal, and their time, to the totals of its statement.
     pub fn record_resumed_portal(&self, fingerprint: i64, duration: Duration, rows: u64) {
-        let key = (self.shared.catalog.database, fingerprint);
+        let key = (
+            self.last_rights.0,
+            self.shared.catalog.database,
+            fingerprint,
+        );
         self.shared
             .engine
             .statement_stats

@@ -1,4 +1,4 @@
-//! Opens a session on a database, and checks cluster-wide which sessions use one.
+//! Checks cluster-wide which sessions use a database.
 //!
 //! A database is dropped, renamed or copied only while no other session uses it. The check can miss a session
 //! that connects concurrently, or whose node does not respond. If its database is dropped, that session cannot
@@ -8,28 +8,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pontoon_kv::Txn;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::state::Session;
 use super::transaction::inside_block;
-use crate::catalog::database::DatabaseDesc;
 use crate::catalog::desc::CatalogSnapshot;
-use crate::ddl::template_name;
-use crate::engine::context::{DATABASE_OWNER, SharedSession, now_micros};
-use crate::engine::node::{Engine, SessionStart};
+use crate::ddl::{authorize_database_command, template_name};
+use crate::engine::context::SharedSession;
 use crate::engine::termination::Cause;
 use crate::error::{SqlError, SqlState};
-use crate::exec::remote::DatabaseSessionsRequest;
+use crate::exec::remote::{BackendsRequest, DatabaseSessionsRequest};
 use crate::parse::statement::DatabaseCommand;
-use crate::settings::values::Settings;
 
 /// How long to wait for other sessions to exit, as in PostgreSQL.
 const SESSIONS_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval during that wait.
 const COUNT_EVERY: Duration = Duration::from_millis(20);
-/// How long a new session waits for the latest database list when its database is cached. The timeout lets a
-/// partitioned node still accept sessions.
-const DATABASE_REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl SharedSession {
     /// The catalog that a transaction of this session sees.
@@ -44,53 +38,6 @@ impl SharedSession {
         }
         self.termination.request(Cause::DatabaseDropped);
         Err(Cause::DatabaseDropped.error())
-    }
-}
-
-impl Engine {
-    /// Opens a session.
-    pub async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
-        if start.user != DATABASE_OWNER {
-            return Err(SqlError::notice(
-                crate::error::Severity::Fatal,
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                format!("role \"{}\" does not exist", start.user),
-            ));
-        }
-        let database = self.connectable_database(&start.database).await?;
-        let settings = Settings::new(&[&database.settings[..], &start.settings].concat())?;
-        let mut shared = SharedSession::new(
-            Arc::clone(self),
-            database.oid,
-            start.user,
-            start.pid,
-            settings,
-        );
-        shared.connection = start.client.map(|client| (client, now_micros()));
-        Ok(Session::new(shared))
-    }
-
-    /// The database to which a session may connect under that name.
-    pub(super) async fn connectable_database(
-        &self,
-        name: &str,
-    ) -> Result<Arc<DatabaseDesc>, SqlError> {
-        let newest = async { self.catalogs.databases(&self.begin_reading().await?).await };
-        let database = match self.catalogs.latest_databases().named(name) {
-            Ok(cached) => match timeout(DATABASE_REFRESH_TIMEOUT, newest).await {
-                Ok(Ok(newest)) => newest.named(name)?,
-                _ => cached,
-            },
-            Err(_) => newest.await?.named(name)?,
-        };
-        if !database.allows_connections {
-            let message = format!("database \"{name}\" is not currently accepting connections");
-            return Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                message,
-            ));
-        }
-        Ok(database)
     }
 }
 
@@ -118,6 +65,7 @@ impl Session {
             return Err(inside_block(tag));
         }
         let (runner, catalog) = self.catalog_for_lookup().await?;
+        authorize_database_command(&runner.rights(&catalog), name, command)?;
         let Ok(database) = catalog.databases.named(subject) else {
             return Ok(());
         };
@@ -129,6 +77,15 @@ impl Session {
         };
         if fails_anyway {
             return Ok(());
+        }
+        if terminates && !runner.rights(&catalog).is_superuser() {
+            let all = runner.shared.backends(BackendsRequest::default()).await;
+            let mut ended = all
+                .iter()
+                .filter(|backend| backend.database == database.oid);
+            ended.try_for_each(|backend| {
+                runner.rights(&catalog).check_signal(&backend.user, false)
+            })?;
         }
         let request = DatabaseSessionsRequest {
             database: database.oid,

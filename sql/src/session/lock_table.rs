@@ -5,12 +5,16 @@
 //! other transactions are not blocked. Instead, the holder's later reads are validated at commit, at every
 //! isolation level: the holder commits only if no other transaction has changed what it has read.
 
+use std::sync::Arc;
+
 use super::state::Session;
 use super::statement::done;
+use crate::catalog::securable::Securable;
 use crate::engine::advisory;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{LockMode, LockTable};
 use crate::result::Outcome;
+use crate::types::acl::Privileges;
 use crate::types::advisory::{AdvisoryCall, AdvisoryLock};
 
 impl Session {
@@ -18,6 +22,14 @@ impl Session {
         self.require_block("LOCK TABLE")?;
         for name in &lock.tables {
             let table = self.table_named(name).await?;
+            let (runner, catalog) = self.catalog_for_lookup().await?;
+            let mut any_of = Privileges::UPDATE | Privileges::DELETE | Privileges::TRUNCATE;
+            if lock.mode == LockMode::Weak {
+                any_of = any_of | Privileges::SELECT | Privileges::INSERT;
+            }
+            runner
+                .rights(&catalog)
+                .check(&Securable::Relation(Arc::clone(&table)), any_of)?;
             if lock.mode == LockMode::Weak {
                 continue;
             }

@@ -9,7 +9,8 @@
 //! * `constraints`: SET CONSTRAINTS and deferred checks. `maintenance`: VACUUM and ANALYZE.
 //! * `extended`: the extended protocol. `state`: `Session` itself, and the retries of statements.
 //! * `temporary`: ON COMMIT of temporary tables, and DISCARD TEMP.
-//! * `databases`: opens a session on a database, and checks cluster-wide which sessions use one.
+//! * `login`: admits a client and opens its session. `redact`: hides values in its errors.
+//! * `databases`: checks cluster-wide which sessions use one.
 
 mod activity;
 mod constraints;
@@ -19,12 +20,14 @@ mod databases;
 mod explain;
 mod extended;
 mod lock_table;
+mod login;
 mod maintenance;
 mod operator;
 mod past;
 mod prefetch;
 mod prepared;
 mod ranges;
+mod redact;
 mod replay;
 mod state;
 mod statement;
@@ -33,6 +36,7 @@ mod transaction;
 
 pub use crate::interrupt::CancelHandle;
 pub use crate::parse::Parsed;
+pub use login::{Login, LoginFlags};
 pub use state::Session;
 pub(crate) use state::{StatementToRun, read_only_error};
 

@@ -8,7 +8,7 @@ use pontoon_kv::Span;
 
 use super::state::Session;
 use crate::catalog::database::POSTGRES_DATABASE;
-use crate::engine::context::{DATABASE_OWNER, SharedSession};
+use crate::engine::context::SharedSession;
 use crate::engine::node::Engine;
 use crate::error::{SqlError, SqlState};
 use crate::parse::Statement;
@@ -73,14 +73,13 @@ impl Engine {
 
     /// Opens a superuser session, with backend pid 0, in the database `postgres` without contacting the
     /// cluster.
-    fn operator_session(self: &Arc<Self>) -> Result<Session, SqlError> {
-        let database = self.catalogs.latest_databases().named("postgres");
+    pub(super) fn operator_session(self: &Arc<Self>) -> Result<Session, SqlError> {
+        let database = self.catalogs.latest_shared().databases.named("postgres");
         let database = database.map_or(POSTGRES_DATABASE, |database| database.oid);
-        let (user, settings) = (DATABASE_OWNER.to_owned(), Settings::new(&[])?);
+        let settings = Settings::new(&[])?;
         Ok(Session::new(SharedSession::new(
             Arc::clone(self),
             database,
-            user,
             0,
             settings,
         )))

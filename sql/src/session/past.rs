@@ -90,6 +90,7 @@ impl Runner {
         };
         let txn = engine.db.begin(options).await?;
         let catalog = self.shared.load_catalog(&txn).await?;
+        let catalog = self.shared.with_present(catalog, &txn).await?;
         let reader = Self {
             txn,
             read_only: true,

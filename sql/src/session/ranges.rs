@@ -12,6 +12,7 @@ use crate::bind::tree::BoundStatement;
 use crate::bind::{BindContext, Binder, KeyColumn};
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, Relation, TableDesc};
 use crate::catalog::names;
+use crate::catalog::rights::denied;
 use crate::catalog::temporary::TEMPORARY;
 use crate::engine::node::virtual_table;
 use crate::engine::run::{Runner, rows_of};
@@ -42,6 +43,9 @@ impl Session {
         self.require_no_block(&format!("{tag} ... {what}"))?;
         let (txn, catalog) = self.begin_kv_statement().await?;
         let runner = self.runner(txn);
+        if !runner.rights(&catalog).is_superuser() {
+            return Err(denied(format!("must be superuser to use {what}")));
+        }
         let Some(target) = Target::find(&runner, &catalog, split)? else {
             let name = names::parts(&split.name).join(".");
             self.shared.notice(SqlError::notice(

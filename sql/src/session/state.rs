@@ -30,6 +30,7 @@ use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
 use crate::engine::cancel::{CancelHandle, Interrupts};
 use crate::engine::context::{SharedSession, now_micros};
+use crate::engine::identity::with_usable_path;
 use crate::engine::lock_log::LockLog;
 use crate::engine::registry::Registration;
 use crate::engine::run::{BoundExecutable, BoundedRows, Runner};
@@ -102,6 +103,9 @@ pub struct Session {
     /// The last statement's catalog, if it has user-defined types. Formatting their values needs it, and may
     /// happen after the transaction has ended.
     pub(super) result_catalog: Option<Arc<CatalogSnapshot>>,
+    /// The role of the last statement and, unless that is a superuser, its catalog. They decide what its error
+    /// shows, after the transaction has rolled back.
+    pub(super) last_rights: (Oid, Option<Arc<CatalogSnapshot>>),
     /// Start of the current statement, in microseconds since 1970.
     pub(super) statement_time: i64,
     /// The AS OF timestamp of a schema change's source query, if any.
@@ -123,6 +127,7 @@ impl Session {
         let shared = Arc::new(shared);
         Self {
             _registration: Registration::of(&shared),
+            last_rights: (shared.login_role, None),
             shared,
             transaction: None,
             statements: HashMap::new(),
@@ -342,6 +347,10 @@ impl Session {
         if tx.statements == 0 && !tx.block {
             tx.start_time = statement_time;
         }
+        let values = match &tx.catalog {
+            Some(catalog) => with_usable_path(values, catalog),
+            None => values,
+        };
         Runner {
             shared,
             txn,
@@ -626,7 +635,8 @@ impl Session {
         };
         let (txn, catalog) = self.interrupts().run(begun).await?;
         let had_no_transaction = self.transaction.is_none();
-        let runner = self.runner(txn);
+        let mut runner = self.runner(txn);
+        runner.values = with_usable_path(runner.values, &catalog);
         if had_no_transaction {
             self.transaction = None;
         }

@@ -8,6 +8,9 @@ use super::prepared::Prepared;
 use super::state::{Session, StatementToRun, read_only_error};
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::TableDesc;
+use crate::catalog::rights::denied;
+use crate::catalog::role::CHECKPOINT;
+use crate::engine::identity::is_guarded_variable;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{
@@ -90,8 +93,8 @@ impl Session {
                 self.set_constraints(names, *deferred).boxed().await?;
                 done("SET CONSTRAINTS")
             }
-            Statement::Set(set) => self.set(set),
-            Statement::Reset(name) => self.reset(name.as_deref()),
+            Statement::Set(set) => self.set(set).await,
+            Statement::Reset(name) => self.reset(name.as_deref()).await,
             Statement::Show(name) => self.show(name),
             Statement::Prepare(prepare) => self.prepare_sql(prepare).await,
             Statement::Execute(execute) => self.execute_sql(execute, is_whole_txn).await,
@@ -106,12 +109,7 @@ impl Session {
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
             Statement::Unlisten(_) => done("UNLISTEN"),
-            Statement::CreatePostgresRole => Err(SqlError::new(
-                SqlState::DUPLICATE_OBJECT,
-                "role \"postgres\" already exists",
-            )),
-            Statement::AlterPostgresRole => done("ALTER ROLE"),
-            Statement::Checkpoint => done("CHECKPOINT"),
+            Statement::Checkpoint => self.checkpoint().boxed().await,
             Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),
             Statement::Notify(..) => Err(SqlError::unsupported("NOTIFY")),
             Statement::Unsupported(what) => Err(SqlError::unsupported(what)),
@@ -155,7 +153,7 @@ impl Session {
         }
     }
 
-    fn set(&mut self, set: &Set) -> Result<Outcome, SqlError> {
+    async fn set(&mut self, set: &Set) -> Result<Outcome, SqlError> {
         let name = set.name.as_str();
         if set.local && !self.in_block() {
             self.shared.notice(SqlError::notice(
@@ -172,19 +170,41 @@ impl Session {
             ("transaction_isolation" | "transaction_read_only", Some(value)) => {
                 self.set_transaction(false, &transaction_mode(name, value)?)?;
             }
-            (_, value) => {
-                // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.
-                self.transaction();
-                self.shared.assign(name, value, set.local)?;
-            }
+            (_, value) => self.assign(name, value, set.local).await?,
         }
         done("SET")
     }
 
-    fn reset(&mut self, name: Option<&str>) -> Result<Outcome, SqlError> {
+    async fn assign(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<(), SqlError> {
+        let catalog = match is_guarded_variable(name) {
+            true => self.catalog_for_lookup().boxed().await?.1,
+            false => self.shared.catalog.latest(),
+        };
+        // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.
+        self.transaction();
+        self.shared.assign(name, value, local, &catalog)
+    }
+
+    /// Every commit is durable already, so CHECKPOINT only checks the role.
+    async fn checkpoint(&mut self) -> Result<Outcome, SqlError> {
+        let (runner, catalog) = self.catalog_for_lookup().await?;
+        match runner.rights(&catalog).has_privileges_of(CHECKPOINT) {
+            true => done("CHECKPOINT"),
+            false => Err(denied(
+                "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT",
+            )),
+        }
+    }
+
+    async fn reset(&mut self, name: Option<&str>) -> Result<Outcome, SqlError> {
         self.transaction();
         match name {
-            Some(name) => self.shared.assign(name, None, false)?,
+            Some(name) => self.assign(name, None, false).await?,
             None => self.shared.settings.lock().reset_all(),
         }
         done("RESET")
@@ -358,6 +378,7 @@ impl Session {
     /// A table that a utility statement names. As in PostgreSQL, an error has no position.
     pub(super) async fn table_named(&mut self, name: &Name) -> Result<Arc<TableDesc>, SqlError> {
         let (runner, catalog) = self.catalog_for_lookup().await?;
+        runner.rights(&catalog).check_qualifier(name)?;
         crate::catalog::names::table(&catalog, &runner.values.search_path, name).map_err(
             |mut error| {
                 error.0.position = None;
@@ -375,7 +396,7 @@ impl Session {
                 self.portals.clear();
                 self.cursors.clear();
                 self.statements.clear();
-                self.shared.settings.lock().reset_all();
+                self.shared.settings.lock().discard_all();
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all().boxed().await;
                 done("DISCARD ALL")

@@ -229,7 +229,13 @@ impl Session {
             _ => shared.load_catalog(&txn).await?,
         };
         let catalog = shared.temporary.merge(catalog, &txn).await?;
+        let catalog = shared.with_present(catalog, &txn).await?;
         tx.catalog = Some(Arc::clone(&catalog));
+        let role = shared.settings.lock().current().identity.current();
+        self.last_rights = (
+            role,
+            (!catalog.rights(role).is_superuser()).then(|| Arc::clone(&catalog)),
+        );
         self.result_catalog = (!catalog.types.is_empty()).then(|| Arc::clone(&catalog));
         Ok((txn, catalog))
     }
@@ -498,13 +504,21 @@ impl Session {
             self.transaction();
             if let Some(isolation) = modes.isolation {
                 let name = isolation_name(level(isolation));
-                self.shared
-                    .assign("default_transaction_isolation", Some(name), false)?;
+                self.shared.settings.lock().assign(
+                    "default_transaction_isolation",
+                    Some(name),
+                    false,
+                    false,
+                )?;
             }
             if let Some(read_only) = modes.read_only {
                 let value = if read_only { "on" } else { "off" };
-                self.shared
-                    .assign("default_transaction_read_only", Some(value), false)?;
+                self.shared.settings.lock().assign(
+                    "default_transaction_read_only",
+                    Some(value),
+                    false,
+                    false,
+                )?;
             }
             return Ok(());
         }

@@ -12,8 +12,38 @@ use super::variables::{self, Changeable, Variable};
 use super::zone;
 use crate::error::{SqlError, SqlState};
 use crate::settings::table::VARIABLES;
+use crate::types::Oid;
+use crate::types::acl::POSTGRES_ROLE;
 use crate::types::datetime::Zone;
 use crate::types::encoding::Encoding;
+
+/// The roles of a session, each as its OID and its name when the session assumed it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct SessionRoles {
+    /// `session_user`.
+    pub(crate) session: (Oid, String),
+    /// The role of SET ROLE.
+    pub(crate) role: Option<(Oid, String)>,
+    /// What the variable `is_superuser` reports. The catalog decides about rights.
+    pub(crate) is_superuser: bool,
+}
+
+impl Default for SessionRoles {
+    fn default() -> Self {
+        Self {
+            session: (POSTGRES_ROLE, "postgres".to_owned()),
+            role: None,
+            is_superuser: true,
+        }
+    }
+}
+
+impl SessionRoles {
+    /// `current_user`.
+    pub(crate) fn current(&self) -> Oid {
+        self.role.as_ref().unwrap_or(&self.session).0
+    }
+}
 
 /// The values of all variables, with parsed copies of those that statements read often.
 #[derive(Clone, Debug)]
@@ -23,6 +53,8 @@ pub(crate) struct SettingValues {
     /// The custom variables (undefined names with a dot) that the session has ever set. All layers share them:
     /// after a rollback or a reset such a variable is empty, not unknown.
     custom_names: Arc<Mutex<BTreeSet<String>>>,
+    /// The source of the variables `session_authorization`, `role` and `is_superuser`.
+    pub(crate) identity: SessionRoles,
     /// `TimeZone`.
     pub(crate) time_zone: Zone,
     /// `client_encoding`, unless that needs no conversion.
@@ -51,7 +83,7 @@ pub(crate) struct SettingValues {
     pub(crate) read_only: bool,
     /// `session_replication_role` is `replica`.
     pub(crate) is_replica: bool,
-    /// `search_path`, split.
+    /// `search_path`, split, with the name of the current role for `$user`.
     pub(crate) search_path: Arc<[String]>,
     /// `pontoon.broadcast_max`: the largest join side, in bytes, that is broadcast instead of shuffled.
     pub(crate) broadcast_max_bytes: usize,
@@ -79,6 +111,7 @@ impl Default for SettingValues {
         let mut values = Self {
             changed: BTreeMap::new(),
             custom_names: Arc::default(),
+            identity: SessionRoles::default(),
             time_zone: Zone::Fixed(0),
             client_encoding: None,
             extra_float_digits: 1,
@@ -143,6 +176,28 @@ impl SettingValues {
         }
     }
 
+    /// Sets the roles, and the variables that follow them.
+    pub(crate) fn set_identity(&mut self, identity: &SessionRoles) {
+        self.identity.clone_from(identity);
+        let path = self.value("search_path").unwrap_or_default().to_owned();
+        for (name, value) in [
+            ("session_authorization", identity.session.1.as_str()),
+            (
+                "role",
+                identity.role.as_ref().map_or("none", |(_, name)| name),
+            ),
+            (
+                "is_superuser",
+                if identity.is_superuser { "on" } else { "off" },
+            ),
+            ("search_path", &path),
+        ] {
+            if let Some(variable) = variables::find(name) {
+                self.put(variable, value.to_owned());
+            }
+        }
+    }
+
     /// Updates the parsed copy of `variable`.
     fn derive(&mut self, variable: &Variable, canonical: &str) {
         let number = || canonical.parse().unwrap_or(0);
@@ -175,7 +230,17 @@ impl SettingValues {
             "default_transaction_read_only" => self.read_only = canonical == "on",
             "session_replication_role" => self.is_replica = canonical == "replica",
             "search_path" => {
-                self.search_path = variables::split_names(canonical).unwrap_or_default().into();
+                let (_, user) = self
+                    .identity
+                    .role
+                    .as_ref()
+                    .unwrap_or(&self.identity.session);
+                let names = variables::split_names(canonical)
+                    .unwrap_or_default()
+                    .into_iter();
+                self.search_path = names
+                    .map(|name| if name == "$user" { user.clone() } else { name })
+                    .collect();
             }
             "pontoon.broadcast_max" => {
                 let bytes = number().saturating_mul(1_024);
@@ -243,9 +308,29 @@ impl Settings {
         for (name, value) in start {
             settings.assign(name, Some(value), false, true)?;
         }
-        settings.start = Arc::clone(&settings.session);
-        settings.reports.clear();
+        settings.keep_as_start();
         Ok(settings)
+    }
+
+    /// Makes the values of the session those that RESET restores.
+    pub(crate) fn keep_as_start(&mut self) {
+        self.start = Arc::clone(&self.session);
+        self.reports.clear();
+    }
+
+    /// The roles that RESET restores.
+    pub(crate) fn start_identity(&self) -> &SessionRoles {
+        &self.start.identity
+    }
+
+    /// Changes the roles of the session, or of the transaction if `local`. The caller has checked that it may.
+    pub(crate) fn assume(&mut self, identity: &SessionRoles, local: bool) {
+        if !local {
+            Arc::make_mut(&mut self.session).set_identity(identity);
+        }
+        let mut current = SettingValues::clone(&self.current);
+        current.set_identity(identity);
+        self.replace_current(Arc::new(current));
     }
 
     /// The values in effect now.
@@ -342,8 +427,25 @@ impl Settings {
         }
     }
 
-    /// RESET ALL.
+    /// RESET ALL, which keeps the roles.
     pub(crate) fn reset_all(&mut self) {
+        let start_with = |identity: &SessionRoles| {
+            let mut values = Arc::clone(&self.start);
+            if values.identity != *identity {
+                Arc::make_mut(&mut values).set_identity(identity);
+            }
+            values
+        };
+        let (session, current) = (
+            start_with(&self.session.identity),
+            start_with(&self.current.identity),
+        );
+        self.session = session;
+        self.replace_current(current);
+    }
+
+    /// DISCARD ALL.
+    pub(crate) fn discard_all(&mut self) {
         self.session = Arc::clone(&self.start);
         self.replace_current(Arc::clone(&self.start));
     }

@@ -74,6 +74,47 @@ pub struct Variable {
     pub description: &'static str,
 }
 
+/// Of the variables that a session can set, those that only a superuser may.
+const OF_SUPERUSERS: [&str; 18] = [
+    "commit_delay",
+    "compute_query_id",
+    "deadlock_timeout",
+    "lc_messages",
+    "log_lock_waits",
+    "log_min_duration_statement",
+    "log_min_error_statement",
+    "log_min_messages",
+    "log_statement",
+    "max_stack_depth",
+    "session_replication_role",
+    "temp_file_limit",
+    "track_activities",
+    "track_counts",
+    "track_functions",
+    "track_io_timing",
+    "track_wal_io_timing",
+    "wal_compression",
+];
+
+/// Whether only a superuser may set a variable.
+pub(crate) fn needs_superuser(name: &str) -> bool {
+    OF_SUPERUSERS
+        .iter()
+        .any(|own| own.eq_ignore_ascii_case(name))
+}
+
+/// Fails if only a superuser may set a variable, unless the role is one.
+pub(crate) fn check_settable(name: &str, is_superuser: bool) -> Result<(), SqlError> {
+    if needs_superuser(name) && !is_superuser {
+        let message = format!(
+            "permission denied to set parameter \"{}\"",
+            name.to_ascii_lowercase()
+        );
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(())
+}
+
 /// Looks up a variable by name, case-insensitively.
 pub fn find(name: &str) -> Option<&'static Variable> {
     VARIABLES
@@ -296,14 +337,6 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
         "timezone_abbreviations" => only(&["", "Default"]),
         "default_tablespace" | "temp_tablespaces" => only(&["", "pg_default"]),
         "default_table_access_method" => only(&["heap"]),
-        "session_authorization" => match value.as_str() {
-            "postgres" | "default" => Ok("postgres".to_owned()),
-            _ => Err(no_role(&value)),
-        },
-        "role" => match value.as_str() {
-            "none" | "postgres" => Ok(value),
-            _ => Err(no_role(&value)),
-        },
         "search_path" => split_names(&value)
             .map(|_| value.clone())
             .ok_or_else(|| invalid(variable, &value).with_detail("List syntax is invalid.")),
@@ -314,13 +347,6 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
             .collect()),
         _ => Ok(value),
     }
-}
-
-fn no_role(name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::INVALID_PARAMETER_VALUE,
-        format!("role \"{name}\" does not exist"),
-    )
 }
 
 fn check_date_style(variable: &Variable, value: &str) -> Result<String, SqlError> {

@@ -36,6 +36,7 @@
     reason = "PostgreSQL's arithmetic narrows after range checks, and wraps where it does"
 )]
 
+pub mod acl;
 pub mod advisory;
 pub mod aggregate;
 pub mod array;

@@ -104,8 +104,10 @@ pub trait EvalContext: Send + Sync {
     fn types(&self) -> &dyn UserTypes {
         &NoUserTypes
     }
-    /// The session's user.
-    fn current_user(&self) -> &str;
+    /// The role whose rights apply: `current_user`.
+    fn current_role(&self) -> Oid;
+    /// `session_user`.
+    fn session_role(&self) -> Oid;
     /// Name of the database.
     fn current_database(&self) -> &str;
     /// The backend's process id.

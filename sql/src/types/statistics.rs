@@ -7,6 +7,8 @@ use super::oid::Oid;
 /// Totals over all successful executions of one statement.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct StatementStatistics {
+    /// The role that has run it.
+    pub role: Oid,
     /// Its database.
     pub database: Oid,
     /// Its fingerprint: the column `queryid`.
@@ -70,6 +72,8 @@ impl Durations {
 /// Selects statements; a `None` field matches any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StatementFilter {
+    /// Those of one role.
+    pub role: Option<Oid>,
     /// Their database.
     pub database: Option<Oid>,
     /// Their fingerprint.

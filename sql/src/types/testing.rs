@@ -72,8 +72,11 @@ impl EvalContext for FixedContext {
     fn catalog(&self) -> &dyn CatalogLookup {
         self
     }
-    fn current_user(&self) -> &str {
-        "postgres"
+    fn current_role(&self) -> Oid {
+        super::acl::POSTGRES_ROLE
+    }
+    fn session_role(&self) -> Oid {
+        super::acl::POSTGRES_ROLE
     }
     fn current_database(&self) -> &str {
         "postgres"

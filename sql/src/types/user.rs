@@ -34,6 +34,8 @@ pub struct TypeDesc {
     pub(crate) owner: Oid,
     pub(crate) comment: Option<String>,
     pub(crate) definition: TypeDefinition,
+    #[serde(default)]
+    pub(crate) grants: super::acl::Grants,
 }
 
 /// What a type's values are.

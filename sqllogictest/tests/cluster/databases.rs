@@ -14,7 +14,7 @@ fn connect(cluster: &Cluster, node: usize, database: &str) -> Result<Client, Wir
 }
 
 /// The SQLSTATE, or the last value.
-fn answer(client: &mut Client, sql: &str) -> String {
+pub(super) fn answer(client: &mut Client, sql: &str) -> String {
     match client.scalar(sql) {
         Ok(value) => value.unwrap_or_default(),
         Err(error) => error.code().unwrap_or("closed").to_owned(),

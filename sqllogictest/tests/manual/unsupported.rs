@@ -32,7 +32,7 @@ const MARKERS: [&str; 5] = [
 const COMMANDS: &str = "sql/src/parse/command.rs";
 
 /// The sections of the page, in order.
-const AREAS: [&str; 13] = [
+const AREAS: [&str; 14] = [
     "statements",
     "queries",
     "writes",
@@ -44,6 +44,7 @@ const AREAS: [&str; 13] = [
     "extensions",
     "transactions",
     "settings",
+    "roles",
     "protocol",
     "internal checks",
 ];

@@ -45,6 +45,7 @@ impl Fixture {
             (INFORMATION_SCHEMA, "information_schema"),
         ] {
             let schema = SchemaDesc {
+                grants: crate::types::acl::Grants::default(),
                 oid,
                 name: name.to_owned(),
                 owner: Oid(10),
@@ -131,6 +132,7 @@ impl Fixture {
                 let name = unqualified(&q.name);
                 self.catalog.names.insert((PUBLIC, name.clone()), oid);
                 let desc = SequenceDesc {
+                    grants: crate::types::acl::Grants::default(),
                     oid,
                     name,
                     schema: PUBLIC,
@@ -152,8 +154,9 @@ impl Fixture {
             }
             Statement::Ddl(SchemaChange::CreateSchema(c)) => {
                 let oid = self.next_oid();
-                let name = c.name.clone();
+                let name = c.name.clone().unwrap();
                 let schema = SchemaDesc {
+                    grants: crate::types::acl::Grants::default(),
                     oid,
                     name,
                     owner: Oid(10),

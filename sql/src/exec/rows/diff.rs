@@ -152,6 +152,10 @@ impl Executor {
             ] => (*table, timestamp_of(*from)?, timestamp_of(*to)?),
             _ => return Err(SqlError::internal("unexpected function arguments")),
         };
+        self.cx
+            .catalog
+            .rights(eval.current_role())
+            .check_history(table)?;
         let mut old =
             HistoricalScan::open(store, (self.cx.catalog.database, table), from, eval).await?;
         let mut new =

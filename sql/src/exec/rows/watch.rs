@@ -12,6 +12,8 @@ use std::time::Duration;
 use pontoon_kv::cluster::{Metadata, Topic, WatchEvent, WatchResponse, WatchedKind};
 use pontoon_kv::{Db, Error, Timestamp};
 
+use crate::catalog::rights::denied;
+use crate::catalog::role::MONITOR;
 use crate::error::{SqlError, SqlState};
 use crate::types::Datum;
 use crate::types::json::parse_value;
@@ -34,7 +36,12 @@ impl Executor {
         args: &[Datum],
     ) -> Result<Vec<Values>, SqlError> {
         let store = self.cx.node_resources.store().ok_or_else(no_coordinator)?;
+        let rights = self.cx.catalog.rights(self.cx.eval.current_role());
         match call {
+            // The metadata shows keys of all tables.
+            ClusterCall::Watch if !rights.has_privileges_of(MONITOR) => {
+                Err(denied("permission denied for function watch"))
+            }
             ClusterCall::Watch => watch(store, args).await,
             ClusterCall::Revision => {
                 let now = store.now().await?;

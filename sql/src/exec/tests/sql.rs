@@ -24,6 +24,7 @@ use super::writes::{filled, insert};
 fn catalog() -> CatalogSnapshot {
     let mut snapshot = CatalogSnapshot::default();
     let schema = SchemaDesc {
+        grants: crate::types::acl::Grants::default(),
         oid: PUBLIC,
         name: "public".to_owned(),
         owner: Oid(10),

@@ -43,6 +43,8 @@ pub struct CollationDesc {
     pub(crate) schema: Oid,
     pub(crate) comment: Option<String>,
     pub(crate) provider: Provider,
+    #[serde(default = "super::acl::bootstrap_owner")]
+    pub(crate) owner: Oid,
 }
 
 impl CollationDesc {
@@ -63,6 +65,7 @@ pub(crate) static BUILT_IN: LazyLock<Vec<CollationDesc>> = LazyLock::new(|| {
         // pg_catalog
         schema: Oid(11),
         comment: None,
+        owner: super::acl::POSTGRES_ROLE,
         provider,
     };
     let default = collation(DEFAULT_COLLATION.0, "default".into(), Provider::Default);

@@ -2,6 +2,7 @@
 //! each privilege is a letter, and a following `*` is its grant option.
 
 use crate::error::{SqlError, SqlState};
+use crate::types::acl::{Privileges, quoted_role};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
@@ -9,24 +10,6 @@ use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
 type Rows = Result<Vec<Vec<Datum>>, SqlError>;
-
-/// Privilege letters and names, in PostgreSQL's display order.
-const PRIVILEGES: &[(char, &str)] = &[
-    ('a', "INSERT"),
-    ('r', "SELECT"),
-    ('w', "UPDATE"),
-    ('d', "DELETE"),
-    ('D', "TRUNCATE"),
-    ('x', "REFERENCES"),
-    ('t', "TRIGGER"),
-    ('X', "EXECUTE"),
-    ('U', "USAGE"),
-    ('C', "CREATE"),
-    ('T', "TEMPORARY"),
-    ('c', "CONNECT"),
-    ('s', "SET"),
-    ('A', "ALTER SYSTEM"),
-];
 
 /// Calls a catalog information function by its SQL name.
 fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> DatumResult {
@@ -37,12 +20,16 @@ fn describe(function: &str, arg: Datum, cx: &dyn EvalContext) -> DatumResult {
 fn role_name(role: Oid, cx: &dyn EvalContext) -> Result<String, SqlError> {
     let name = describe("pg_get_userbyid", Datum::Oid(role), cx)?;
     Ok(match name.as_str() {
-        Some(name) if !name.starts_with("unknown (OID=") => name.to_owned(),
+        Some(name) if !name.starts_with("unknown (OID=") => quoted_role(name),
         _ => role.0.to_string(),
     })
 }
 
 fn role_oid(name: &str, cx: &dyn EvalContext) -> Result<Oid, SqlError> {
+    let quoted = name
+        .strip_prefix('"')
+        .and_then(|name| name.strip_suffix('"'));
+    let name = &*quoted.map_or_else(|| name.to_owned(), |name| name.replace("\"\"", "\""));
     if let Datum::Oid(oid) = describe("to_regrole", Datum::text(name), cx)? {
         return Ok(oid);
     }
@@ -94,7 +81,11 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     let mut rows = Vec::new();
     for item in &a.array(0)?.items {
         let Some(parts) = item.as_str().and_then(|text| {
-            let (grantee, rest) = text.split_once('=')?;
+            let mut is_in_quotes = false;
+            let (grantee, rest) = text.split_once(|c| {
+                is_in_quotes ^= c == '"';
+                c == '=' && !is_in_quotes
+            })?;
             let (rights, grantor) = rest.split_once('/')?;
             Some((grantee, rights, grantor))
         }) else {
@@ -106,14 +97,14 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
             "" => Oid::INVALID,
             name => role_oid(name, cx)?,
         };
-        for (letter, name) in PRIVILEGES {
-            let Some((_, after_letter)) = rights.split_once(*letter) else {
+        for (_, letter, name) in Privileges::ALL.each() {
+            let Some((_, after_letter)) = rights.split_once(letter) else {
                 continue;
             };
             rows.push(vec![
                 Datum::Oid(grantor),
                 Datum::Oid(grantee),
-                Datum::text(*name),
+                Datum::text(name),
                 Datum::Bool(after_letter.starts_with('*')),
             ]);
         }

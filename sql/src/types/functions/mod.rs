@@ -94,7 +94,7 @@ pub(super) fn window(prosrc: &str) -> Option<&'static str> {
     })
 }
 
-/// The body shared by `has_*_privilege` and `pg_has_role`, whose many variants are matched by name pattern.
+/// The body of `has_*_privilege` and `pg_has_role`, whose many variants are matched by name pattern.
 pub(super) fn by_name_pattern(prosrc: &str) -> Option<super::registry::ScalarFn> {
-    system_catalog::is_privilege_check(prosrc).then_some(system_catalog::privilege)
+    system_catalog::privilege_check(prosrc)
 }

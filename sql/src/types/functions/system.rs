@@ -23,7 +23,12 @@ fn version(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     )))
 }
 fn current_user(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::text(cx.current_user()))
+    cx.catalog()
+        .describe("pg_get_userbyid", &[Datum::Oid(cx.current_role())])
+}
+fn session_user(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
+    cx.catalog()
+        .describe("pg_get_userbyid", &[Datum::Oid(cx.session_role())])
 }
 fn temporary_schema(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     let schema = cx.catalog().schema_oid("pg_temp");
@@ -271,7 +276,7 @@ fn timeofday(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
 pub(super) const SCALARS: &[Scalar] = &[
     ("pgsql_version", version),
     ("current_user", current_user),
-    ("session_user", current_user),
+    ("session_user", session_user),
     ("current_database", current_database),
     ("current_schema", current_schema),
     ("current_schemas", current_schemas),

@@ -11,7 +11,7 @@ use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
 use crate::types::oid::Oid;
 use crate::types::regclass;
-use crate::types::registry::EvalContext;
+use crate::types::registry::{EvalContext, ScalarFn};
 use crate::types::statistics::StatementFilter;
 
 macro_rules! delegate_to_catalog {
@@ -99,15 +99,11 @@ fn terminate(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     .map(Datum::Bool)
 }
 
-/// The arguments are a role, a database and a query id; 0 or a missing one matches any. All statistics
-/// belong to the only role, so another role resets nothing.
+/// The arguments are a role, a database and a query id; 0 or a missing one matches any.
 fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    const POSTGRES_ROLE: Oid = Oid(10);
     let oid = |i: usize| a.oid(i).ok().filter(|oid| *oid != Oid::INVALID);
-    if oid(0).is_none_or(|role| role == POSTGRES_ROLE) {
-        let (database, id) = (oid(1), a.datum(2).as_i64().filter(|id| *id != 0));
-        cx.reset_statistics(StatementFilter { database, id })?;
-    }
+    let (role, database, id) = (oid(0), oid(1), a.datum(2).as_i64().filter(|id| *id != 0));
+    cx.reset_statistics(StatementFilter { role, database, id })?;
     Ok(Datum::void())
 }
 
@@ -127,9 +123,7 @@ fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         None => Datum::Null,
     })
 }
-fn yes(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
-    Ok(Datum::Bool(true))
-}
+
 /// Whether the search path finds an object of pg_catalog, which it always does, or a member of an extension.
 fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
@@ -266,13 +260,21 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("oidvectortypes", oidvectortypes),
 ];
 
-/// Whether a routine is a privilege check; these return true, since the only role has all privileges.
-pub(super) fn is_privilege_check(prosrc: &str) -> bool {
-    (prosrc.starts_with("has_") && prosrc.contains("_privilege_"))
-        || prosrc.starts_with("pg_has_role_")
+macro_rules! privilege_checks {
+    ($($name:literal)*) => {
+        /// The body of `has_*_privilege` or `pg_has_role`. The `prosrc` of each variant begins with the name.
+        pub(super) fn privilege_check(prosrc: &str) -> Option<ScalarFn> {
+            $(if prosrc.starts_with($name) {
+                return Some(|cx, a| cx.catalog().describe($name, a));
+            })*
+            None
+        }
+    };
 }
 
-/// Body of the routines of [`is_privilege_check`].
-pub(super) fn privilege(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    yes(cx, a)
+privilege_checks! {
+    "has_any_column_privilege" "has_column_privilege" "has_database_privilege"
+    "has_foreign_data_wrapper_privilege" "has_function_privilege" "has_language_privilege"
+    "has_parameter_privilege" "has_schema_privilege" "has_sequence_privilege" "has_server_privilege"
+    "has_table_privilege" "has_tablespace_privilege" "has_type_privilege" "pg_has_role"
 }

@@ -1,0 +1,271 @@
+//! [`Requirement`]: a privilege that a statement needs. The binder collects them, and each execution checks them,
+//! so that a prepared statement follows changes of the role and of grants.
+//!
+//! Every relation that a name resolves to adds one. Its columns are *watched*: resolving a name to one of them
+//! records the read. Within a view, the requirements are on the view's owner.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use sqlparser::ast::Ident;
+
+use super::context::Binder;
+use super::from::Relation;
+use super::names::NamedColumn;
+use crate::catalog::desc::{CatalogSnapshot, TableDesc};
+use crate::catalog::rights::{Rights, denied_for};
+use crate::catalog::role::READ_ALL_DATA;
+use crate::catalog::securable::Securable;
+use crate::catalog::temporary::TEMPORARY;
+use crate::catalog::virtual_tables::VirtualTable;
+use crate::error::SqlError;
+use crate::parse::statement::SetClause;
+use crate::types::Oid;
+use crate::types::acl::Privileges;
+
+/// Stands for the system columns, which need the privilege on the whole table.
+const SYSTEM_ATTNUM: i16 = -1;
+
+/// The attnums of the columns that a statement reads through one mention of a relation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ColumnReads(Arc<Mutex<BTreeSet<i16>>>);
+
+impl ColumnReads {
+    /// Records here when one of the columns is read.
+    pub(super) fn watch(&self, columns: &mut [NamedColumn]) {
+        for column in columns {
+            column.watch = column
+                .origin
+                .map(|(_, attnum)| ColumnWatch(self.clone(), attnum));
+        }
+    }
+}
+
+/// Where the read of a column is recorded, and its attnum.
+#[derive(Clone, Debug)]
+pub(crate) struct ColumnWatch(ColumnReads, i16);
+
+impl ColumnWatch {
+    /// The watch of the system columns of the same relation.
+    pub(super) fn of_system_columns(&self) -> Self {
+        Self(self.0.clone(), SYSTEM_ATTNUM)
+    }
+}
+
+impl NamedColumn {
+    pub(super) fn note_read(&self) {
+        if let Some(ColumnWatch(reads, attnum)) = &self.watch {
+            reads.0.lock().insert(*attnum);
+        }
+    }
+}
+
+/// A privilege that a statement needs.
+#[derive(Debug)]
+pub(crate) struct Requirement {
+    /// The role that needs it; `None` for the one that runs the statement.
+    role: Option<Oid>,
+    on: Protected,
+}
+
+#[derive(Debug)]
+enum Protected {
+    /// USAGE of a schema.
+    Schema(Oid),
+    /// SELECT on a virtual table.
+    Catalog(&'static VirtualTable),
+    /// A privilege on a relation, or else on the columns with these attnums; on any column, if there are none.
+    Relation(Oid, Privileges, Option<Vec<i16>>),
+}
+
+/// A requirement whose columns are known only when the whole statement is bound.
+pub(super) struct OpenRequirement {
+    requirement: Requirement,
+    reads: Option<ColumnReads>,
+    /// It applies only if a column is read.
+    is_conditional: bool,
+}
+
+/// The role on which the requirements within a view are.
+pub(super) fn role_within(view: &TableDesc) -> Option<Oid> {
+    (!view.is_option_on("security_invoker")).then_some(view.owner)
+}
+
+/// The attnums of those of the names that are columns of `table`.
+pub(super) fn attnums<'a>(table: &TableDesc, names: impl Iterator<Item = &'a Ident>) -> Vec<i16> {
+    let column = |name: &Ident| table.live_columns().find(|(_, c)| c.name == name.value);
+    names.filter_map(column).map(|(_, c)| c.attnum).collect()
+}
+
+/// The columns that SET assigns.
+pub(super) fn assigned_names(set: &[SetClause]) -> impl Iterator<Item = &Ident> {
+    set.iter().flat_map(|clause| match clause {
+        SetClause::One(name, _) | SetClause::Part(name, ..) => std::slice::from_ref(name),
+        SetClause::Many(names, _) => names.as_slice(),
+    })
+}
+
+impl Binder<'_> {
+    fn require(&mut self, role: Option<Oid>, on: Protected, reads: Option<(&ColumnReads, bool)>) {
+        self.requirements.push(OpenRequirement {
+            requirement: Requirement { role, on },
+            reads: reads.map(|(reads, _)| reads.clone()),
+            is_conditional: reads.is_some_and(|(_, is_conditional)| is_conditional),
+        });
+    }
+
+    /// Requires what the resolution of a name needs. As in PostgreSQL, a view needs no USAGE once it exists.
+    pub(super) fn require_lookup(&mut self, relation: &Relation) {
+        match relation {
+            Relation::Virtual(table) => {
+                self.require(self.view_role, Protected::Catalog(table), None)
+            }
+            Relation::Table(_) if self.is_in_stored_sql => {}
+            Relation::Table(table) => self.require(None, Protected::Schema(table.schema), None),
+        }
+    }
+
+    /// Requires SELECT on a relation that is scanned, or on the columns whose reads the result records.
+    pub(super) fn require_scan(&mut self, relation: &TableDesc) -> ColumnReads {
+        let reads = ColumnReads::default();
+        let on = Protected::Relation(relation.oid, Privileges::SELECT, Some(Vec::new()));
+        self.require(self.view_role, on, Some((&reads, false)));
+        reads
+    }
+
+    /// Requires a privilege on a relation, or else on `columns`.
+    pub(super) fn require_privilege(
+        &mut self,
+        (relation, role): (Oid, Option<Oid>),
+        privilege: Privileges,
+        columns: Option<Vec<i16>>,
+    ) {
+        self.require(
+            role,
+            Protected::Relation(relation, privilege, columns),
+            None,
+        );
+    }
+
+    /// Requires SELECT on the target of a write if `reads` records a read. With `by_column`, SELECT on those
+    /// columns suffices.
+    pub(super) fn require_if_read(
+        &mut self,
+        (relation, role): (Oid, Option<Oid>),
+        reads: &ColumnReads,
+        by_column: bool,
+    ) {
+        let on = Protected::Relation(relation, Privileges::SELECT, by_column.then(Vec::new));
+        self.require(role, on, Some((reads, true)));
+    }
+
+    /// The requirements of what has been bound.
+    pub(crate) fn take_requirements(&mut self) -> Vec<Requirement> {
+        let complete = |mut open: OpenRequirement| {
+            if let (Some(reads), Protected::Relation(.., columns)) =
+                (open.reads, &mut open.requirement.on)
+            {
+                let reads = reads.0.lock();
+                if open.is_conditional && reads.is_empty() {
+                    return None;
+                }
+                columns
+                    .iter_mut()
+                    .for_each(|columns| columns.extend(reads.iter()));
+            }
+            Some(open.requirement)
+        };
+        self.requirements.drain(..).filter_map(complete).collect()
+    }
+}
+
+/// Fails unless a role may run a statement that was bound under `catalog`.
+pub(crate) fn check(
+    all: &[Requirement],
+    catalog: &CatalogSnapshot,
+    role: Oid,
+) -> Result<(), SqlError> {
+    let own = catalog.rights(role);
+    // The past needs no more than this, since a superuser may read what the owner of a view may not.
+    let is_superuser = own.is_superuser();
+    if is_superuser && catalog.present.is_some() {
+        return Ok(());
+    }
+    for Requirement { role, on } in all {
+        let of_view = role.map(|role| catalog.rights(role));
+        let rights = match &of_view {
+            None if is_superuser => continue,
+            of_view => of_view.as_ref().unwrap_or(&own),
+        };
+        match on {
+            Protected::Schema(schema) => rights.check_schema(*schema, Privileges::USAGE)?,
+            Protected::Catalog(table) => rights.check_catalog(table)?,
+            Protected::Relation(oid, privilege, columns) => {
+                let Some(relation) = current_form(catalog, rights, *oid)? else {
+                    continue;
+                };
+                match (&relation, columns) {
+                    (Securable::Relation(table), Some(columns)) => {
+                        rights.check_columns(table, *privilege, columns)
+                    }
+                    _ => rights.check(&relation, *privilege),
+                }?;
+                check_no_barrier(&relation, &own)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless a role may resolve the names of a statement, as CREATE VIEW does.
+pub(crate) fn check_lookups(all: &[Requirement], rights: &Rights<'_>) -> Result<(), SqlError> {
+    all.iter().try_for_each(|requirement| match requirement.on {
+        Protected::Schema(schema) => rights.check_schema(schema, Privileges::USAGE),
+        Protected::Catalog(_) | Protected::Relation(..) => Ok(()),
+    })
+}
+
+/// The relation whose grants decide about one of `catalog`. A relation of the past that is now dropped, or a view
+/// that is now another, has none; only `pg_read_all_data` reads it, for which the result is `None`.
+fn current_form(
+    catalog: &CatalogSnapshot,
+    rights: &Rights<'_>,
+    oid: Oid,
+) -> Result<Option<Securable>, SqlError> {
+    let relation = |catalog: &CatalogSnapshot| catalog.relation(oid).map(Securable::from);
+    let seen =
+        relation(catalog).ok_or_else(|| SqlError::internal("a bound relation is missing"))?;
+    if catalog.present.is_none() || seen.schema() == Some(TEMPORARY) {
+        return Ok(Some(seen));
+    }
+    let now = relation(rights.catalog).filter(|now| match (now, &seen) {
+        (Securable::Relation(now), Securable::Relation(then)) if now.view.is_some() => {
+            now.view == then.view && role_within(now) == role_within(then)
+        }
+        _ => true,
+    });
+    match now {
+        None if !rights.has_privileges_of(READ_ALL_DATA) => Err(denied_for(&seen).with_detail(
+            "It has been dropped or redefined since the time that the transaction reads.",
+        )),
+        now => Ok(now),
+    }
+}
+
+/// Refuses a `security_barrier` view to a role from which it would have to hide rows: the planner may evaluate
+/// the statement's conditions before those of the view.
+fn check_no_barrier(relation: &Securable, rights: &Rights<'_>) -> Result<(), SqlError> {
+    match relation {
+        Securable::Relation(view)
+            if view.is_option_on("security_barrier")
+                && !rights.has_privileges_of(view.owner)
+                && !rights.has_privileges_of(READ_ALL_DATA) =>
+        {
+            Err(SqlError::unsupported(
+                "use of a security_barrier view by another role than its owner",
+            ))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,345 @@
+//! OWNER TO, REASSIGN OWNED and DROP OWNED, and the objects that keep a role from being dropped.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sqlparser::ast::Ident;
+
+use super::execute::Ddl;
+use crate::catalog::desc::{CatalogSnapshot, FIRST_USER_OID, Relation};
+use crate::catalog::rights::denied;
+use crate::catalog::role::RoleDesc;
+use crate::catalog::securable::{DefaultAclDesc, Securable};
+use crate::error::{Severity, SqlError, SqlState};
+use crate::parse::access::RoleName;
+use crate::parse::statement::{Drop, Name, ObjectKind};
+use crate::types::Oid;
+use crate::types::acl::{AclClass, Grants, Privileges};
+
+/// The most objects that the error of DROP ROLE lists, as in PostgreSQL.
+const LISTED_MAX: usize = 100;
+
+/// What messages call default privileges.
+fn default_acl_text(catalog: &CatalogSnapshot, own: &DefaultAclDesc) -> String {
+    let (class, role) = (own.class.name(), catalog.roles.name_of(own.role));
+    let schema = catalog
+        .schemas
+        .get(&own.schema)
+        .map(|schema| format!(" in schema {}", schema.name));
+    format!(
+        "default privileges on new {class}s belonging to role {role}{}",
+        schema.unwrap_or_default()
+    )
+}
+
+impl Ddl {
+    /// ALTER TABLE, VIEW, INDEX or SEQUENCE ... OWNER TO.
+    pub(super) fn change_relation_owner(
+        &mut self,
+        relation: Relation,
+        to: &RoleName,
+    ) -> Result<(), SqlError> {
+        let (name, object) = (relation.name(), Securable::from(relation.clone()));
+        match &relation {
+            _ if self.role(to)?.oid == object.owner() => Ok(()),
+            Relation::Index(..) => {
+                let message = format!("cannot change owner of index \"{name}\"");
+                let warning =
+                    SqlError::notice(Severity::Warning, SqlState::WRONG_OBJECT_TYPE, message);
+                self.notices
+                    .push(warning.with_hint("Change the ownership of the index's table, instead."));
+                Ok(())
+            }
+            Relation::Sequence(sequence) if let Some((table, _)) = sequence.owned_by => {
+                let table = &self.table_now(table)?.name;
+                let message = format!("cannot change owner of sequence \"{name}\"");
+                Err(
+                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(format!(
+                        "Sequence \"{name}\" is linked to table \"{table}\"."
+                    )),
+                )
+            }
+            _ => self.change_owner(object, to),
+        }
+    }
+
+    /// OWNER TO. Unless the current role is a superuser, the new owner must be able to create the object.
+    pub(super) fn change_owner(
+        &mut self,
+        mut object: Securable,
+        to: &RoleName,
+    ) -> Result<(), SqlError> {
+        let (rights, new) = (self.rights(), self.role(to)?.oid);
+        if new == object.owner() {
+            return Ok(());
+        }
+        rights.check_member_of(new)?;
+        match (&object, object.schema()) {
+            _ if rights.is_superuser() => {}
+            (_, Some(schema)) => self
+                .catalog()
+                .rights(new)
+                .check_schema(schema, Privileges::CREATE)?,
+            (Securable::Database(_), _) if !rights.has_attribute(|own| own.creates_databases) => {
+                return Err(denied("permission denied to change owner of database"));
+            }
+            (Securable::Schema(_), _) => rights.check_database(Privileges::CREATE)?,
+            _ => {}
+        }
+        if let Securable::Relation(table) = &object {
+            for mut sequence in self
+                .owned_sequences(table.oid)
+                .into_iter()
+                .map(Securable::Sequence)
+            {
+                sequence.set_owner(new);
+                self.change.put_securable(sequence)?;
+            }
+        }
+        object.set_owner(new);
+        self.change.put_securable(object)
+    }
+
+    /// The objects of this database and the databases.
+    fn all_securables(&self) -> impl Iterator<Item = Securable> {
+        self.catalog()
+            .securables()
+            .chain(self.catalog().shared_securables())
+    }
+
+    /// The roles whose objects a statement reassigns or drops; `verb` says which.
+    fn former_owners(
+        &self,
+        names: &[RoleName],
+        (verb, what): (&str, &str),
+    ) -> Result<Vec<Oid>, SqlError> {
+        let owner = |name| {
+            let role = self.role(name)?;
+            if !self.rights().has_privileges_of(role.oid) {
+                return Err(denied(format!("permission denied to {verb} objects")));
+            }
+            if role.oid.0 < FIRST_USER_OID {
+                let name = &role.name;
+                let message = format!(
+                    "cannot {verb} {what} owned by role {name} because they are required by the database system"
+                );
+                return Err(SqlError::new(
+                    SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                    message,
+                ));
+            }
+            Ok(role.oid)
+        };
+        names.iter().map(owner).collect()
+    }
+
+    pub(super) fn reassign_owned(
+        &mut self,
+        from: &[RoleName],
+        to: &RoleName,
+    ) -> Result<(), SqlError> {
+        let from = self.former_owners(from, ("reassign", "ownership of objects"))?;
+        if !self.rights().has_privileges_of(self.role(to)?.oid) {
+            return Err(denied("permission denied to reassign objects"));
+        }
+        // The sequence of a column follows its table.
+        let is_linked =
+            |object: &Securable| matches!(object, Securable::Sequence(s) if s.owned_by.is_some());
+        let owned = self
+            .all_securables()
+            .filter(|object| from.contains(&object.owner()) && !is_linked(object));
+        Vec::from_iter(owned)
+            .into_iter()
+            .try_for_each(|object| self.change_owner(object, to))
+    }
+
+    pub(super) async fn drop_owned(
+        &mut self,
+        roles: &[RoleName],
+        cascade: bool,
+    ) -> Result<(), SqlError> {
+        let roles = self.former_owners(roles, ("drop", "objects"))?;
+        self.forget_roles(&roles)?;
+        let (mut relations, mut types, mut schemas) = (Vec::new(), BTreeSet::new(), Vec::new());
+        for object in self
+            .catalog()
+            .securables()
+            .filter(|object| roles.contains(&object.owner()))
+        {
+            match &object {
+                Securable::Relation(table) if table.is_composite() => {
+                    types.extend(table.oid.row_type())
+                }
+                Securable::Sequence(sequence) if sequence.owned_by.is_some() => {}
+                Securable::Relation(_) | Securable::Sequence(_) => {
+                    relations.extend(self.catalog().relation(object.oid()))
+                }
+                Securable::Schema(schema) => schemas.push(Name::from(Ident::new(&schema.name))),
+                _ => types.extend([object.oid()]),
+            }
+        }
+        self.drop_relations(&relations, cascade)?;
+        self.drop_with_dependents(&types, cascade).await?;
+        let schemas = Drop {
+            kind: ObjectKind::Schema,
+            names: schemas,
+            if_exists: false,
+            cascade,
+        };
+        self.drop(&schemas).await.map(drop)
+    }
+
+    /// Revokes what was granted to the roles, and removes their default privileges.
+    fn forget_roles(&mut self, roles: &[Oid]) -> Result<(), SqlError> {
+        let is_granted = |object: &Securable| {
+            !roles.contains(&object.owner())
+                && object
+                    .grants()
+                    .is_some_and(|(_, grants)| grants.roles().any(|role| roles.contains(&role)))
+        };
+        for mut object in Vec::from_iter(self.all_securables().filter(is_granted)) {
+            let owner = object.owner();
+            if let Some(grants) = object.grants_mut() {
+                roles
+                    .iter()
+                    .try_for_each(|role| grants.revoke_all(*role, owner))?;
+            }
+            self.change.put_securable(object)?;
+        }
+        for old in Vec::from_iter(self.catalog().default_acls.values().cloned()) {
+            let mut new = DefaultAclDesc::clone(&old);
+            roles
+                .iter()
+                .try_for_each(|role| new.acl.revoke_all(*role, old.role))?;
+            if roles.contains(&new.role) || new.is_redundant() {
+                self.change.remove(&new)?;
+            } else if new != *old {
+                self.change.put(new)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A line for each dependency of `objects` on a role, in the order of their OIDs.
+    fn uses_of_role(
+        &self,
+        role: Oid,
+        objects: impl Iterator<Item = Securable>,
+    ) -> Vec<(Oid, String)> {
+        let mut lines = Vec::new();
+        for object in objects {
+            let (kind, name) = object.kind_and_name();
+            let text = || match self.catalog().relation(object.oid()) {
+                Some(relation) => format!("{kind} {}", self.display_name(&relation)),
+                None => format!("{kind} {name}"),
+            };
+            let mut add = |line| lines.push((object.oid(), line));
+            match object.grants() {
+                _ if object.owner() == role => add(format!("owner of {}", text())),
+                Some((_, grants)) if grants.acl.iter().any(|acl| acl.mentions(role)) => {
+                    add(format!("privileges for {}", text()))
+                }
+                _ => {}
+            }
+            if let (Securable::Relation(table), false) = (&object, object.owner() == role) {
+                let is_granted = |attnum| {
+                    table
+                        .grants
+                        .columns
+                        .get(attnum)
+                        .is_some_and(|acl| acl.mentions(role))
+                };
+                for (_, column) in table
+                    .live_columns()
+                    .filter(|(_, column)| is_granted(&column.attnum))
+                {
+                    add(format!(
+                        "privileges for column {} of {}",
+                        column.name,
+                        text()
+                    ));
+                }
+            }
+        }
+        lines
+    }
+
+    fn uses_in_database(&self, role: Oid, catalog: &CatalogSnapshot) -> Vec<(Oid, String)> {
+        let mut lines = self.uses_of_role(role, catalog.securables());
+        for own in catalog
+            .default_acls
+            .values()
+            .filter(|own| own.role == role || own.acl.mentions(role))
+        {
+            let how = if own.role == role {
+                "owner of"
+            } else {
+                "privileges for"
+            };
+            lines.push((own.oid, format!("{how} {}", default_acl_text(catalog, own))));
+        }
+        lines
+    }
+
+    /// Fails if an object in any database belongs to the role or grants it something.
+    pub(super) async fn check_role_unused(&self, role: &RoleDesc) -> Result<(), SqlError> {
+        let mut uses = self.uses_of_role(role.oid, self.catalog().shared_securables());
+        uses.extend(self.uses_in_database(role.oid, self.catalog()));
+        uses.sort_by_key(|(oid, _)| *oid);
+        let unlisted = uses.len().saturating_sub(LISTED_MAX);
+        let mut lines = Vec::from_iter(uses.into_iter().take(LISTED_MAX).map(|(_, line)| line));
+        lines.extend((unlisted > 0).then(|| format!("and {unlisted} other objects")));
+        // This transaction may have changed the catalog, which other sessions must not see. It holds the catalog's
+        // lock, so the committed state of the other databases stays as it is.
+        let committed = self.engine().begin_reading().await?;
+        let databases = Arc::clone(&self.catalog().databases);
+        for database in databases
+            .0
+            .values()
+            .filter(|database| database.oid != self.catalog().database)
+        {
+            let objects = self
+                .engine()
+                .catalogs
+                .of(database.oid)
+                .load(&committed)
+                .await?;
+            match self.uses_in_database(role.oid, &objects).len() {
+                0 => {}
+                1 => lines.push(format!("1 object in database {}", database.name)),
+                count => lines.push(format!("{count} objects in database {}", database.name)),
+            }
+        }
+        if lines.is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "role \"{}\" cannot be dropped because some objects depend on it",
+            role.name
+        );
+        Err(
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(lines.join("\n")),
+        )
+    }
+
+    /// Adapts an object from the past to today's roles. If its owner was dropped, the current role takes its place.
+    pub(super) fn with_existing_roles(&self, mut object: Securable) -> Result<Securable, SqlError> {
+        let is_dropped = |role: &Oid| self.catalog().roles.get(*role).is_none();
+        if is_dropped(&object.owner()) {
+            object.set_owner(self.user());
+        }
+        let owner = object.owner();
+        if let Some(grants) = object.grants_mut() {
+            for role in Vec::from_iter(grants.roles().filter(is_dropped)) {
+                grants.revoke_all(role, owner)?;
+            }
+        }
+        Ok(object)
+    }
+
+    /// The grants of an object that the current role creates in a schema.
+    pub(super) fn grants_of_new(&self, schema: Oid, class: AclClass) -> Grants {
+        self.catalog().grants_of_new(self.user(), schema, class)
+    }
+}

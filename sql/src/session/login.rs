@@ -1,0 +1,344 @@
+//! Admits a client: finds what the host rules demand of it, and then opens its session.
+//!
+//! The server calls [`Engine::login`], obtains the client's proof, and passes the [`Login`] to
+//! [`Engine::open_session`]. Both steps use one snapshot of the roles.
+//!
+//! Invariant: until the proof is checked, a role that does not exist, has no password or has an expired one is
+//! treated as one with an unknown password.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::state::Session;
+use crate::catalog::cache::SharedObjects;
+use crate::catalog::database::DatabaseDesc;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::catalog::host_rules::{AuthMethod, CertificateDemand, LoginRequest};
+use crate::catalog::rights::denied;
+use crate::catalog::role::RoleDesc;
+use crate::catalog::verifier::Verifier;
+use crate::engine::context::{SharedSession, now_micros};
+use crate::engine::identity::is_role_variable;
+use crate::engine::node::{Engine, SessionStart};
+use crate::error::{Severity, SqlError, SqlState};
+use crate::exec::remote::BackendsRequest;
+use crate::settings::values::{SessionRoles, Settings};
+use crate::settings::variables::check_settable;
+use crate::types::acl::{POSTGRES_ROLE, Privileges};
+
+/// How long a login that needs no proof waits for the current roles. After that it uses the cached ones, so that
+/// a partitioned node still accepts its operator.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The clients that a node's flags admit beyond the host rules.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoginFlags {
+    /// Under the default rules, every client counts as one on loopback.
+    pub is_insecure: bool,
+    /// A client on loopback needs no proof, whatever the rules say.
+    pub trusts_loopback: bool,
+}
+
+/// What a client must prove.
+pub struct Login {
+    /// That it knows the password of this verifier.
+    pub password: Option<Verifier>,
+    /// That it has such a certificate.
+    pub certificate: Option<CertificateDemand>,
+    /// Its role is a superuser.
+    pub is_superuser: bool,
+    objects: SharedObjects,
+}
+
+fn refused(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+}
+
+impl Login {
+    /// A login that needs no proof.
+    fn trusted(objects: SharedObjects, user: &str) -> Self {
+        let is_superuser = objects
+            .roles
+            .named(user)
+            .is_ok_and(|role| role.is_superuser);
+        Self {
+            password: None,
+            certificate: None,
+            is_superuser,
+            objects,
+        }
+    }
+
+    fn under_rules(
+        objects: SharedObjects,
+        request: &LoginRequest<'_>,
+        flags: LoginFlags,
+    ) -> Result<Self, SqlError> {
+        let LoginRequest {
+            user,
+            database,
+            address,
+            is_encrypted,
+        } = *request;
+        let mut login = Self::trusted(objects, user);
+        let (roles, address) = (&login.objects.roles, address.to_canonical());
+        if flags.trusts_loopback && address.is_loopback() {
+            return Ok(login);
+        }
+        let has_default_rules = roles.login.host_rules.is_none();
+        let counted_address = if flags.is_insecure && has_default_rules {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            address
+        };
+        let encryption = if is_encrypted {
+            "SSL encryption"
+        } else {
+            "no encryption"
+        };
+        let client = || {
+            format!("host \"{address}\", user \"{user}\", database \"{database}\", {encryption}")
+        };
+        let Some(rule) = roles.rule_for(&LoginRequest {
+            address: counted_address,
+            ..*request
+        })?
+        else {
+            let error = refused(format!("no pg_hba.conf entry for {}", client()));
+            return Err(match has_default_rules {
+                true => {
+                    error.with_hint("Clients on other machines need TLS, as with sslmode=require.")
+                }
+                false => error,
+            });
+        };
+        let role = roles.named(user).ok();
+        let stored = role.and_then(|role| role.password.as_deref());
+        login.certificate = rule.certificate;
+        match rule.method {
+            AuthMethod::Reject => {
+                return Err(refused(format!(
+                    "pg_hba.conf rejects connection for {}",
+                    client()
+                )));
+            }
+            AuthMethod::Trust => {}
+            AuthMethod::ScramIfSet if stored.is_none() => {}
+            AuthMethod::Scram | AuthMethod::ScramIfSet => {
+                // Computed for every role, so that the time does not tell whether it exists.
+                let mock = Verifier::mock(user, &roles.login.secret);
+                let mut verifier = stored.and_then(Verifier::parse).unwrap_or(mock);
+                if role
+                    .and_then(|role| role.valid_until)
+                    .is_some_and(|until| until < now_micros())
+                {
+                    verifier.invalidate();
+                }
+                login.password = Some(verifier);
+            }
+        }
+        Ok(login)
+    }
+}
+
+impl Engine {
+    async fn current_shared_objects(&self) -> Result<SharedObjects, SqlError> {
+        self.catalogs.shared(&self.begin_reading().await?).await
+    }
+
+    /// What a client must prove.
+    ///
+    /// # Errors
+    /// `28000` if the host rules refuse it.
+    pub async fn login(
+        &self,
+        request: &LoginRequest<'_>,
+        flags: LoginFlags,
+    ) -> Result<Login, SqlError> {
+        let is_near = flags.is_insecure || request.address.to_canonical().is_loopback();
+        let cached =
+            is_near.then(|| Login::under_rules(self.catalogs.latest_shared(), request, flags));
+        let cached = cached.and_then(Result::ok).filter(|login| {
+            let SharedObjects { databases, roles } = &login.objects;
+            let is_known =
+                roles.named(request.user).is_ok() && databases.named(request.database).is_ok();
+            is_known && login.password.is_none() && login.certificate.is_none()
+        });
+        let current = self.current_shared_objects();
+        let current = match cached {
+            None => current.await?,
+            Some(cached) => match timeout(REFRESH_TIMEOUT, current).await {
+                Ok(Ok(current)) => current,
+                _ => return Ok(cached),
+            },
+        };
+        Login::under_rules(current, request, flags)
+    }
+
+    /// Opens a session for a caller within the process, which needs no proof.
+    pub async fn session(self: &Arc<Self>, start: SessionStart) -> Result<Session, SqlError> {
+        let login = Login::trusted(self.current_shared_objects().await?, &start.user);
+        self.open_session(login, start).await
+    }
+
+    /// Opens the session of a client that has proved what its `login` demands.
+    pub async fn open_session(
+        self: &Arc<Self>,
+        login: Login,
+        start: SessionStart,
+    ) -> Result<Session, SqlError> {
+        let SharedObjects { databases, roles } = login.objects.clone();
+        let role = roles
+            .named(&start.user)
+            .map_err(|error| refused(error.message.to_string()))?;
+        if !role.can_log_in {
+            return Err(refused(format!(
+                "role \"{}\" is not permitted to log in",
+                role.name
+            )));
+        }
+        let database = databases.named(&start.database)?;
+        let catalog = login.objects.snapshot(database.oid);
+        check_connectable(&catalog, role, &database)?;
+        let mut shared = self.shared_session(&catalog, role, &database, &start)?;
+        shared.connection = start.client.map(|client| (client, now_micros()));
+        let session = Session::new(shared);
+        session
+            .shared
+            .check_connection_limits(role, &database)
+            .await?;
+        Ok(session)
+    }
+
+    /// The state of a new session. The client's variables override those of the role, and these the database's.
+    fn shared_session(
+        self: &Arc<Self>,
+        catalog: &CatalogSnapshot,
+        role: &RoleDesc,
+        database: &DatabaseDesc,
+        start: &SessionStart,
+    ) -> Result<SharedSession, SqlError> {
+        start
+            .settings
+            .iter()
+            .try_for_each(|(name, _)| check_settable(name, role.is_superuser))?;
+        let of_role = [0, database.oid.0].map(|database| role.settings.get(&database));
+        let stored = database
+            .settings
+            .iter()
+            .chain(of_role.into_iter().flatten().flatten());
+        let all = stored.clone().chain(&start.settings);
+        let mut settings = Settings::new(&Vec::from_iter(
+            all.filter(|(name, _)| !is_role_variable(name)).cloned(),
+        ))?;
+        let (session, is_superuser) = ((role.oid, role.name.clone()), role.is_superuser);
+        settings.assume(
+            &SessionRoles {
+                session,
+                role: None,
+                is_superuser,
+            },
+            false,
+        );
+        settings.keep_as_start();
+        let shared = SharedSession::new(Arc::clone(self), database.oid, start.pid, settings);
+        for (name, value) in stored.filter(|(name, _)| is_role_variable(name)) {
+            if let Err(mut error) = shared.assign(name, Some(value), false, catalog) {
+                error.0.severity = Severity::Warning;
+                shared.notice(error);
+            }
+        }
+        for (name, value) in start
+            .settings
+            .iter()
+            .filter(|(name, _)| is_role_variable(name))
+        {
+            shared.assign(name, Some(value), false, catalog)?;
+        }
+        shared.settings.lock().keep_as_start();
+        Ok(shared)
+    }
+
+    /// Whether the first superuser has a password.
+    pub async fn has_first_password(&self) -> Result<bool, SqlError> {
+        let roles = self.current_shared_objects().await?.roles;
+        Ok(roles
+            .get(POSTGRES_ROLE)
+            .is_some_and(|role| role.password.is_some()))
+    }
+
+    /// Sets the password of the first superuser.
+    pub async fn set_first_password(self: &Arc<Self>, password: &str) -> Result<(), SqlError> {
+        let verifier = Verifier::parse(password).unwrap_or_else(|| Verifier::of_password(password));
+        let mut session = self.operator_session()?;
+        for statement in session.split(&format!("ALTER ROLE CURRENT_USER PASSWORD '{verifier}'"))? {
+            session.run(&statement, true).await?;
+        }
+        session.finish().await
+    }
+}
+
+fn check_connectable(
+    catalog: &CatalogSnapshot,
+    role: &RoleDesc,
+    database: &DatabaseDesc,
+) -> Result<(), SqlError> {
+    let name = &database.name;
+    if !database.allows_connections {
+        let message = format!("database \"{name}\" is not currently accepting connections");
+        return Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            message,
+        ));
+    }
+    catalog
+        .rights(role.oid)
+        .check_database(Privileges::CONNECT)
+        .map_err(|_| {
+            denied(format!("permission denied for database \"{name}\""))
+                .with_detail("User does not have CONNECT privilege.")
+        })
+}
+
+impl SharedSession {
+    /// Fails if the cluster now has too many sessions of the role or in the database. Each session counts itself,
+    /// so of two that compete for the last place both may fail, but not both succeed.
+    async fn check_connection_limits(
+        &self,
+        role: &RoleDesc,
+        database: &DatabaseDesc,
+    ) -> Result<(), SqlError> {
+        let limits = [role.connection_limit, database.connection_limit]
+            .map(|limit| usize::try_from(limit).ok());
+        if role.is_superuser || limits == [None; 2] {
+            return Ok(());
+        }
+        let all = self.backends(BackendsRequest::default()).await;
+        let counts = [
+            (
+                "role",
+                &role.name,
+                all.iter()
+                    .filter(|backend| backend.user == role.name)
+                    .count(),
+            ),
+            (
+                "database",
+                &database.name,
+                all.iter()
+                    .filter(|backend| backend.database == database.oid)
+                    .count(),
+            ),
+        ];
+        for (limit, (kind, name, count)) in limits.into_iter().zip(counts) {
+            if limit.is_some_and(|limit| count > limit) {
+                let message = format!("too many connections for {kind} \"{name}\"");
+                return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,60 @@
+//! Removes from the error of a violated constraint the values that the current role may not read.
+
+use std::sync::Arc;
+
+use super::state::Session;
+use crate::catalog::desc::{CatalogSnapshot, TableDesc};
+use crate::catalog::rights::Rights;
+use crate::catalog::securable::Securable;
+use crate::error::{SqlError, SqlState};
+use crate::types::acl::Privileges;
+
+/// Whether a role may read all columns of a table, directly or through a parent.
+fn may_read(rights: &Rights<'_>, table: &Arc<TableDesc>) -> bool {
+    let mut parents = table
+        .inheritance
+        .parents
+        .iter()
+        .filter_map(|oid| rights.catalog.tables.get(oid));
+    rights.has(&Securable::Relation(Arc::clone(table)), Privileges::SELECT)
+        || (table.is_partition() && parents.any(|parent| may_read(rights, parent)))
+}
+
+/// The table whose values the error shows, if that is known.
+fn shown_table<'a>(error: &SqlError, catalog: &'a CatalogSnapshot) -> Option<&'a Arc<TableDesc>> {
+    let oid = catalog.relation_in(
+        catalog.schema_named(error.schema.as_deref()?)?,
+        error.table.as_deref()?,
+    )?;
+    let table = catalog.tables.get(&oid)?;
+    let key = table
+        .foreign_keys
+        .iter()
+        .find(|key| error.constraint.as_ref() == Some(&key.name));
+    // A delete or update of the parent shows the parent's key; any other write shows the table's own.
+    let is_of_parent = error.message.starts_with("update or delete");
+    let parent = key
+        .filter(|_| is_of_parent)
+        .and_then(|key| catalog.tables.get(&key.parent));
+    Some(parent.unwrap_or(table))
+}
+
+impl Session {
+    /// An error as the client may see it. The server calls this before it sends one.
+    pub fn redacted(&self, mut error: SqlError) -> SqlError {
+        let shows_values = error.state.code().starts_with("23")
+            || error.state == SqlState::WITH_CHECK_OPTION_VIOLATION;
+        if shows_values && error.detail.is_some() {
+            let (role, catalog) = &self.last_rights;
+            let catalog = catalog
+                .clone()
+                .unwrap_or_else(|| self.shared.catalog.latest());
+            let rights = catalog.rights(*role);
+            let is_readable = |table| may_read(&rights, table);
+            if !rights.is_superuser() && !shown_table(&error, &catalog).is_some_and(is_readable) {
+                error.0.detail = None;
+            }
+        }
+        error
+    }
+}

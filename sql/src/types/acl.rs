@@ -1,0 +1,402 @@
+//! Access control lists: which role has granted which [`Privileges`] on an object to which other role.
+//!
+//! The rules are PostgreSQL's. This module knows roles only by OID, and asks its caller about membership.
+
+use std::collections::BTreeMap;
+use std::ops::{BitAnd, BitOr, Sub};
+
+use serde::{Deserialize, Serialize};
+
+use super::oid::Oid;
+use crate::error::{SqlError, SqlState};
+pub use crate::parse::access::AclClass;
+
+/// The grantee that stands for every role.
+pub const PUBLIC_ROLE: Oid = Oid::INVALID;
+/// The bootstrap role.
+pub const POSTGRES_ROLE: Oid = Oid(10);
+
+/// The owner of an object that was stored before its kind had owners.
+pub(crate) fn bootstrap_owner() -> Oid {
+    POSTGRES_ROLE
+}
+
+/// Letter and name of each privilege, in the order of their bits.
+const SPELLINGS: [(char, &str); 14] = [
+    ('a', "INSERT"),
+    ('r', "SELECT"),
+    ('w', "UPDATE"),
+    ('d', "DELETE"),
+    ('D', "TRUNCATE"),
+    ('x', "REFERENCES"),
+    ('t', "TRIGGER"),
+    ('X', "EXECUTE"),
+    ('U', "USAGE"),
+    ('C', "CREATE"),
+    ('T', "TEMPORARY"),
+    ('c', "CONNECT"),
+    ('s', "SET"),
+    ('A', "ALTER SYSTEM"),
+];
+
+/// A set of privileges.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Privileges(u16);
+
+impl Privileges {
+    pub(crate) const NONE: Self = Self(0);
+    pub(crate) const INSERT: Self = Self(1);
+    pub(crate) const SELECT: Self = Self(1 << 1);
+    pub(crate) const UPDATE: Self = Self(1 << 2);
+    pub(crate) const DELETE: Self = Self(1 << 3);
+    pub(crate) const TRUNCATE: Self = Self(1 << 4);
+    pub(crate) const REFERENCES: Self = Self(1 << 5);
+    pub(crate) const TRIGGER: Self = Self(1 << 6);
+    pub(crate) const EXECUTE: Self = Self(1 << 7);
+    pub(crate) const USAGE: Self = Self(1 << 8);
+    pub(crate) const CREATE: Self = Self(1 << 9);
+    pub(crate) const TEMPORARY: Self = Self(1 << 10);
+    pub(crate) const CONNECT: Self = Self(1 << 11);
+    pub(crate) const ALL: Self = Self(u16::MAX);
+
+    /// The privilege of that name, in any case.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        if name.eq_ignore_ascii_case("temp") {
+            return Some(Self::TEMPORARY);
+        }
+        let found = Self::ALL
+            .each()
+            .find(|(.., own)| own.eq_ignore_ascii_case(name));
+        found.map(|(one, ..)| one)
+    }
+
+    /// Each privilege of the set, with its letter and name.
+    pub(crate) fn each(self) -> impl Iterator<Item = (Self, char, &'static str)> {
+        let all = (0..).zip(SPELLINGS);
+        all.map(|(bit, (letter, name))| (Self(1 << bit), letter, name))
+            .filter(move |(one, ..)| self.has_any(*one))
+    }
+
+    pub(crate) const fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub(crate) fn has_any(self, of: Self) -> bool {
+        !(self & of).is_empty()
+    }
+}
+
+impl BitOr for Privileges {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        self.with(other)
+    }
+}
+
+impl BitAnd for Privileges {
+    type Output = Self;
+
+    fn bitand(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}
+
+impl Sub for Privileges {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+}
+
+impl AclClass {
+    /// The privileges that apply to the class.
+    pub(crate) fn privileges(self) -> Privileges {
+        use Privileges as P;
+        match self {
+            Self::Relation => Self::Column.privileges() | P::DELETE | P::TRUNCATE | P::TRIGGER,
+            Self::Column => P::INSERT | P::SELECT | P::UPDATE | P::REFERENCES,
+            Self::Sequence => P::SELECT | P::UPDATE | P::USAGE,
+            Self::Function => P::EXECUTE,
+            Self::Type => P::USAGE,
+            Self::Schema => P::USAGE | P::CREATE,
+            Self::Database => P::CREATE | P::TEMPORARY | P::CONNECT,
+        }
+    }
+
+    /// What PUBLIC and the owner may do with an object on which nothing was granted or revoked.
+    fn initial_privileges(self) -> [Privileges; 2] {
+        let all = self.privileges();
+        match self {
+            Self::Relation | Self::Sequence | Self::Schema => [Privileges::NONE, all],
+            Self::Function | Self::Type => [all, all],
+            Self::Database => [all - Privileges::CREATE, all],
+            Self::Column => [Privileges::NONE; 2],
+        }
+    }
+
+    /// Its name in messages.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Relation => "relation",
+            Self::Sequence => "sequence",
+            Self::Function => "function",
+            Self::Type => "type",
+            Self::Schema => "schema",
+            Self::Database => "database",
+            Self::Column => "column",
+        }
+    }
+}
+
+/// Privileges, and those that their holder may grant to others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldPrivileges {
+    pub(crate) usable: Privileges,
+    pub(crate) grantable: Privileges,
+}
+
+impl HeldPrivileges {
+    pub(crate) fn new(usable: Privileges, is_grantable: bool) -> Self {
+        let grantable = if is_grantable {
+            usable
+        } else {
+            Privileges::NONE
+        };
+        Self { usable, grantable }
+    }
+}
+
+impl BitOr for HeldPrivileges {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self {
+            usable: self.usable | other.usable,
+            grantable: self.grantable | other.grantable,
+        }
+    }
+}
+
+/// What one role has granted to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclItem {
+    pub(crate) grantee: Oid,
+    pub(crate) grantor: Oid,
+    pub(crate) held: HeldPrivileges,
+}
+
+impl AclItem {
+    /// Its text, `grantee=letters/grantor`. A `*` follows the letter of a grantable privilege.
+    pub(crate) fn text(&self, name_of: impl Fn(Oid) -> String) -> String {
+        let mut text = match self.grantee {
+            PUBLIC_ROLE => "=".to_owned(),
+            grantee => quoted_role(&name_of(grantee)) + "=",
+        };
+        for (one, letter, _) in self.held.usable.each() {
+            text.push(letter);
+            text.extend(self.held.grantable.has_any(one).then_some('*'));
+        }
+        text + "/" + &quoted_role(&name_of(self.grantor))
+    }
+}
+
+/// The name of a role in the text of an item.
+pub(crate) fn quoted_role(name: &str) -> String {
+    match name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        true => name.to_owned(),
+        false => format!("\"{}\"", name.replace('"', "\"\"")),
+    }
+}
+
+/// An access control list. Invariant: it has at most one item for a grantee and grantor, and no empty one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acl(Vec<AclItem>);
+
+impl Acl {
+    /// The list of an object on which nothing was granted or revoked.
+    pub(crate) fn initial(class: AclClass, owner: Oid) -> Self {
+        let [public, own] = class.initial_privileges();
+        Self::granted_by(owner, [(PUBLIC_ROLE, public), (owner, own)])
+    }
+
+    /// A list of privileges without grant options.
+    pub(crate) fn granted_by(grantor: Oid, grants: [(Oid, Privileges); 2]) -> Self {
+        let mut acl = Self::default();
+        for (grantee, privileges) in grants {
+            let held = HeldPrivileges::new(privileges, false);
+            acl.grant(AclItem {
+                grantee,
+                grantor,
+                held,
+            });
+        }
+        acl
+    }
+
+    pub(crate) fn items(&self) -> &[AclItem] {
+        &self.0
+    }
+
+    /// What is granted to the roles that satisfy `is_counted`.
+    pub(crate) fn held(&self, is_counted: impl Fn(Oid) -> bool) -> HeldPrivileges {
+        let items = self.0.iter().filter(|item| is_counted(item.grantee));
+        items.fold(HeldPrivileges::default(), |sum, item| sum | item.held)
+    }
+
+    pub(crate) fn mentions(&self, role: Oid) -> bool {
+        self.0
+            .iter()
+            .any(|item| item.grantee == role || item.grantor == role)
+    }
+
+    fn item_mut(&mut self, like: &AclItem) -> Option<&mut AclItem> {
+        let mut items = self.0.iter_mut();
+        items.find(|item| (item.grantee, item.grantor) == (like.grantee, like.grantor))
+    }
+
+    pub(crate) fn grant(&mut self, granted: AclItem) {
+        match self.item_mut(&granted) {
+            Some(item) => item.held = item.held | granted.held,
+            None if granted.held.usable.is_empty() => {}
+            None => self.0.push(granted),
+        }
+    }
+
+    /// Removes privileges, with their grant options, and grant options alone. With `cascade`, also removes what
+    /// the grantee has granted by an option that it loses; the `owner` never loses one. `inherits` says whether
+    /// its first role has the privileges of its second.
+    ///
+    /// # Errors
+    /// `2BP01` if there are such grants and `cascade` is not set.
+    pub(crate) fn revoke(
+        &mut self,
+        revoked: AclItem,
+        (owner, cascade): (Oid, bool),
+        inherits: &dyn Fn(Oid, Oid) -> bool,
+    ) -> Result<(), SqlError> {
+        let Some(AclItem { held, .. }) = self.item_mut(&revoked) else {
+            return Ok(());
+        };
+        let lost = held.grantable & (revoked.held.usable | revoked.held.grantable);
+        (held.usable, held.grantable) = (held.usable - revoked.held.usable, held.grantable - lost);
+        self.0.retain(|item| !item.held.usable.is_empty());
+        let grantor = revoked.grantee;
+        let lost = lost - self.held(|role| inherits(grantor, role)).grantable;
+        let is_dependent =
+            |item: &&AclItem| item.grantor == grantor && item.held.usable.has_any(lost);
+        while let Some(dependent) = self.0.iter().find(is_dependent).copied()
+            && !inherits(grantor, owner)
+        {
+            if !cascade {
+                let state = SqlState::DEPENDENT_OBJECTS_STILL_EXIST;
+                return Err(SqlError::new(state, "dependent privileges exist")
+                    .with_hint("Use CASCADE to revoke them too."));
+            }
+            let held = HeldPrivileges::new(lost, true);
+            self.revoke(AclItem { held, ..dependent }, (owner, cascade), inherits)?;
+        }
+        Ok(())
+    }
+
+    /// Removes all that was granted to a role, and all that depends on it.
+    pub(crate) fn revoke_all(&mut self, role: Oid, owner: Oid) -> Result<(), SqlError> {
+        while let Some(item) = self.0.iter().find(|item| item.grantee == role).copied() {
+            self.revoke(item, (owner, true), &|member, role| member == role)?;
+        }
+        self.0.retain(|item| item.grantor != role);
+        Ok(())
+    }
+
+    fn replace_role(&mut self, old: Oid, new: Oid) {
+        let replaced = |role| if role == old { new } else { role };
+        for item in std::mem::take(&mut self.0) {
+            let (grantee, grantor) = (replaced(item.grantee), replaced(item.grantor));
+            self.grant(AclItem {
+                grantee,
+                grantor,
+                ..item
+            });
+        }
+    }
+
+    /// The same in the order of the grantees' OIDs.
+    #[must_use]
+    pub(crate) fn sorted(mut self) -> Self {
+        self.0.sort_by_key(|item| (item.grantee, item.grantor));
+        self
+    }
+}
+
+/// The lists of one object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grants {
+    /// `None` stands for [`Acl::initial`].
+    pub(crate) acl: Option<Acl>,
+    /// Those of a relation's columns, by attnum.
+    pub(crate) columns: BTreeMap<i16, Acl>,
+}
+
+impl From<Option<Acl>> for Grants {
+    fn from(acl: Option<Acl>) -> Self {
+        Self {
+            acl,
+            columns: BTreeMap::new(),
+        }
+    }
+}
+
+impl Grants {
+    /// What is granted on the whole object to the roles that satisfy `is_counted`.
+    pub(crate) fn held(
+        &self,
+        (class, owner): (AclClass, Oid),
+        is_counted: impl Fn(Oid) -> bool,
+    ) -> HeldPrivileges {
+        let mut held = HeldPrivileges::default();
+        let [public, own] = class.initial_privileges();
+        let is_owner = is_counted(owner);
+        match &self.acl {
+            Some(acl) => held = acl.held(is_counted),
+            None => held.usable = if is_owner { own } else { public },
+        }
+        if is_owner {
+            held.grantable = class.privileges();
+        }
+        held
+    }
+
+    fn lists(&mut self) -> impl Iterator<Item = &mut Acl> {
+        self.acl.iter_mut().chain(self.columns.values_mut())
+    }
+
+    /// Gives the place of the `old` owner to the `new` one.
+    pub(crate) fn change_owner(&mut self, old: Oid, new: Oid) {
+        self.lists().for_each(|acl| acl.replace_role(old, new));
+    }
+
+    /// [`Acl::revoke_all`] in every list.
+    pub(crate) fn revoke_all(&mut self, role: Oid, owner: Oid) -> Result<(), SqlError> {
+        self.lists()
+            .try_for_each(|acl| acl.revoke_all(role, owner))?;
+        self.columns.retain(|_, acl| !acl.0.is_empty());
+        Ok(())
+    }
+
+    /// The roles that the lists name, perhaps repeated.
+    pub(crate) fn roles(&self) -> impl Iterator<Item = Oid> {
+        let items = self
+            .acl
+            .iter()
+            .chain(self.columns.values())
+            .flat_map(Acl::items);
+        items
+            .flat_map(|item| [item.grantee, item.grantor])
+            .filter(|role| *role != PUBLIC_ROLE)
+    }
+}
