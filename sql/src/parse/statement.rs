@@ -189,6 +189,9 @@ impl Statement {
             | Self::Execute(..)
             | Self::Deallocate(..)
             | Self::Fetch(..)
+            | Self::Listen(..)
+            | Self::Notify(..)
+            | Self::Unlisten(..)
             | Self::Close(..) => StatementClass::Short,
             Self::Ddl(..)
             | Self::AlterSplitPoints(..)
@@ -199,9 +202,6 @@ impl Statement {
             | Self::Maintenance(..)
             | Self::Discard(..)
             | Self::Lock(..)
-            | Self::Listen(..)
-            | Self::Notify(..)
-            | Self::Unlisten(..)
             | Self::Checkpoint
             | Self::Unsupported(..) => StatementClass::Long,
         }
@@ -514,15 +514,15 @@ pub enum SetValue {
     String(String),
     /// A number.
     Number(String),
-    /// The INTERVAL of SET TIME ZONE, as text.
-    Interval(String),
+    /// The INTERVAL of SET TIME ZONE, as text, and its fields, such as `hour to minute`.
+    Interval(String, Option<String>),
 }
 
 impl SetValue {
     /// The text.
     pub fn text(&self) -> &str {
         match self {
-            Self::Word(s) | Self::String(s) | Self::Number(s) | Self::Interval(s) => s,
+            Self::Word(s) | Self::String(s) | Self::Number(s) | Self::Interval(s, _) => s,
         }
     }
 }

@@ -148,11 +148,7 @@ fn set_keyword_or_variable(p: &mut Parser<'_>, local: bool) -> Parse<Statement> 
             None
         } else if p.eat(&["interval"]) {
             let text = p.string()?;
-            let fields = interval_fields(p)?;
-            Some(SetValue::Interval(match fields {
-                Some(f) => format!("{text} {f}"),
-                None => text,
-            }))
+            Some(SetValue::Interval(text, interval_fields(p)?))
         } else {
             Some(set_value(p)?)
         };

@@ -7,6 +7,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::keywords::quoted;
+use crate::types::datetime::{Unit, Zone, parse_interval};
 use crate::types::encoding::Encoding;
 
 use super::zone;
@@ -452,7 +453,7 @@ pub(crate) fn join_set_values(name: &str, values: &[SetValue]) -> Result<Option<
     match values {
         [SetValue::Word(word)] if word == "default" => Ok(None),
         [SetValue::Word(word)] if name == "timezone" && word == "local" => Ok(None),
-        [SetValue::Interval(text)] => interval_zone(text).map(Some),
+        [SetValue::Interval(text, fields)] => interval_zone(text, fields.as_deref()).map(Some),
         [one] if name == "datestyle" => Ok(Some(one.text().to_owned())),
         many if name == "search_path" => {
             let names: Vec<_> = many.iter().map(|v| quoted(v.text())).collect();
@@ -473,32 +474,27 @@ pub(crate) fn join_set_values(name: &str, values: &[SetValue]) -> Result<Option<
 }
 
 /// Converts `INTERVAL '-08:00' HOUR TO MINUTE` to a time zone; positive is east of UTC.
-fn interval_zone(text: &str) -> Result<String, SqlError> {
-    let text = text.trim();
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let mut parts = digits.split(':').map(str::parse::<i32>);
-    match (parts.next(), parts.next(), parts.next()) {
-        (Some(Ok(hours)), minutes, None) if (0..=168).contains(&hours) => {
-            let minutes = match minutes {
-                None => 0,
-                Some(Ok(m @ 0..60)) => m,
-                _ => {
-                    return Err(SqlError::unsupported(format!(
-                        "time zone interval \"{text}\""
-                    )));
-                }
-            };
-            Ok(zone::spell(&crate::types::datetime::Zone::Fixed(
-                sign * (hours * 3600 + minutes * 60),
-            )))
+fn interval_zone(text: &str, fields: Option<&str>) -> Result<String, SqlError> {
+    let (last_field, step) = match fields {
+        None => (None, 1),
+        Some("hour") => (Some(Unit::Hour), 3_600),
+        Some("hour to minute") => (Some(Unit::Minute), 60),
+        Some(_) => {
+            let message = "time zone interval must be HOUR or HOUR TO MINUTE";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        _ => Err(SqlError::unsupported(format!(
-            "time zone interval \"{text}\""
-        ))),
-    }
+    };
+    let span = parse_interval(text, last_field.map(|last| (Unit::Hour, last)))?;
+    let detail = match i32::try_from(span.micros / 1_000_000 / step * step) {
+        _ if span.months != 0 => "Cannot specify months in time zone interval.",
+        _ if span.days != 0 => "Cannot specify days in time zone interval.",
+        Ok(seconds) if seconds.unsigned_abs() < 168 * 3_600 => {
+            return Ok(zone::spell(&Zone::Fixed(seconds)));
+        }
+        _ => "UTC timezone offset is out of range.",
+    };
+    let message = format!("invalid value for parameter \"TimeZone\": \"INTERVAL '{text}'\"");
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_detail(detail))
 }
 
 #[cfg(test)]
