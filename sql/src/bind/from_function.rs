@@ -18,9 +18,25 @@ use super::position_of;
 use super::resolve::ResolvedCall;
 use super::table_function::is_table_function;
 use super::tree::{Column, Expr, JoinKind, Rel};
+use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::FunctionBody;
 use crate::types::{Datum, Oid, PgType};
+
+/// The functions that return the rows of a public view of the catalog: each with the view and a column that it lacks.
+const VIEW_FUNCTIONS: [(&str, &str, &str); 3] = [
+    ("pg_show_all_settings", "pg_settings", ""),
+    (
+        "pg_available_extensions",
+        "pg_available_extensions",
+        "installed_version",
+    ),
+    (
+        "pg_available_extension_versions",
+        "pg_available_extension_versions",
+        "installed",
+    ),
+];
 
 /// The arguments of a call, in the order of the function's parameters.
 fn arguments<'q>(
@@ -113,6 +129,15 @@ impl Binder<'_> {
                 SqlError::unsupported("a column definition list for this function").at(position),
             );
         }
+        if let Some(&(_, view, omitted)) = VIEW_FUNCTIONS
+            .iter()
+            .find(|(own, ..)| *own == function_name)
+            && let Some(view) = (self.cx.virtual_table)("pg_catalog", view)
+            && asts.is_empty()
+            && !ordinality
+        {
+            return self.view_function_item(label, (view, omitted), alias);
+        }
         if function_name == "unnest" && asts.len() > 1 {
             return self.unnest_all(&asts, ordinality, alias, outer, position);
         }
@@ -138,6 +163,32 @@ impl Binder<'_> {
         )?;
         let ns = aliased_namespace(label, None, columns, alias, scalar && !ordinality)?;
         Ok((rel, ns))
+    }
+
+    /// Binds one of [`VIEW_FUNCTIONS`].
+    fn view_function_item(
+        &mut self,
+        label: String,
+        (table, omitted): (&'static VirtualTable, &str),
+        alias: Option<&TableAlias>,
+    ) -> Result<BoundFromItem, SqlError> {
+        *self.referenced_tables.borrow_mut() = None;
+        let kept = table
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(_, (name, _))| *name != omitted);
+        let columns = Vec::from_iter(
+            kept.map(|(at, (name, ty))| (at, self.new_column(*name, PgType::new(*ty)))),
+        );
+        let named = columns.iter().map(|(_, column)| NamedColumn {
+            name: Arc::clone(&column.name),
+            expr: Expr::Column(column.id, column.ty),
+            origin: None,
+            watch: None,
+        });
+        let ns = aliased_namespace(label, None, named.collect(), alias, false)?;
+        Ok((Rel::Virtual { table, columns }, ns))
     }
 
     /// Binds a set-returning function. The flag is whether it returns one column, ordinality aside.
