@@ -132,6 +132,17 @@ pub struct WireValue {
     pub format: Format,
 }
 
+/// What NOTIFY has sent.
+#[derive(Clone, Debug)]
+pub struct Notification {
+    /// The process id of the sending session.
+    pub sender: i32,
+    /// The channel.
+    pub channel: Arc<str>,
+    /// The payload; empty if there is none.
+    pub payload: Arc<str>,
+}
+
 /// An asynchronous message to the client.
 #[derive(Clone, Debug)]
 pub enum SideMessage {

@@ -24,6 +24,8 @@ mod handover;
 mod joins;
 #[path = "cluster/kills.rs"]
 mod kills;
+#[path = "cluster/notifications.rs"]
+mod notifications;
 #[path = "cluster/operational_faults.rs"]
 mod operational_faults;
 #[path = "cluster/ranges.rs"]

@@ -46,6 +46,7 @@ pub use row::{NodeRow, NodeState, NodeStatus, RangeLocation, Report, Roles, Usag
 pub(crate) use row::{decode_row, encode_row};
 pub use rule::{Constraint, ParseConstraintError, RETENTION_MIN_MS, Rule, Rules};
 pub use view_cache::ViewCache;
+pub(crate) use watch::NOTIFICATION_RETENTION_MS;
 pub use watch::{Metadata, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind};
 // Raft types that appear in reports and overviews.
 pub use pontoon_raft::{Membership, NodeAndStore, Peer, ReplicaId};

@@ -32,10 +32,15 @@ pub enum Topic {
     Splits,
     /// Placement rules of tables.
     Rules,
+    /// Notifications of SQL transactions. They are no metadata, and a watch of them has no other topic.
+    Notifications,
 }
 
+/// How long replaced notifications are kept, in milliseconds. A watch may lag by half of it.
+pub(crate) const NOTIFICATION_RETENTION_MS: u64 = 600_000;
+
 impl Topic {
-    /// All of them.
+    /// Those of the metadata.
     pub const ALL: [Self; 5] = [
         Self::Nodes,
         Self::Ranges,
@@ -52,6 +57,7 @@ impl Topic {
             Self::Settings => "settings",
             Self::Splits => "splits",
             Self::Rules => "rules",
+            Self::Notifications => "notifications",
         }
     }
 
@@ -68,12 +74,13 @@ impl Topic {
             Self::Settings => keys::setting_span(),
             Self::Splits => keys::pinned_split_span(),
             Self::Rules => keys::placement_rule_span(),
+            Self::Notifications => keys::notification_span(),
         }
     }
 
     /// The topic of a row.
     pub(crate) fn of(key: &[u8]) -> Option<Self> {
-        let mut all = Self::ALL.into_iter();
+        let mut all = Self::ALL.into_iter().chain([Self::Notifications]);
         all.find(|topic| topic.span().contains(key))
     }
 }
@@ -93,6 +100,12 @@ pub struct WatchRequest {
     pub since: Timestamp,
     /// How long the request may wait for the first change.
     pub wait_ms: u32,
+}
+
+impl WatchRequest {
+    pub(crate) fn is_for_notifications(&self) -> bool {
+        self.topics == [Topic::Notifications]
+    }
 }
 
 /// A watch response.
@@ -181,7 +194,7 @@ impl WatchEvent {
                 Err(_) => key_text(&self.key),
             },
             Topic::Settings => String::from_utf8_lossy(&self.key).into_owned(),
-            Topic::Ranges | Topic::Splits => key_text(&self.key),
+            Topic::Ranges | Topic::Splits | Topic::Notifications => key_text(&self.key),
         }
     }
 
@@ -220,6 +233,7 @@ impl WatchEvent {
             Topic::Settings => Metadata::Setting(String::from_utf8_lossy(stored).into_owned()),
             Topic::Splits => Metadata::Split(self.key.clone()),
             Topic::Rules => Metadata::Rule(Rule::decode(stored)?),
+            Topic::Notifications => return Ok(None),
         }))
     }
 }

@@ -14,6 +14,7 @@
 //!  0x09    random id of a node's store (8)            1      join token that the node used
 //!  0x0a    key                                        1      range boundary of SPLIT AT, which no merge removes
 //!  0x0b    table id (4)                               1      placement rule
+//!  0x0c    node id (8) ‖ slot (4)                     1      notifications of one transaction
 //!  0x10    'v'                                        2      version of the catalog
 //!  0x10    else chosen by the SQL layer               2..    catalog rows
 //!  0x11    chosen by the SQL layer                    2..    jobs
@@ -26,7 +27,7 @@
 //!
 //! Sizes are in bytes. Range 1 is the system range; `2..` stands for range 2 and the ranges split off it.
 //!
-//! Except for placement rules, SQL transactions write only at or above [`USER_MIN`], so in a new cluster they
+//! Except for placement rules and notifications, SQL transactions write only at or above [`USER_MIN`], so in a new cluster they
 //! touch one range. Replica-local state (applied position, membership) is stored outside this space, in the
 //! storage engine's column family `meta` ([`meta`]).
 //!
@@ -65,14 +66,14 @@ pub use packer::Packer;
 pub(crate) use space::is_watched;
 pub use space::{
     AUTHORITY, CATALOG, CATALOG_VERSION, COUNTER, END, INDEX_PREFIX_LEN, JOBS, JOIN_TOKEN,
-    LOCATION, NODE, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION, SESSION_LOCK, SETTING,
-    SQL_STATE, SYSTEM_MIN, TABLE, USED_TOKEN, USER_MIN, authority_key, catalog_prefix,
-    decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span, location_key,
-    location_span, next_node_key, next_range_key, next_replica_key, node_key, node_span,
-    pinned_split_key, pinned_split_span, placement_rule_key, placement_rule_span, probe_key,
-    session_lock_key, session_lock_name, session_lock_span, setting_key, setting_span,
-    sql_state_prefix, system_span, table_prefix, table_span, used_token_key, used_token_span,
-    user_span,
+    LOCATION, NODE, NOTIFICATION, PINNED_SPLIT, PLACEMENT_RULE, PROBE, SEQUENCE_POSITION,
+    SESSION_LOCK, SETTING, SQL_STATE, SYSTEM_MIN, TABLE, USED_TOKEN, USER_MIN, authority_key,
+    catalog_prefix, decode_table_prefix, index_span, jobs_prefix, join_token_key, join_token_span,
+    location_key, location_span, next_node_key, next_range_key, next_replica_key, node_key,
+    node_span, notification_key, notification_span, pinned_split_key, pinned_split_span,
+    placement_rule_key, placement_rule_span, probe_key, session_lock_key, session_lock_name,
+    session_lock_span, setting_key, setting_span, sql_state_prefix, system_span, table_prefix,
+    table_span, used_token_key, used_token_span, user_span,
 };
 pub(crate) use span::after;
 pub use span::{Key, Span, Value};

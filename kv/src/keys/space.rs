@@ -22,6 +22,8 @@ pub const USED_TOKEN: u8 = 0x09;
 pub const PINNED_SPLIT: u8 = 0x0a;
 /// Placement rules of tables.
 pub const PLACEMENT_RULE: u8 = 0x0b;
+/// Notifications that SQL transactions send at their commit.
+pub const NOTIFICATION: u8 = 0x0c;
 /// Catalog rows.
 pub const CATALOG: u8 = 0x10;
 /// The SQL layer's pending background work: markers of dropped tables and indexes whose rows are
@@ -87,6 +89,18 @@ pub fn placement_rule_key(table: u32) -> Vec<u8> {
 /// The span of every [`placement_rule_key`].
 pub fn placement_rule_span() -> Span {
     Span::prefix(&[PLACEMENT_RULE])
+}
+
+/// A row through which a node sends notifications, one transaction at a time.
+pub fn notification_key(node: u64, slot: u32) -> Vec<u8> {
+    let mut key = with_id(NOTIFICATION, node);
+    key.extend_from_slice(&slot.to_be_bytes());
+    key
+}
+
+/// The span of every [`notification_key`].
+pub fn notification_span() -> Span {
+    Span::prefix(&[NOTIFICATION])
 }
 
 /// The holders of the session lock `name`.

@@ -15,13 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::cluster::{
-    Call, CallAnswer, Topic, WatchEvent, WatchRequest, WatchResponse, WatchedKind,
+    Call, CallAnswer, NOTIFICATION_RETENTION_MS, Topic, WatchEvent, WatchRequest, WatchResponse,
+    WatchedKind,
 };
 use crate::fault::Fault;
 use crate::keys::Span;
 use crate::metadata::MetadataService;
 use crate::mvcc::KeyChange;
-use crate::range::{ChangePage, Refusal, Replica};
+use crate::range::{ChangePage, EventCounter, Refusal, Replica};
 use crate::routing::{PushPolicy, unexpected_response};
 use crate::timestamp::Timestamp;
 
@@ -33,6 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of changes per response, unless one commit has more.
 pub(super) const CHANGES_MAX: usize = 1_000;
+/// A response ends with the commit whose notifications reach this size.
+pub(super) const NOTIFICATION_BYTES_MAX: usize = 4 << 20;
 /// The delay of the injected late-subscription fault.
 const LATE_SUBSCRIPTION_DELAY: Duration = Duration::from_millis(20);
 
@@ -66,36 +69,38 @@ impl MetadataService {
         loop {
             let (system, _) = self.router.coordinating()?;
             // Sample the counter first: the read sees earlier writes, and later ones end the wait.
-            let metadata_writes = system.state().metadata_writes.count();
+            let writes = match request.is_for_notifications() {
+                true => &system.state().notification_writes,
+                false => &system.state().metadata_writes,
+            };
+            let mut seen = writes.count();
             let response = self.read_metadata(&system, request).await?;
             if response.has_events() || self.runtime.monotonic() >= until {
                 return Ok(response);
             }
-            let metadata_writes = match self.router.planted.has(Fault::SubscribesLate) {
-                true => {
-                    self.runtime.sleep(LATE_SUBSCRIPTION_DELAY).await;
-                    system.state().metadata_writes.count()
-                }
-                false => metadata_writes,
-            };
-            self.wait_for_metadata_write(&system, metadata_writes, until)
-                .await?;
+            if self.router.planted.has(Fault::SubscribesLate) {
+                self.runtime.sleep(LATE_SUBSCRIPTION_DELAY).await;
+                seen = writes.count();
+            }
+            self.wait_for_write(writes, seen, until).await?;
         }
     }
 
-    /// Waits for a metadata write or the deadline. Fails if this node stops coordinating or is
+    /// Waits for a write or the deadline. Fails if this node stops coordinating or is
     /// draining.
-    async fn wait_for_metadata_write(
+    async fn wait_for_write(
         &self,
-        system: &Replica,
+        writes: &EventCounter,
         seen: u64,
         until: Duration,
     ) -> Result<(), Refusal> {
         loop {
             let left = until.saturating_sub(self.runtime.monotonic());
             let poll_interval = left.min(POLL_INTERVAL);
-            let metadata_writes = system.state().metadata_writes.wait_past(seen);
-            let woken = self.runtime.timeout(poll_interval, metadata_writes).await;
+            let woken = self
+                .runtime
+                .timeout(poll_interval, writes.wait_past(seen))
+                .await;
             if woken.is_some() || poll_interval == left {
                 return Ok(());
             }
@@ -135,6 +140,7 @@ impl MetadataService {
             }
         };
         Ok(match change_page {
+            (page, at) if request.is_for_notifications() => notifications(page, request.since, at),
             (ChangePage::Changes(changes, upto), _) => {
                 debug_assert!(request.since <= upto, "Invariant: revisions do not go back");
                 WatchResponse {
@@ -152,6 +158,36 @@ impl MetadataService {
                 events: rows.into_iter().filter_map(event).collect(),
             },
         })
+    }
+}
+
+/// The response to a watch of notifications. It has no previous values, and no rows once it is compacted.
+fn notifications(page: ChangePage, since: Timestamp, at: Timestamp) -> WatchResponse {
+    let is_kept = at.millis().saturating_sub(since.millis()) <= NOTIFICATION_RETENTION_MS / 2;
+    let (ChangePage::Changes(mut changes, mut revision), true) = (page, is_kept) else {
+        return WatchResponse {
+            revision: at,
+            kind: WatchedKind::Compacted,
+            events: Vec::new(),
+        };
+    };
+    let mut bytes = 0;
+    let last = changes.iter().find(|change| {
+        bytes += change.value.as_ref().map_or(0, Bytes::len);
+        bytes >= NOTIFICATION_BYTES_MAX
+    });
+    revision = last.map_or(revision, |last| last.commit);
+    changes.retain(|change| change.commit <= revision);
+    let events = changes.into_iter().filter_map(|change| {
+        event(KeyChange {
+            old: None,
+            ..change
+        })
+    });
+    WatchResponse {
+        revision,
+        kind: WatchedKind::Changes,
+        events: events.collect(),
     }
 }
 

@@ -17,7 +17,8 @@ use crate::config::DbConfig;
 use crate::db::{Db, Node, start_in_memory};
 use crate::fault::Fault;
 use crate::keys;
-use crate::metadata::serve::CHANGES_MAX;
+use crate::metadata::serve::{CHANGES_MAX, NOTIFICATION_BYTES_MAX};
+use crate::range::ChangePage;
 use crate::timestamp::Timestamp;
 use crate::txn::TxnOptions;
 
@@ -202,6 +203,63 @@ async fn a_watch_from_a_compacted_or_future_revision_returns_the_current_rows() 
     assert_eq!(fresh.kind, WatchedKind::Compacted);
     assert_eq!(short(&fresh.events), ["a=2 was -", "c=1 was -"]);
     assert!(fresh.revision < future);
+}
+
+#[tokio::test(start_paused = true)]
+async fn notifications_come_in_pages_and_expire_before_other_history() {
+    let (node, db) = db_with(DbConfig::default()).await;
+    let begin = set(&db, &[("a", Some("1"))]).await;
+    set(&db, &[("a", Some("2"))]).await;
+    let system = node.router.system_replica().unwrap();
+    let metadata_writes = system.state().metadata_writes.count();
+    for (slot, bytes) in [(1, 1), (0, NOTIFICATION_BYTES_MAX), (1, 2), (1, 3)] {
+        let txn = db.begin(TxnOptions::default()).await.unwrap();
+        txn.put(
+            keys::notification_key(1, slot).into(),
+            vec![0; bytes].into(),
+        )
+        .unwrap();
+        txn.commit().await.unwrap();
+    }
+    assert_eq!(system.state().metadata_writes.count(), metadata_writes);
+    let watch = async |since| {
+        db.watch(&[Topic::Notifications], since, MINUTE)
+            .await
+            .unwrap()
+    };
+    let sizes = |page: &WatchResponse| {
+        Vec::from_iter(page.events.iter().map(|e| e.value.as_ref().unwrap().len()))
+    };
+    let first = watch(begin).await;
+    assert_eq!(sizes(&first), [1, NOTIFICATION_BYTES_MAX]);
+    assert_eq!(sizes(&watch(first.revision).await), [2, 3]);
+    let kept = async || {
+        let (spans, now) = ([keys::notification_span()], db.now().await.unwrap());
+        match system
+            .changes(&spans, begin, now, CHANGES_MAX)
+            .await
+            .unwrap()
+        {
+            ChangePage::Changes(changes, _) => changes.len(),
+            ChangePage::Rows(_) => 0,
+        }
+    };
+    let late = watch(Timestamp::from_millis(begin.millis() - 360_000)).await;
+    assert_eq!((late.kind, late.events.len()), (WatchedKind::Compacted, 0));
+    let retention_ms = DbConfig::default().retention_ms;
+    node.store.collect(&system, Timestamp::MAX).await.unwrap();
+    // A longer retention has the effect of a later time.
+    for (minutes_later, expected) in [(9, 4), (11, 2)] {
+        node.store
+            .remove_old_notifications(&system, retention_ms + minutes_later * 60_000)
+            .await
+            .unwrap();
+        assert_eq!(kept().await, expected);
+    }
+    assert_eq!(
+        short(&settings(&db, begin, MINUTE).await.events),
+        ["a=2 was 1"]
+    );
 }
 
 /// A pinned split is a range boundary that an administrator has requested. No merge removes it.

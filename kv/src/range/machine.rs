@@ -394,6 +394,12 @@ impl RangeMachine {
                 }
                 // Metadata and user keys never share a range, so the first user key ends the search.
                 let mut metadata = keys.take_while(|key| &key[..] < keys::USER_MIN);
+                if metadata
+                    .clone()
+                    .any(|key| key.first() == Some(&keys::NOTIFICATION))
+                {
+                    state.notification_writes.add();
+                }
                 if metadata.any(|key| keys::is_watched(key)) {
                     state.signal_cluster_metadata_write();
                 }

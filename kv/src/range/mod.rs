@@ -77,6 +77,7 @@ pub use descriptor::{Descriptor, Frozen};
 pub(crate) use erase::{erase, holds_bytes, remove_with_files};
 pub(crate) use evaluate::commit_reading;
 pub use evaluate::{CommitRequest, ReadEntry};
+pub(crate) use event_counter::EventCounter;
 pub(crate) use heartbeats::HEARTBEAT_INTERVAL;
 pub(crate) use install::{
     ALL_REPLICAS_REMOVED, awaits_local_merge, finish as finish_installing, remove_rows,

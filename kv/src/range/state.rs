@@ -99,6 +99,8 @@ pub struct RangeState {
     /// Counts possible changes of cluster metadata, after each is readable and before its latches are
     /// released.
     pub(crate) metadata_writes: EventCounter,
+    /// The same for notifications, which must not wake the watchers of metadata.
+    pub(crate) notification_writes: EventCounter,
 }
 
 /// An event that a replica reports to its node.
@@ -197,6 +199,7 @@ impl RangeState {
             applied_batches: AtomicU64::new(0),
             rows_epoch: AtomicU64::new(0),
             metadata_writes: EventCounter::default(),
+            notification_writes: EventCounter::default(),
         }))
     }
 

@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cluster::{Call, CallAnswer};
+use crate::cluster::{Call, CallAnswer, NOTIFICATION_RETENTION_MS};
 use crate::error::Error;
 use crate::fault::Fault;
+use crate::keys::{self, Span};
 use crate::mvcc;
 use crate::range::{Body, RangeState, Replica, into_error};
 use crate::store::Store;
@@ -30,6 +31,9 @@ const STEP_ENTRIES: usize = 512;
 /// A range under continuous writes is scanned this many times per retention period. A scan reads all of the
 /// range's history, but finds only the versions that the safe point has passed since the previous scan.
 const SCANS_PER_RETENTION: u32 = 16;
+
+/// A span within a range, and the timestamp below which its history is not needed.
+type Part = (Span, Timestamp);
 
 /// The reason for a pass over a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,10 +155,12 @@ pub(super) async fn collect_garbage(store: Weak<Store>) {
                     .await?;
                 let safe_point = replica.state().safe_point();
                 if gc_state.needs_scan(reason, safe_point, retention) {
-                    strong.remove_garbage(&replica).await?;
+                    strong.remove_garbage(&replica, None).await?;
                     gc_state.scanned_safe_point = Some(safe_point);
                 }
-                Ok::<_, Error>(())
+                strong
+                    .remove_old_notifications(&replica, strong.router.config.retention_ms)
+                    .await
             };
             let outcome = pass.await;
             if let Err(error) = &outcome {
@@ -193,7 +199,7 @@ impl Store {
         oldest_remote_read: Timestamp,
     ) -> Result<usize, Error> {
         self.advance_safe_point(replica, oldest_remote_read).await?;
-        self.remove_garbage(replica).await
+        self.remove_garbage(replica, None).await
     }
 
     async fn advance_safe_point(
@@ -220,13 +226,34 @@ impl Store {
         Ok(())
     }
 
-    /// Scans a replica's history and removes the garbage. Returns the number of removed entries.
-    async fn remove_garbage(&self, replica: &Replica) -> Result<usize, Error> {
+    /// Removes replaced notifications earlier than the other history of their range. Only watches read them.
+    pub(crate) async fn remove_old_notifications(
+        &self,
+        replica: &Replica,
+        retention_ms: u64,
+    ) -> Result<(), Error> {
+        let lead_ms = retention_ms.saturating_sub(NOTIFICATION_RETENTION_MS);
+        let (state, span) = (replica.state(), keys::notification_span());
+        let safe_ms = state.safe_point().millis();
+        if lead_ms > 0 && safe_ms > 0 && state.descriptor().span.contains(&span.start) {
+            // No rule covers the span, so its safe point is at least the default retention behind the present.
+            let expired = Timestamp::from_millis(safe_ms + lead_ms);
+            self.remove_garbage(replica, Some((span, expired))).await?;
+        }
+        Ok(())
+    }
+
+    /// Scans a replica's history, or only a part with its own safe point, and removes the garbage. Returns the
+    /// number of removed entries.
+    async fn remove_garbage(&self, replica: &Replica, part: Option<Part>) -> Result<usize, Error> {
         let mut from = None;
         let mut removed = 0;
         loop {
-            let (state, start) = (Arc::clone(replica.state()), from.take());
-            let step = self.runtime.blocking(move || step(&state, start)).await;
+            let (state, part, start) = (Arc::clone(replica.state()), part.clone(), from.take());
+            let step = self
+                .runtime
+                .blocking(move || step(&state, part.as_ref(), start))
+                .await;
             let Some(step) = step else { return Ok(removed) };
             let (count, next) = step?;
             removed += count;
@@ -239,15 +266,19 @@ impl Store {
 }
 
 /// Removes garbage among the next entries; returns the count and the resume key.
-fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>), Error> {
+fn step(
+    state: &RangeState,
+    part: Option<&Part>,
+    from: Option<Bytes>,
+) -> Result<(usize, Option<Bytes>), Error> {
     // Scan without the lock first: most steps find nothing and need not block applies.
-    let found = find_garbage(state, from.as_deref())?;
+    let found = find_garbage(state, part, from.as_deref())?;
     if found.batch.is_empty() {
         return Ok((0, found.next));
     }
     // Invariant: only garbage found under the lock is removed.
     let _guard = state.write_mutex.lock();
-    let found = find_garbage(state, from.as_deref())?;
+    let found = find_garbage(state, part, from.as_deref())?;
     let removed = found.batch.len();
     if removed > 0 {
         state.engine.write(found.batch)?;
@@ -255,15 +286,20 @@ fn step(state: &RangeState, from: Option<Bytes>) -> Result<(usize, Option<Bytes>
     Ok((removed, found.next))
 }
 
-fn find_garbage(state: &RangeState, from: Option<&[u8]>) -> Result<mvcc::GcProgress, Error> {
+fn find_garbage(
+    state: &RangeState,
+    part: Option<&Part>,
+    from: Option<&[u8]>,
+) -> Result<mvcc::GcProgress, Error> {
     // A frozen range's rows may pass to another range by a merge at any moment.
     let descriptor = state.descriptor();
     if descriptor.frozen.is_some() {
         return Ok(mvcc::GcProgress::default());
     }
-    let span = descriptor.span;
+    let (span, safe_point) = part
+        .cloned()
+        .unwrap_or((descriptor.span, state.safe_point()));
     let bounds = (&*span.start, &*span.end);
-    let safe_point = state.safe_point();
     let safe_point = match state.planted.has(Fault::CollectsEarly) {
         true => Timestamp::MAX,
         false => safe_point,

@@ -133,6 +133,12 @@ impl<S: Stream> Connection<S> {
             };
             match woken {
                 WaitOutcome::Input => {}
+                WaitOutcome::Notified => {
+                    self.write_notifications();
+                    self.io.flush().await;
+                    self.io.shrink();
+                    continue;
+                }
                 WaitOutcome::Closed => break,
                 WaitOutcome::Shutdown => {
                     self.send_termination(SqlError::new(
@@ -161,7 +167,7 @@ impl<S: Stream> Connection<S> {
         self.io.close().await;
     }
 
-    /// Waits for input. Closes the session on its idle timeout or when it must terminate.
+    /// Waits for input or a notification. Closes the session on its idle timeout or when it must terminate.
     async fn wait(&mut self) -> WaitOutcome {
         let until = self
             .session
@@ -171,8 +177,10 @@ impl<S: Stream> Connection<S> {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
             let lock_check = self.session.has_locks().then_some(LOCK_CHECK_INTERVAL);
             let woken = match left.into_iter().chain(lock_check).min() {
-                None => Some(self.io.wait().await),
-                Some(limit) => tokio::time::timeout(limit, self.io.wait()).await.ok(),
+                None => Some(self.wait_for_event().await),
+                Some(limit) => tokio::time::timeout(limit, self.wait_for_event())
+                    .await
+                    .ok(),
             };
             let error = match (self.session.reason_to_end(), woken) {
                 (Some(reason), _) => reason,
@@ -184,6 +192,24 @@ impl<S: Stream> Connection<S> {
             };
             self.send_termination(error);
             return WaitOutcome::Closed;
+        }
+    }
+
+    async fn wait_for_event(&mut self) -> WaitOutcome {
+        if !self.session.is_listening() {
+            return self.io.wait().await;
+        }
+        let notified = Box::pin(self.session.notified());
+        tokio::select! {
+            biased;
+            woken = self.io.wait() => woken,
+            () = notified => WaitOutcome::Notified,
+        }
+    }
+
+    fn write_notifications(&mut self) {
+        for notification in self.session.take_notifications() {
+            out::notification(&mut self.io.out, &notification);
         }
     }
 
@@ -366,6 +392,7 @@ impl<S: Stream> Connection<S> {
             self.drop_portals();
         }
         self.write_notices_and_parameters();
+        self.write_notifications();
         self.session.report_idle();
         out::ready(&mut self.io.out, status);
         self.io.flush().await;

@@ -21,7 +21,7 @@ impl<S: Stream> Connection<S> {
             let frame = match frames::take(&mut self.io.input)? {
                 Some(frame) => frame,
                 None => match self.io.wait().await {
-                    WaitOutcome::Input => continue,
+                    WaitOutcome::Input | WaitOutcome::Notified => continue,
                     WaitOutcome::Closed | WaitOutcome::Shutdown => {
                         return Err(SqlError::new(
                             SqlState::CONNECTION_FAILURE,

@@ -35,6 +35,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 pub(crate) enum WaitOutcome {
     /// There is more input.
     Input,
+    /// The session may have notifications.
+    Notified,
     /// The client closed the connection, or it broke.
     Closed,
     /// The node is shutting down, or the session is terminated.

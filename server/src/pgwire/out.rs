@@ -5,7 +5,7 @@
 use pontoon_sql::SqlError;
 use pontoon_sql::bind::tree::OutputColumn;
 use pontoon_sql::error::Severity;
-use pontoon_sql::result::{Format, SideMessage, TransactionStatus};
+use pontoon_sql::result::{Format, Notification, SideMessage, TransactionStatus};
 use pontoon_sql::types::Oid;
 use pontoon_sql::types::registry::registry;
 
@@ -193,6 +193,15 @@ pub(crate) fn error(out: &mut Vec<u8>, e: &SqlError) {
             field(b'P', &position.to_string());
         }
         o.push(0);
+    });
+}
+
+/// NotificationResponse.
+pub(crate) fn notification(out: &mut Vec<u8>, notification: &Notification) {
+    frame(out, b'A', |o| {
+        o.extend_from_slice(&notification.sender.to_be_bytes());
+        text(o, &notification.channel);
+        text(o, &notification.payload);
     });
 }
 

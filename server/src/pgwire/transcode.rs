@@ -34,7 +34,7 @@ pub(super) fn incoming(frame: &Frame, encoding: Encoding) -> Result<Frame, SqlEr
     })
 }
 
-/// Appends `frames` to `out`, with the texts of errors, notices, settings and column names converted. A character
+/// Appends `frames` to `out`, with the texts of errors, notices, notifications, settings and column names converted. A character
 /// that the encoding lacks becomes a question mark.
 pub(super) fn outgoing(mut frames: &[u8], encoding: Encoding, out: &mut Vec<u8>) {
     let convert = |text: &[u8], out: &mut Vec<u8>| {
@@ -46,6 +46,10 @@ pub(super) fn outgoing(mut frames: &[u8], encoding: Encoding, out: &mut Vec<u8>)
         let mut body = frame.get(5..).unwrap_or_default();
         out::frame(out, kind, |out| match kind {
             b'E' | b'N' | b'S' => convert(body, out),
+            b'A' => {
+                out.extend_from_slice(body.split_off(..4).unwrap_or_default());
+                convert(body, out);
+            }
             b'T' => {
                 out.extend_from_slice(body.split_off(..2).unwrap_or_default());
                 while let Some(name) = take_string(&mut body) {

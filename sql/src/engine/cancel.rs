@@ -12,7 +12,10 @@ pub(crate) use crate::interrupt::{CancelHandle, Interrupts};
 impl Interrupts {
     /// Commits, and reports an unknown outcome if `statement_timeout` expires first. As in PostgreSQL, a
     /// cancel request does not interrupt a commit.
-    pub(crate) async fn await_commit(&self, txn: &pontoon_kv::Txn) -> Result<(), SqlError> {
+    pub(crate) async fn await_commit(
+        &self,
+        txn: &pontoon_kv::Txn,
+    ) -> Result<pontoon_kv::Timestamp, SqlError> {
         let committed = match self.deadline {
             None => txn.commit().await,
             Some(deadline) => {
@@ -20,7 +23,7 @@ impl Interrupts {
                 committed.map_err(|_| ambiguous_commit_error())?
             }
         };
-        committed.map(drop).map_err(SqlError::from)
+        Ok(committed?.timestamp)
     }
 
     /// Runs `work` to completion, or drops it on a cancel request or timeout.

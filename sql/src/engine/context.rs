@@ -15,6 +15,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
+use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
 use super::identity::is_role_variable;
 use super::sequences::{Position, Sequences};
@@ -72,6 +73,7 @@ pub(crate) struct SharedSession {
     pub(crate) marked_tables: MarkedTables,
     pub(crate) temporary: TemporaryObjects,
     pub(crate) cursor_keys: CursorKeys,
+    pub(crate) channels: Channels,
     /// Notices queued for the client.
     messages: Mutex<Vec<SideMessage>>,
     sequences: Mutex<SessionSequenceValues>,
@@ -119,6 +121,7 @@ impl SharedSession {
         Self {
             login_role,
             catalog: engine.catalogs.of(database),
+            channels: Channels::new(&engine.notifier, database),
             termination: Termination::default(),
             connection: None,
             activity: Mutex::default(),
@@ -222,6 +225,7 @@ impl SharedSession {
     }
 
     fn clear_transaction_state(&self) {
+        self.channels.end_transaction();
         self.deferred.clear();
         self.written_tables.clear();
         self.marked_tables.clear();
@@ -585,6 +589,18 @@ impl EvalContext for StatementContext {
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
         wait_blocking(self.interrupts.run(advisory::call(&self.shared, call)))
+    }
+
+    fn notify(&self, channel: &str, payload: &str) -> Result<(), SqlError> {
+        self.shared.channels.send(channel, payload)
+    }
+
+    fn listening_channels(&self) -> Vec<Arc<str>> {
+        self.shared.channels.active()
+    }
+
+    fn notification_queue_usage(&self) -> f64 {
+        self.shared.engine.notifier.usage()
     }
 
     fn random_u64(&self) -> u64 {

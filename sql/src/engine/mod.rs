@@ -9,6 +9,7 @@
 //! * `removal`: deletes the data of dropped objects in the background.
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
+//! * `channels`: a session's LISTEN and NOTIFY. `notifier`: carries notifications between nodes.
 //! * `identity`: the roles that a session assumes.
 //! * `cursor_keys`: the rows that a session's cursors are on.
 //! * `table_lock`: keeps writers out of a table while a schema change reads its rows.
@@ -17,12 +18,14 @@
 
 pub(crate) mod advisory;
 pub(crate) mod cancel;
+pub(crate) mod channels;
 pub(crate) mod context;
 pub(crate) mod cursor_keys;
 mod fragments;
 pub(crate) mod identity;
 pub(crate) mod lock_log;
 pub(crate) mod node;
+mod notifier;
 pub(crate) mod registry;
 mod removal;
 pub(crate) mod run;

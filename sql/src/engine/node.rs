@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
 use tokio::sync::Notify;
 
+use super::notifier::Notifier;
 use super::registry::OpenSessions;
 use super::sequences::Sequences;
 use super::statistics::StatementStatsTable;
@@ -66,6 +67,7 @@ pub struct Engine {
     pub(crate) node_resources: Arc<exec::NodeResources>,
     /// The plan fragments that this node runs for peers.
     pub(crate) cursors: exec::remote::Cursors,
+    pub(super) notifier: Arc<Notifier>,
     threads: Arc<LongThreads>,
     /// Wakes the job that removes the data of dropped objects.
     removal: Arc<Notify>,
@@ -82,6 +84,7 @@ impl Engine {
         )?;
         let threads = LongThreads::start().map_err(SqlError::internal)?;
         let engine = Arc::new(Self {
+            notifier: Notifier::new(db.clone()),
             db,
             catalogs: Catalogs::default(),
             sessions: OpenSessions::default(),

@@ -9,6 +9,7 @@
 //! * `constraints`: SET CONSTRAINTS and deferred checks. `maintenance`: VACUUM and ANALYZE.
 //! * `extended`: the extended protocol. `state`: `Session` itself, and the retries of statements.
 //! * `temporary`: ON COMMIT of temporary tables, and DISCARD TEMP.
+//! * `notify`: LISTEN and NOTIFY.
 //! * `login`: admits a client and opens its session. `redact`: hides values in its errors.
 //! * `databases`: checks cluster-wide which sessions use one.
 
@@ -22,6 +23,7 @@ mod extended;
 mod lock_table;
 mod login;
 mod maintenance;
+mod notify;
 mod operator;
 mod past;
 mod prefetch;

@@ -49,6 +49,8 @@ enum Step {
     Statement(ReplayStatement),
     /// The savepoint of that number was set.
     Savepoint(u64),
+    /// NOTIFY, with its channel and payload.
+    Notify(String, String),
 }
 
 /// An executed query or write.
@@ -188,6 +190,15 @@ impl ReplayLog {
         self.steps.push(Step::Savepoint(number));
     }
 
+    /// Records NOTIFY.
+    pub(super) fn add_notification(&mut self, channel: &str, payload: &str) {
+        if self.steps.len() < STEPS_MAX {
+            self.statements += 1;
+            self.steps
+                .push(Step::Notify(channel.to_owned(), payload.to_owned()));
+        }
+    }
+
     /// Whether the log covers all `statements` of the transaction.
     fn covers_all(&self, statements: u32) -> bool {
         self.statements > 0 && self.statements == statements && self.steps.len() <= STEPS_MAX
@@ -305,6 +316,7 @@ impl Session {
         for step in &log.steps {
             same = match step {
                 Step::Savepoint(number) => self.restore_savepoint(*number).await.map(|()| true),
+                Step::Notify(channel, payload) => self.notify(channel, payload).map(|()| true),
                 Step::Statement(logged) => self.repeat_one(logged).await,
             };
             if !matches!(same, Ok(true)) {

@@ -391,10 +391,13 @@ impl Session {
         is_conflict(error) && !(is_deadlock && self.shared.advisory.holds_any())
     }
 
-    /// The error that must end the session, if any: it was terminated, or its node was partitioned from the
+    /// The error that must end the session, if any: it was terminated, it has missed notifications, or its node was partitioned from the
     /// cluster and other sessions may hold its advisory locks.
     pub fn reason_to_end(&self) -> Option<SqlError> {
         if let Some(error) = self.shared.termination.error() {
+            return Some(error);
+        }
+        if let Some(error) = self.shared.channels.loss() {
             return Some(error);
         }
         self.shared.advisory.has_lost_lock().then(|| {
@@ -468,6 +471,7 @@ impl Session {
         is_whole_txn: bool,
     ) -> Result<Outcome, SqlError> {
         let advisory_calls = self.shared.advisory.call_count();
+        let notifications = self.shared.channels.sent_count();
         for _ in 0..ATTEMPTS_MAX {
             match self
                 .try_bound(work, Arc::clone(&params), is_whole_txn)
@@ -475,6 +479,7 @@ impl Session {
             {
                 Err(error) if exec::is_rerun(&error) => {
                     self.shared.advisory.replay_calls_from(advisory_calls);
+                    self.shared.channels.truncate_sent(notifications);
                     self.interrupts().check()?;
                 }
                 other => return other,

@@ -10,6 +10,7 @@ use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::TableDesc;
 use crate::catalog::rights::denied;
 use crate::catalog::role::CHECKPOINT;
+use crate::engine::channels::ChannelChange;
 use crate::engine::identity::is_guarded_variable;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
@@ -108,10 +109,19 @@ impl Session {
             Statement::AlterSplitPoints(split) => self.split_at(split).await,
             Statement::Discard(what) => self.discard(*what).await,
             Statement::Lock(lock) => self.lock_tables(lock).await,
-            Statement::Unlisten(_) => done("UNLISTEN"),
             Statement::Checkpoint => self.checkpoint().boxed().await,
-            Statement::Listen(_) => Err(SqlError::unsupported("LISTEN")),
-            Statement::Notify(..) => Err(SqlError::unsupported("NOTIFY")),
+            Statement::Listen(channel) => {
+                self.change_channels(ChannelChange::Listen(channel.as_str().into()));
+                done("LISTEN")
+            }
+            Statement::Unlisten(channel) => {
+                self.change_channels(ChannelChange::Unlisten(channel.as_deref().map(Arc::from)));
+                done("UNLISTEN")
+            }
+            Statement::Notify(channel, payload) => {
+                self.notify(channel, payload)?;
+                done("NOTIFY")
+            }
             Statement::Unsupported(what) => Err(SqlError::unsupported(what)),
         }
     }
@@ -393,6 +403,7 @@ impl Session {
                 self.require_nothing_to_commit("DISCARD ALL")?;
                 self.rollback_work().await;
                 self.shared.temporary.discard();
+                self.shared.channels.discard();
                 self.portals.clear();
                 self.cursors.clear();
                 self.statements.clear();

@@ -35,6 +35,9 @@ pub(crate) struct SavepointEntry {
     advisory: usize,
     /// The state of the deferred constraint checks at the savepoint.
     deferred: DeferredMark,
+    /// The number of notifications before the savepoint, and that of LISTEN and UNLISTEN.
+    notifications: usize,
+    channel_changes: usize,
 }
 
 /// The transaction that is open.
@@ -247,6 +250,7 @@ impl Session {
         let keeps_locks = conflict.state == SqlState::SERIALIZATION_FAILURE;
         self.shared.advisory.replay_calls_from(0);
         self.shared.deferred.forget_events();
+        self.shared.channels.truncate_sent(0);
         if let Some(tx) = &mut self.transaction {
             tx.catalog = None;
             tx.has_changed_catalog = false;
@@ -267,6 +271,7 @@ impl Session {
             let txn = self.transaction.as_ref().and_then(|tx| tx.txn.clone());
             let committed = match &txn {
                 Some(txn) => self.commit_once(txn).await,
+                None if self.shared.channels.is_used() => self.commit_in_store(None).await,
                 None => Ok(()),
             };
             let Err(error) = committed else {
@@ -320,7 +325,22 @@ impl Session {
         if txn.has_private_rows() {
             self.apply_on_commit().boxed().await?;
         }
-        self.interrupts().await_commit(txn).await
+        self.commit_in_store(Some(txn)).await
+    }
+
+    async fn commit_in_store(&mut self, txn: Option<&Txn>) -> Result<(), SqlError> {
+        let interrupts = self.interrupts();
+        match txn {
+            Some(txn) if !self.shared.channels.is_used() => {
+                interrupts.await_commit(txn).await.map(drop)
+            }
+            _ => {
+                self.shared
+                    .commit_with_channels(txn, &interrupts)
+                    .boxed()
+                    .await
+            }
+        }
     }
 
     /// Rolls the open transaction back and closes it.
@@ -542,6 +562,8 @@ impl Session {
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.transaction_hold_count();
         let deferred = self.shared.deferred.mark();
+        let channels = &self.shared.channels;
+        let (notifications, channel_changes) = (channels.sent_count(), channels.change_count());
         let tx = self.transaction();
         tx.savepoints_set += 1;
         if let Some(log) = &mut tx.replay_log {
@@ -557,6 +579,8 @@ impl Session {
             settings,
             advisory,
             deferred,
+            notifications,
+            channel_changes,
         });
         Ok(())
     }
@@ -564,11 +588,14 @@ impl Session {
     /// Recreates a savepoint during replay, unless it has been released.
     pub(super) async fn restore_savepoint(&mut self, number: u64) -> Result<(), SqlError> {
         let (txn, catalog) = self.begin_kv_statement().await?;
-        let deferred = self.shared.deferred.mark();
+        let (deferred, notifications) = (
+            self.shared.deferred.mark(),
+            self.shared.channels.sent_count(),
+        );
         let mut savepoints = self.transaction().savepoints.iter_mut();
         if let Some(entry) = savepoints.find(|entry| entry.number == number) {
             (entry.point, entry.catalog) = (Some(txn.savepoint()), Some(catalog));
-            entry.deferred = deferred;
+            (entry.deferred, entry.notifications) = (deferred, notifications);
         }
         Ok(())
     }
@@ -630,6 +657,8 @@ impl Session {
             tx.read_only = entry.read_only;
             shared.settings.lock().restore(&entry.settings);
             shared.deferred.roll_back_to(&entry.deferred);
+            shared.channels.truncate_sent(entry.notifications);
+            shared.channels.truncate_changes(entry.channel_changes);
         }
         tx.savepoints.truncate(position + 1);
         // The log does not track rolled-back statements, so replay is disabled.

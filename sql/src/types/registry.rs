@@ -170,6 +170,18 @@ pub trait EvalContext: Send + Sync {
     fn advisory(&self, _call: AdvisoryCall) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("an advisory lock here"))
     }
+    /// Sends a notification when the transaction commits.
+    fn notify(&self, _channel: &str, _payload: &str) -> Result<(), SqlError> {
+        Err(SqlError::unsupported("pg_notify here"))
+    }
+    /// The channels that the session listens on.
+    fn listening_channels(&self) -> Vec<std::sync::Arc<str>> {
+        Vec::new()
+    }
+    /// The largest share of its limit that the notifications waiting for a session of this node take.
+    fn notification_queue_usage(&self) -> f64 {
+        0.0
+    }
     /// 64 bits from the generator that `setseed` reseeds. Not cryptographically secure.
     fn random_u64(&self) -> u64;
     /// Fails when the statement was cancelled or timed out; long loops call it.

@@ -25,6 +25,7 @@ mod float;
 mod formatting;
 mod integer;
 mod locale;
+mod notify;
 mod number_read;
 mod number_template;
 mod number_write;
@@ -57,6 +58,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
         formatting::SCALARS,
         float::SCALARS,
         integer::SCALARS,
+        notify::SCALARS,
         numeric::SCALARS,
         sequence::SCALARS,
         system::SCALARS,
@@ -69,6 +71,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
 pub(super) fn sets() -> Vec<SetReturning> {
     [
         access::SET_FUNCTIONS,
+        notify::SET_FUNCTIONS,
         sequence::SET_FUNCTIONS,
         series::SET_FUNCTIONS,
         array_sets::SET_FUNCTIONS,

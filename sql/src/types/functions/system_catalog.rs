@@ -63,7 +63,6 @@ delegate_to_catalog! {
     sequence_parameters "pg_sequence_parameters";
     postmaster_start "pg_postmaster_start_time";
     xact_id_assigned "txid_current_if_assigned";
-    notify "pg_notify";
     current_query "current_query";
     collation_for "pg_collation_for";
     partition_root "pg_partition_root";
@@ -231,7 +230,6 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_cancel_backend", cancel),
     ("pg_terminate_backend", terminate),
     ("pg_stat_statements_reset", reset_statistics),
-    ("pg_notify", notify),
     ("pg_blocking_pids", blocking_pids),
     ("current_query", current_query),
     ("pg_collation_for", collation_for),

@@ -1,0 +1,42 @@
+//! LISTEN, UNLISTEN and NOTIFY, and the notifications that the server sends to the client.
+
+use super::state::Session;
+use crate::engine::channels::ChannelChange;
+use crate::error::SqlError;
+use crate::result::Notification;
+
+impl Session {
+    pub(super) fn change_channels(&mut self, change: ChannelChange) {
+        self.transaction();
+        self.shared.channels.change(change);
+    }
+
+    /// NOTIFY. It counts as a statement, so a conflict replays the transaction with it.
+    pub(super) fn notify(&mut self, channel: &str, payload: &str) -> Result<(), SqlError> {
+        let tx = self.transaction();
+        tx.statements += 1;
+        if let Some(log) = &mut tx.replay_log {
+            log.add_notification(channel, payload);
+        }
+        self.shared.channels.send(channel, payload)
+    }
+
+    /// The notifications for the client. There are none within a transaction.
+    pub fn take_notifications(&mut self) -> Vec<Notification> {
+        match self.transaction {
+            Some(_) => Vec::new(),
+            None => self.shared.channels.receive(),
+        }
+    }
+
+    /// Whether the server must wait for [`Self::notified`] too while the session is idle.
+    pub fn is_listening(&self) -> bool {
+        self.shared.channels.is_listening()
+    }
+
+    /// Completes when there may be notifications, or a [reason to end](Self::reason_to_end).
+    pub fn notified(&self) -> impl Future<Output = ()> + Send + use<> {
+        let shared = std::sync::Arc::clone(&self.shared);
+        async move { shared.channels.filled().await }
+    }
+}
