@@ -2,8 +2,8 @@
 
 use pontoon_sqllogictest::wire::{Address, Client, WireError};
 
-use super::Cluster;
 use super::databases::answer;
+use super::{Cluster, wait_for};
 
 fn connect(cluster: &Cluster, node: usize, user: &str) -> Result<Client, WireError> {
     Client::connect(&Address {
@@ -34,8 +34,14 @@ fn a_change_of_rights_holds_on_all_nodes_at_its_commit() {
     };
     assert_eq!(refusal(2), "53300");
 
-    // A time has milliseconds, and the first of its millisecond counts.
-    admin.query("SELECT pg_sleep(0.01)").unwrap();
+    // The commit timestamps of a new cluster are ahead of the clock.
+    wait_for("visible", || {
+        let now = answer(&mut admin, "SELECT now()");
+        answer(
+            &mut admin,
+            &format!("SELECT 'visible' FROM t AS OF SYSTEM TIME '{now}'"),
+        )
+    });
     let (then, gone) = (
         answer(&mut admin, "SELECT now()"),
         answer(&mut admin, "SELECT 'gone'::regclass::oid"),
