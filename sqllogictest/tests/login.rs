@@ -1,4 +1,4 @@
-//! Who may log in: passwords, certificates and host rules, tried with psql and with forged messages.
+//! Logins: passwords, certificates and host rules, tried with psql and with forged messages.
 
 #![cfg(test)]
 
@@ -227,7 +227,7 @@ fn a_replayed_or_malformed_exchange_is_refused() {
     }
 }
 
-/// Writes `<file>.crt` and `<file>.key` for a common name: signed by `ca.crt` there, or else by itself.
+/// Writes `<file>.crt` and `<file>.key` for a common name: signed by `ca.crt` there, or else self-signed.
 fn certify(folder: &Path, file: &str, name: &str, is_signed: bool) -> String {
     let signer = "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE";
     let arguments = format!(

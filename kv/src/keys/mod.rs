@@ -27,9 +27,9 @@
 //!
 //! Sizes are in bytes. Range 1 is the system range; `2..` stands for range 2 and the ranges split off it.
 //!
-//! Except for placement rules and notifications, SQL transactions write only at or above [`USER_MIN`], so in a new cluster they
-//! touch one range. Replica-local state (applied position, membership) is stored outside this space, in the
-//! storage engine's column family `meta` ([`meta`]).
+//! Except for placement rules and notifications, SQL transactions write only at or above [`USER_MIN`], so in a
+//! new cluster they touch one range. Replica-local state (applied position, membership) is stored outside this
+//! space, in the storage engine's column family `meta` ([`meta`]).
 //!
 //! This module is pure and knows neither versions nor SQL types: the SQL layer encodes numerics and intervals
 //! as comparable bytes first.

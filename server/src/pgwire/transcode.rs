@@ -34,8 +34,8 @@ pub(super) fn incoming(frame: &Frame, encoding: Encoding) -> Result<Frame, SqlEr
     })
 }
 
-/// Appends `frames` to `out`, with the texts of errors, notices, notifications, settings and column names converted. A character
-/// that the encoding lacks becomes a question mark.
+/// Appends `frames` to `out`, with the texts of errors, notices, notifications, settings and column names
+/// converted. A character that the encoding lacks becomes a question mark.
 pub(super) fn outgoing(mut frames: &[u8], encoding: Encoding, out: &mut Vec<u8>) {
     let convert = |text: &[u8], out: &mut Vec<u8>| {
         out.extend(encoding.encode_lossy(&String::from_utf8_lossy(text)));

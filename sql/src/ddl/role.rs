@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP ROLE, membership, and the host rules. Who may do which is as in PostgreSQL 15.
+//! CREATE, ALTER and DROP ROLE, membership, and the host rules. The permission checks are PostgreSQL 15's.
 
 use super::database::set_variable;
 use super::execute::Ddl;

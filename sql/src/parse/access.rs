@@ -119,7 +119,7 @@ pub enum GrantTarget {
     Future(AclClass, Vec<RoleName>, Vec<Ident>),
 }
 
-/// A statement that changes who may do what.
+/// A statement that changes roles, privileges or host rules.
 #[derive(Debug, Clone)]
 pub enum AccessChange {
     /// CREATE ROLE, USER or GROUP.

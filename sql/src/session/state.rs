@@ -391,8 +391,8 @@ impl Session {
         is_conflict(error) && !(is_deadlock && self.shared.advisory.holds_any())
     }
 
-    /// The error that must end the session, if any: it was terminated, it has missed notifications, or its node was partitioned from the
-    /// cluster and other sessions may hold its advisory locks.
+    /// The error that must end the session, if any: it was terminated, it has missed notifications, or its node
+    /// was partitioned from the cluster and other sessions may hold its advisory locks.
     pub fn reason_to_end(&self) -> Option<SqlError> {
         if let Some(error) = self.shared.termination.error() {
             return Some(error);
