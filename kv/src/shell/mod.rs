@@ -123,6 +123,14 @@ impl Runtime {
         }
     }
 
+    /// Starts [`Self::blocking`] without waiting for it.
+    pub(crate) fn spawn_blocking(&self, body: impl FnOnce() + Send + 'static) {
+        match self.handle.runtime_flavor() {
+            RuntimeFlavor::CurrentThread => drop(self.spawn(async { body() })),
+            _ => drop(self.handle.spawn_blocking(body)),
+        }
+    }
+
     /// [`Self::blocking`] for work that the caller relies on: a cancelled or panicked task is an error.
     pub(crate) async fn try_blocking<T: Send + 'static>(
         &self,

@@ -79,6 +79,12 @@ impl ScratchFile for AnonymousFile {
         self.file.read_exact_at(&mut bytes, at)?;
         Ok(bytes.into())
     }
+
+    fn write_back(&self) {
+        if let Err(error) = self.file.sync_data() {
+            tracing::warn!("could not write a temporary file to disk: {error}");
+        }
+    }
 }
 
 /// Creates anonymous temporary files.
@@ -97,6 +103,9 @@ pub trait ScratchFile: Send + Sync + 'static {
 
     /// Reads `length` bytes at offset `at`.
     fn read(&self, at: u64, length: usize) -> io::Result<Bytes>;
+
+    /// Writes cached data to the disk now instead of when the kernel chooses. Blocks on the disk.
+    fn write_back(&self) {}
 }
 
 #[cfg(test)]

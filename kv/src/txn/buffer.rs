@@ -39,6 +39,8 @@ pub(crate) struct WriteView {
 pub(crate) struct WriteBuffer {
     frozen: WriteView,
     top: BTreeMap<Bytes, WriteEntry>,
+    /// How many of the oldest layers are being spilled. They are not merged.
+    spilling: usize,
 }
 
 /// Memory of a write beside its key and value.
@@ -195,8 +197,16 @@ impl WriteBuffer {
         !self.frozen.runs.is_empty()
     }
 
+    /// The writes as of now, whose layers stay as they are until [`Self::replace`] or a rollback.
+    pub(crate) fn view_to_spill(&mut self) -> WriteView {
+        let view = self.view();
+        self.spilling = view.layers.len();
+        view
+    }
+
     /// Replaces the layers of `view` with their spill file, unless they have changed meanwhile.
-    pub(crate) fn replace(&mut self, view: &WriteView, run: Run) {
+    pub(super) fn replace(&mut self, view: &WriteView, run: Arc<Run>) {
+        self.spilling = 0;
         let here = self.frozen.layers.get(..view.layers.len());
         let same = here.is_some_and(|here| {
             let pairs = here.iter().zip(&view.layers);
@@ -205,7 +215,7 @@ impl WriteBuffer {
         });
         if same {
             self.frozen.layers.drain(..view.layers.len());
-            self.frozen.runs.push(Arc::new(run));
+            self.frozen.runs.push(run);
             self.frozen.bytes = self.frozen.bytes.saturating_sub(view.bytes);
         }
     }
@@ -256,10 +266,12 @@ impl WriteBuffer {
             return;
         }
         let layers = &mut self.frozen.layers;
-        while let Some(below) = layers.pop_if(|below| {
-            below.len() <= layer.len().saturating_mul(2)
-                || Arc::get_mut(below).is_some_and(|below| below.precedes(&layer))
-        }) {
+        while layers.len() > self.spilling
+            && let Some(below) = layers.pop_if(|below| {
+                below.len() <= layer.len().saturating_mul(2)
+                    || Arc::get_mut(below).is_some_and(|below| below.precedes(&layer))
+            })
+        {
             layer = merge(below, layer);
         }
         layers.push(Arc::new(layer));
@@ -305,9 +317,9 @@ mod tests {
     }
 
     fn spill(buffer: &mut WriteBuffer) {
-        let view = buffer.view();
+        let view = buffer.view_to_spill();
         let run = Run::write(&MemoryScratch, view.memory_layers()).unwrap();
-        buffer.replace(&view, run);
+        buffer.replace(&view, Arc::new(run));
         assert_eq!((buffer.bytes(), buffer.is_spilled()), (0, true));
     }
 

@@ -13,7 +13,7 @@
 //!
 //! * `backlog`: delays large transactions while compaction is behind.
 //! * `bulk`: checks and buffers batches of writes.
-//! * `run`: a sorted spill file of writes. `newest`: a merge that keeps the newest entry of each key.
+//! * `spill`: moves writes to files. `run`: one such file. `newest`: a merge that keeps each key's newest entry.
 //! * `read`: performs reads. `reads`: the read set. `many`: multi-key reads. `probe`: health checks.
 //! * `private`: the rows of temporary tables. `row_ids`: row ids for tables without a primary key.
 //! * `ForeignKeyMarkerPrefixes`, `ParentLookup`: enforce foreign keys between concurrent transactions.
@@ -57,6 +57,7 @@ mod row_ids;
 mod run;
 mod scan;
 mod session_lock;
+mod spill;
 mod state;
 mod transaction;
 

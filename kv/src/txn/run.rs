@@ -200,6 +200,11 @@ impl Run {
         Ok(writer.run)
     }
 
+    /// Writes the file from the page cache to the disk. Blocks on the disk.
+    pub(super) fn write_back(&self) {
+        self.file.write_back();
+    }
+
     fn block(&self, number: usize) -> Result<Arc<[Entry]>, Error> {
         if let Some((read, entries)) = &*self.cached_block.lock()
             && *read == number

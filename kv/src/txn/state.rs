@@ -24,6 +24,7 @@ use crate::txn::private::{PrivateBuffers, PrivateRows};
 use crate::txn::reads::ReadSet;
 use crate::txn::request_stats::RequestCounters;
 use crate::txn::row_ids::UnusedRowIds;
+use crate::txn::spill::BackgroundSpill;
 
 /// The value of a key if known without a read; `Some(None)` means known to be absent.
 pub(super) type KnownValue = Option<Option<Value>>;
@@ -53,6 +54,7 @@ pub(super) struct State {
     /// Size of `writes`, in units of `BYTES_PER_CHECK`, at the last `Txn::spill_if_full`, which checks the
     /// compaction backlog whenever this number grows.
     pub(super) checked_size: usize,
+    pub(super) background_spill: Option<BackgroundSpill>,
     pub(super) savepoints: Vec<SavepointState>,
     /// The id of the last savepoint created; 0 before the first.
     pub(super) next_savepoint: u64,
@@ -101,6 +103,7 @@ impl State {
     pub(super) fn end(&mut self) {
         self.finished = true;
         self.savepoints.clear();
+        self.background_spill = None;
         self.writes = WriteBuffer::default();
     }
 

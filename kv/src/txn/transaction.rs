@@ -1,5 +1,5 @@
-//! [`Txn`]: begin, statements, catalog dependencies, writes and their spilling, and savepoints. Reads, locks
-//! and the commit are in [`super::read`], [`super::lock`] and [`super::commit`].
+//! [`Txn`]: begin, statements, catalog dependencies, writes and savepoints. Reads, locks and the
+//! commit are in [`super::read`], [`super::lock`] and [`super::commit`].
 //!
 //! *Private* keys and rows are those of the session's temporary tables. They never reach a range.
 
@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use futures::FutureExt;
 use parking_lot::Mutex;
 
 use crate::concurrency::Owner;
@@ -20,14 +19,12 @@ use crate::timestamp::Timestamp;
 use crate::txn::TxnContext;
 use crate::txn::absent::AbsentKeys;
 use crate::txn::api::{IsolationLevel, Savepoint, TxnOptions};
-use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
 use crate::txn::buffer::{WriteBuffer, WriteView};
 use crate::txn::prefetch::Prefetched;
 use crate::txn::private::{PrivateBuffers, PrivateRows, private_index, private_write};
 use crate::txn::reads::ReadSet;
 use crate::txn::request_stats::RequestCounters;
 use crate::txn::row_ids::UnusedRowIds;
-use crate::txn::run::Run;
 use crate::txn::state::{HeldLocks, Inner, SavepointState, State};
 
 /// Minimum age of a read timestamp for follower reads.
@@ -177,6 +174,7 @@ impl Txn {
             writes: WriteBuffer::default(),
             private: PrivateBuffers::default(),
             checked_size: 0,
+            background_spill: None,
             savepoints: Vec::new(),
             next_savepoint: 0,
             reads: ReadSet::of_first_statement(),
@@ -440,64 +438,6 @@ impl Txn {
             return Err(Error::TooLarge { bytes, limit });
         }
         Ok(())
-    }
-
-    /// Spills the writes to disk if they exceed the memory limit. Bulk writers must call this regularly. It
-    /// also waits while compaction is behind, which would otherwise stall all writers.
-    ///
-    /// # Errors
-    /// [`Error::DiskFull`].
-    pub async fn spill_if_full(&self) -> Result<(), Error> {
-        let bytes_max = self.inner.txn_context.router.config.txn_bytes_max;
-        let (bytes, has_grown, private) = {
-            let mut state = self.inner.state.lock();
-            let bytes = state.writes.bytes();
-            let checked_size = bytes / BYTES_PER_CHECK;
-            let has_grown = std::mem::replace(&mut state.checked_size, checked_size) < checked_size;
-            (bytes, has_grown, state.private.index_to_spill())
-        };
-        if let Some((index, view)) = private {
-            let run = self.write_run(&view).boxed().await?;
-            if let Some(rows) = self.inner.state.lock().private.0.get_mut(&index) {
-                rows.replace(&view, run);
-            }
-        }
-        if has_grown {
-            let txn_context = &self.inner.txn_context;
-            wait_for_compaction(&*txn_context.engine, &txn_context.runtime)
-                .boxed()
-                .await;
-        }
-        if bytes > bytes_max {
-            return self.spill_to_disk().boxed().await;
-        }
-        Ok(())
-    }
-
-    /// Spills all buffered writes to disk.
-    pub(crate) async fn spill_to_disk(&self) -> Result<(), Error> {
-        let view = {
-            let mut state = self.inner.state.lock();
-            // Safe to drop: this cache only saves lookups of inserted keys.
-            state.absent_keys = AbsentKeys::default();
-            state.writes.view()
-        };
-        if view.memory_layers().is_empty() {
-            return Ok(());
-        }
-        let run = self.write_run(&view).await?;
-        self.inner.state.lock().writes.replace(&view, run);
-        Ok(())
-    }
-
-    /// Writes the in-memory layers of a view to a file.
-    async fn write_run(&self, view: &WriteView) -> Result<Run, Error> {
-        let (scratch, written) = (Arc::clone(&self.inner.txn_context.scratch), view.clone());
-        let write = move || Run::write(&*scratch, written.memory_layers());
-        let run = self.inner.txn_context.runtime.blocking(write).await;
-        run.ok_or_else(|| Error::Unavailable {
-            message: "the node is shutting down".into(),
-        })?
     }
 
     /// Marks a point to which [`Self::rollback_to`] can return.

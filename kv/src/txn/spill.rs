@@ -1,0 +1,208 @@
+//! Moves the writes of a large transaction from memory to files ([`Run`]).
+//!
+//! A spill starts in the background at three quarters of the memory limit, and the writer waits for it only at
+//! the limit.
+//!
+//! Invariant: a write is in memory until its file is complete. A file replaces exactly the layers that it was
+//! written from, and is discarded if a rollback has removed one of them.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use tokio::sync::oneshot;
+
+use crate::error::Error;
+use crate::txn::absent::AbsentKeys;
+use crate::txn::backlog::{BYTES_PER_CHECK, wait_for_compaction};
+use crate::txn::buffer::WriteView;
+use crate::txn::run::Run;
+use crate::txn::transaction::Txn;
+
+/// A spill that runs while the transaction goes on writing.
+pub(super) struct BackgroundSpill {
+    view: WriteView,
+    run: oneshot::Receiver<Result<Arc<Run>, Error>>,
+}
+
+fn shutting_down() -> Error {
+    let message = "the node is shutting down".into();
+    Error::Unavailable { message }
+}
+
+impl Txn {
+    /// Spills the writes to disk if they near the memory limit. Bulk writers must call this regularly. It
+    /// also waits while compaction is behind, which would otherwise stall all writers.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`].
+    pub async fn spill_if_full(&self) -> Result<(), Error> {
+        let txn_context = &self.inner.txn_context;
+        let bytes_max = txn_context.router.config.txn_bytes_max;
+        let (bytes, has_grown, private) = {
+            let mut state = self.inner.state.lock();
+            let bytes = state.writes.bytes();
+            let checked_size = bytes / BYTES_PER_CHECK;
+            let has_grown = std::mem::replace(&mut state.checked_size, checked_size) < checked_size;
+            (bytes, has_grown, state.private.index_to_spill())
+        };
+        if let Some((index, view)) = private {
+            let run = self.write_run(&view).boxed().await?;
+            if let Some(rows) = self.inner.state.lock().private.0.get_mut(&index) {
+                rows.replace(&view, run);
+            }
+        }
+        if has_grown {
+            let waited = wait_for_compaction(&*txn_context.engine, &txn_context.runtime);
+            waited.boxed().await;
+        }
+        if bytes > bytes_max {
+            self.finish_background_spill().boxed().await?;
+            if self.inner.state.lock().writes.bytes() > bytes_max {
+                self.spill_to_disk().boxed().await?;
+            }
+        } else if bytes > bytes_max / 4 * 3 && self.advance_background_spill() {
+            self.finish_background_spill().boxed().await?;
+        }
+        Ok(())
+    }
+
+    /// Spills all buffered writes to disk.
+    pub(crate) async fn spill_to_disk(&self) -> Result<(), Error> {
+        self.finish_background_spill().await?;
+        let view = {
+            let mut state = self.inner.state.lock();
+            // Safe to drop: this cache only saves lookups of inserted keys.
+            state.absent_keys = AbsentKeys::default();
+            state.writes.view_to_spill()
+        };
+        if view.memory_layers().is_empty() {
+            return Ok(());
+        }
+        let run = self.write_run(&view).await?;
+        self.inner.state.lock().writes.replace(&view, run);
+        Ok(())
+    }
+
+    /// Starts a background spill unless there is one. Returns whether that one has ended.
+    fn advance_background_spill(&self) -> bool {
+        let mut state = self.inner.state.lock();
+        if let Some(spill) = &state.background_spill {
+            return !spill.run.is_empty();
+        }
+        let (view, (sender, run)) = (state.writes.view_to_spill(), oneshot::channel());
+        let txn_context = &self.inner.txn_context;
+        let (scratch, written) = (Arc::clone(&txn_context.scratch), view.clone());
+        state.background_spill = Some(BackgroundSpill { view, run });
+        txn_context.runtime.spawn_blocking(move || {
+            let run = Run::write(&*scratch, written.memory_layers()).map(Arc::new);
+            drop(written);
+            // The disk is idle now. Later the kernel would write the file while the commit needs the disk.
+            if let (Ok(()), Ok(run)) = (sender.send(run.clone()), run) {
+                run.write_back();
+            }
+        });
+        false
+    }
+
+    /// Waits for the background spill, if there is one, and releases the memory of its writes.
+    async fn finish_background_spill(&self) -> Result<(), Error> {
+        let spill = self.inner.state.lock().background_spill.take();
+        let Some(BackgroundSpill { view, run }) = spill else {
+            return Ok(());
+        };
+        let run = run.await.map_err(|_| shutting_down())??;
+        self.inner.state.lock().writes.replace(&view, run);
+        // Freeing a million writes takes a tenth of a second.
+        let runtime = &self.inner.txn_context.runtime;
+        runtime.spawn_blocking(move || drop(view));
+        Ok(())
+    }
+
+    /// Writes the in-memory layers of a view to a file.
+    async fn write_run(&self, view: &WriteView) -> Result<Arc<Run>, Error> {
+        let (scratch, written) = (Arc::clone(&self.inner.txn_context.scratch), view.clone());
+        let write = move || Run::write(&*scratch, written.memory_layers());
+        let run = self.inner.txn_context.runtime.blocking(write).await;
+        run.ok_or_else(shutting_down)?.map(Arc::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::DbConfig;
+    use crate::db::Db;
+    use crate::keys::{self, Key, table_prefix};
+    use crate::txn::ScanOptions;
+    use crate::txn::tests::begin;
+
+    const BYTES_MAX: usize = 10_000;
+
+    fn small_db() -> Db {
+        let config = DbConfig {
+            txn_bytes_max: BYTES_MAX,
+            ..DbConfig::default()
+        };
+        Db::in_memory_with(config).unwrap()
+    }
+
+    fn key(n: u8) -> Key {
+        [table_prefix(7, 1), vec![n]].concat().into()
+    }
+
+    /// Writes keys from `first` on until a background spill starts, and returns the next key.
+    async fn write_until_spill(txn: &Txn, first: u8) -> u8 {
+        for n in first.. {
+            txn.put(key(n), vec![n; 100].into()).unwrap();
+            txn.spill_if_full().await.unwrap();
+            if txn.inner.state.lock().background_spill.is_some() {
+                return n + 1;
+            }
+        }
+        unreachable!()
+    }
+
+    async fn committed(db: &Db) -> Vec<u8> {
+        let txn = begin(db).await;
+        let mut scan = txn.scan(keys::index_span(7, 1), ScanOptions::default());
+        let mut values = Vec::new();
+        while let Some(batch) = scan.next_batch().await.unwrap() {
+            values.extend(batch.iter().map(|(_, value)| value[0]));
+        }
+        values
+    }
+
+    #[tokio::test]
+    async fn writes_and_views_during_a_background_spill_do_not_void_it() {
+        let db = small_db();
+        let txn = begin(&db).await;
+        let next = write_until_spill(&txn, 0).await;
+        // Each view makes a layer, which would join those that are being spilled.
+        for n in 0..next {
+            txn.put(key(n), vec![200].into()).unwrap();
+            txn.savepoint();
+        }
+        txn.finish_background_spill().await.unwrap();
+        assert!(txn.inner.state.lock().writes.bytes() < BYTES_MAX / 2);
+        txn.commit().await.unwrap();
+        assert_eq!(committed(&db).await, vec![200; usize::from(next)]);
+    }
+
+    #[tokio::test]
+    async fn a_background_spill_does_not_bring_back_undone_writes() {
+        let db = small_db();
+        let txn = begin(&db).await;
+        txn.put(key(0), vec![0].into()).unwrap();
+        let savepoint = txn.savepoint();
+        write_until_spill(&txn, 1).await;
+        txn.rollback_to(savepoint).unwrap();
+        for n in 100..=255 {
+            txn.put(key(n), vec![n; 100].into()).unwrap();
+            txn.spill_if_full().await.unwrap();
+            assert!(txn.inner.state.lock().writes.bytes() <= BYTES_MAX);
+        }
+        txn.commit().await.unwrap();
+        let expected: Vec<u8> = [0].into_iter().chain(100..=255).collect();
+        assert_eq!(committed(&db).await, expected);
+    }
+}
