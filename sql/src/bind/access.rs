@@ -32,6 +32,10 @@ const SYSTEM_ATTNUM: i16 = -1;
 pub(crate) struct ColumnReads(Arc<Mutex<BTreeSet<i16>>>);
 
 impl ColumnReads {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// Records here when one of the columns is read.
     pub(super) fn watch(&self, columns: &mut [NamedColumn]) {
         for column in columns {
@@ -202,6 +206,9 @@ pub(crate) fn check(
             Protected::Schema(schema) => rights.check_schema(*schema, Privileges::USAGE)?,
             Protected::Catalog(table) => rights.check_catalog(table)?,
             Protected::Relation(oid, privilege, columns) => {
+                if let (Some(_), Some(table)) = (&catalog.present, catalog.tables.get(oid)) {
+                    rights.check_past_policies(table)?;
+                }
                 let Some(relation) = current_form(catalog, rights, *oid)? else {
                     continue;
                 };
@@ -211,7 +218,6 @@ pub(crate) fn check(
                     }
                     _ => rights.check(&relation, *privilege),
                 }?;
-                check_no_barrier(&relation, &own)?;
             }
         }
     }
@@ -250,22 +256,5 @@ fn current_form(
             "It has been dropped or redefined since the time that the transaction reads.",
         )),
         now => Ok(now),
-    }
-}
-
-/// Refuses a `security_barrier` view to a role from which it would have to hide rows: the planner may evaluate
-/// the statement's conditions before those of the view.
-fn check_no_barrier(relation: &Securable, rights: &Rights<'_>) -> Result<(), SqlError> {
-    match relation {
-        Securable::Relation(view)
-            if view.is_option_on("security_barrier")
-                && !rights.has_privileges_of(view.owner)
-                && !rights.has_privileges_of(READ_ALL_DATA) =>
-        {
-            Err(SqlError::unsupported(
-                "use of a security_barrier view by another role than its owner",
-            ))
-        }
-        _ => Ok(()),
     }
 }

@@ -8,12 +8,14 @@ use super::context::Binder;
 use super::implication::implies;
 use super::index::{BoundIndex, normalized};
 use super::names::{Clause, Level, Namespace};
+use super::policy::{GuardedTable, TestedRow, only_if};
 use super::position_of;
 use super::same::same;
 use super::tree::{Column, ConflictUpdate, Expr, OnConflict};
 use super::view_write::Destination;
 use crate::catalog::desc::{IndexDesc, TableDesc};
 use crate::error::{SqlError, SqlState};
+use crate::parse::policy::PolicyCommand;
 use crate::parse::statement::{ConflictTarget, OnConflict as AstConflict};
 
 /// The names of the parts of a conflict target in errors, in plural and singular.
@@ -83,8 +85,30 @@ impl Binder<'_> {
                 set,
                 generated,
                 filter,
+                test: None,
             }),
         })
+    }
+
+    /// Adds the tests of the policies for `commands` to DO UPDATE.
+    pub(super) fn test_conflict_update(
+        &mut self,
+        update: &mut ConflictUpdate,
+        guarded: &GuardedTable,
+        commands: &[PolicyCommand],
+    ) -> Result<(), SqlError> {
+        let test = self.policy_test(
+            guarded,
+            commands,
+            (TestedRow::Conflicting, &update.existing),
+        )?;
+        update.filter = Some(match update.filter.take() {
+            Some(filter) => only_if(filter, test),
+            None => test,
+        });
+        update.test =
+            Some(self.policy_test(guarded, commands, (TestedRow::New, &update.existing))?);
+        Ok(())
     }
 
     /// Infers the unique indexes of a conflict target. Without a target the list is empty, which means any

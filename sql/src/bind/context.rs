@@ -96,6 +96,12 @@ pub struct Binder<'a> {
     pub(super) requirements: Vec<super::access::OpenRequirement>,
     /// Within a view, the role that needs them; `None` for the one that runs the statement.
     pub(super) view_role: Option<Oid>,
+    /// Whether row-level security applies.
+    pub(super) applies_policies: bool,
+    /// Set if the statement uses a table with row-level security.
+    pub(crate) policy_scope: Option<super::policy::PolicyScope>,
+    /// The tables whose policies are being bound, innermost last.
+    pub(super) expanded_policies: Vec<Oid>,
     /// The OIDs of the primary key indexes that let a column stay out of GROUP BY. A view depends on them.
     pub(crate) grouped_primary_keys: BTreeSet<Oid>,
     /// The user-defined types of the statement's casts.
@@ -130,6 +136,9 @@ impl<'a> Binder<'a> {
             next_cte: 0,
             requirements: Vec::new(),
             view_role: None,
+            applies_policies: true,
+            policy_scope: None,
+            expanded_policies: Vec::new(),
             grouped_primary_keys: BTreeSet::new(),
             named_types: BTreeSet::new(),
             domains: BTreeMap::new(),
@@ -162,6 +171,13 @@ impl<'a> Binder<'a> {
     #[must_use]
     pub fn without_folding(mut self) -> Self {
         self.fold = false;
+        self
+    }
+
+    /// Disables row-level security, for SQL that is only analyzed, or that runs on behalf of a schema change.
+    #[must_use]
+    pub(crate) fn without_policies(mut self) -> Self {
+        self.applies_policies = false;
         self
     }
 

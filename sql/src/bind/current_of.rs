@@ -42,6 +42,7 @@ fn output_keys(rel: &mut Rel, is_locked: bool) -> Vec<KeyColumn> {
         Rel::Scan { table, columns, .. } => of_scan(table.oid, &table.storage_key, columns),
         Rel::TreeScan { tree, columns } => of_scan(tree.root.oid, &tree.key_positions, columns),
         Rel::Filter { input, .. }
+        | Rel::Barrier { input }
         | Rel::Sort { input, .. }
         | Rel::Limit { input, .. }
         | Rel::With { body: input, .. } => output_keys(input, is_locked),

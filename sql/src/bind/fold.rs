@@ -25,7 +25,11 @@ pub(crate) fn statement(bound: &mut BoundStatement) {
             if let Some(update) = i.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
                 let values = update.set.iter_mut().chain(&mut update.generated);
                 values.for_each(|(_, e)| expr(e));
-                update.filter.iter_mut().for_each(expr);
+                update
+                    .filter
+                    .iter_mut()
+                    .chain(&mut update.test)
+                    .for_each(expr);
             }
             returning(i.returning.as_mut());
         }

@@ -12,6 +12,7 @@ use super::context::Binder;
 use super::index::BoundIndex;
 use super::lock::TableKey;
 use super::names::{Clause, Forbidden, Level, NamedColumn, NamedTable, Namespace};
+use super::policy::barrier;
 use super::position_of;
 use super::system_column::RowVersion;
 use super::table_oid::TABLEOID;
@@ -22,6 +23,7 @@ use crate::catalog::desc::{RelationKind, TableDesc};
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
+use crate::parse::policy::PolicyCommand;
 use crate::parse::{TEMPORARY_ALIAS, TableHints};
 use crate::types::acl::Privileges;
 use crate::types::{KEEPS_BLANKS_TYPMOD, Oid, PgType};
@@ -566,7 +568,17 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
     ) -> Result<BoundFromItem, SqlError> {
         let tree = self.tree_below(&t, hints.only)?;
-        let (rel, columns) = self.scan(&t, tree.clone(), true);
+        let (mut rel, columns) = self.scan(&t, tree.clone(), true);
+        if let Some(guarded) = self.guarded(&t, self.view_role)? {
+            let is_locked = self
+                .locked
+                .contains(alias.map_or(&t.name, |alias| &alias.name.value));
+            let commands = match is_locked {
+                true => &[PolicyCommand::Select, PolicyCommand::Update][..],
+                false => &[PolicyCommand::Select],
+            };
+            self.hide_rows(&mut rel, &guarded, commands, &columns)?;
+        }
         let mut named = scope_entry(&t, &t.name, &columns);
         self.require_scan(&t).watch(&mut named.columns);
         self.note_sources(&named.columns);
@@ -695,7 +707,11 @@ impl Binder<'_> {
             alias,
             false,
         )?;
-        Ok((bound.rel, ns.with_keys(bound.keys)))
+        let rel = match t.is_option_on("security_barrier") {
+            true => barrier(bound.rel),
+            false => bound.rel,
+        };
+        Ok((rel, ns.with_keys(bound.keys)))
     }
 
     /// The columns that `name.*` expands to.

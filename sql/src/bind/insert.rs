@@ -11,6 +11,7 @@ use super::coerce::Assignee;
 use super::context::Binder;
 use super::lock::TableKey;
 use super::names::{Clause, Level, Namespace};
+use super::policy::TestedRow;
 use super::position_of;
 use super::subscript::Source;
 use super::system_column::RowVersion;
@@ -21,6 +22,7 @@ use super::write::{column, column_position};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
+use crate::parse::policy::PolicyCommand;
 use crate::parse::statement::{Insert, InsertTarget, Overriding};
 use crate::types::acl::Privileges;
 use crate::types::{Datum, Oid, PgType};
@@ -231,7 +233,33 @@ impl Binder<'_> {
         let key = TableKey::within(&t, None, &insert.columns).filter(|_| !t.is_partitioned());
         let row = row.with_system_columns(version, key);
         insert.returning = self.returning(returning, Namespace::of_table(row))?;
+        self.apply_insert_policies(&to, &mut insert)?;
         Ok(insert)
+    }
+
+    fn apply_insert_policies(
+        &mut self,
+        to: &Destination,
+        insert: &mut BoundInsert,
+    ) -> Result<(), SqlError> {
+        let Some(guarded) = self.guarded_destination(to)? else {
+            return Ok(());
+        };
+        let (commands, row) = (to.policy_commands(PolicyCommand::Insert), &insert.columns);
+        self.test_rows(
+            &mut insert.source,
+            &guarded,
+            &commands,
+            (TestedRow::New, row),
+        )?;
+        match insert.on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
+            Some(update) => self.test_conflict_update(
+                update,
+                &guarded,
+                &to.policy_commands(PolicyCommand::Update),
+            ),
+            None => Ok(()),
+        }
     }
 
     /// An insert of `values` for each row of `input`, whose names are in `level`.

@@ -8,6 +8,7 @@ use super::access::{assigned_names, attnums};
 use super::context::Binder;
 use super::insert::supplied_attnums;
 use super::names::{Clause, Level, Namespace};
+use super::policy::{GuardedTable, TestedRow};
 use super::position_of;
 use super::steps::{BoundSteps, Step};
 use super::tree::{BoundStatement, Expr, JoinKind, Rel};
@@ -16,6 +17,7 @@ use super::write::scope_entry;
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::merge::{Merge, MergeAction, WhenClause};
+use crate::parse::policy::PolicyCommand;
 use crate::types::acl::Privileges;
 use crate::types::{Datum, Oid, PgType};
 
@@ -25,6 +27,8 @@ pub(crate) const MERGE: &str = "MERGE";
 /// What the WHEN clauses are bound against.
 struct MergeScope {
     target: Target,
+    /// Set if the target's policies apply.
+    guarded: Option<GuardedTable>,
     /// The names for WHEN MATCHED.
     both: Level<'static>,
     /// The names for WHEN NOT MATCHED.
@@ -91,7 +95,11 @@ impl Binder<'_> {
             .alias
             .as_ref()
             .map_or(&table.name, |alias| &alias.value);
-        let (scan, target) = self.target_scan(&table, merge.only)?;
+        let (mut scan, target) = self.target_scan(&table, merge.only)?;
+        let guarded = self.guarded(&table, None)?;
+        if let Some(guarded) = &guarded {
+            self.hide_rows(&mut scan, guarded, &[PolicyCommand::Select], &target.old)?;
+        }
         let mut scanned = scope_entry(&table, alias, &target.old);
         self.require_scan(&table).watch(&mut scanned.columns);
         let mut both = Namespace::of_table(scanned);
@@ -101,6 +109,7 @@ impl Binder<'_> {
         both.add(names.clone())?;
         let scope = MergeScope {
             target,
+            guarded,
             both: Level::new(both, None),
             source: Level::new(names, None),
         };
@@ -177,28 +186,52 @@ impl Binder<'_> {
     fn merge_action(
         &mut self,
         action: &MergeAction,
-        source: Rel,
+        mut source: Rel,
         scope: &MergeScope,
     ) -> Result<BoundStatement, SqlError> {
         let target = scope.target.clone();
-        let (privilege, columns) = match action {
-            MergeAction::Delete => (Privileges::DELETE, None),
+        let (command, privilege, columns) = match action {
+            MergeAction::Delete => (PolicyCommand::Delete, Privileges::DELETE, None),
             MergeAction::Update(set) => (
+                PolicyCommand::Update,
                 Privileges::UPDATE,
                 Some(attnums(&target.table, assigned_names(set))),
             ),
             MergeAction::Insert {
                 columns, values, ..
             } => (
+                PolicyCommand::Insert,
                 Privileges::INSERT,
                 Some(supplied_attnums(&target.table, columns, values.len())),
             ),
         };
         self.require_privilege((target.table.oid, None), privilege, columns);
+        if let Some(guarded) = scope
+            .guarded
+            .as_ref()
+            .filter(|_| command != PolicyCommand::Insert)
+        {
+            self.test_rows(
+                &mut source,
+                guarded,
+                &[command],
+                (TestedRow::Matched, &target.old),
+            )?;
+        }
         Ok(match action {
             MergeAction::Delete => BoundStatement::Delete(target.delete(source, None)),
             MergeAction::Update(set) => {
-                BoundStatement::Update(self.update_rows(target, source, set, &scope.both)?)
+                let mut update = self.update_rows(target, source, set, &scope.both)?;
+                if let Some(guarded) = &scope.guarded {
+                    let (commands, new) = ([command, PolicyCommand::Select], update.new_row());
+                    self.test_rows(
+                        &mut update.source,
+                        guarded,
+                        &commands,
+                        (TestedRow::New, &new),
+                    )?;
+                }
+                BoundStatement::Update(update)
             }
             MergeAction::Insert {
                 columns,
@@ -206,13 +239,17 @@ impl Binder<'_> {
                 values,
             } => {
                 let targets = super::insert::Targets::new(&target.table, columns, *overriding)?;
-                BoundStatement::Insert(self.insert_for_each(
-                    target.table,
-                    &targets,
-                    values,
-                    source,
-                    &scope.source,
-                )?)
+                let mut insert =
+                    self.insert_for_each(target.table, &targets, values, source, &scope.source)?;
+                if let Some(guarded) = &scope.guarded {
+                    self.test_rows(
+                        &mut insert.source,
+                        guarded,
+                        &[command],
+                        (TestedRow::New, &insert.columns),
+                    )?;
+                }
+                BoundStatement::Insert(insert)
             }
         })
     }

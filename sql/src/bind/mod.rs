@@ -1,7 +1,7 @@
 //! The binder: resolves names, types, operators and parameters by PostgreSQL's rules and produces the bound
 //! [`tree`]. A clause that parses but is not supported must be rejected, not ignored.
 //!
-//! * `access`: collects the privileges that a statement needs, and checks them.
+//! * `access`: collects the privileges that a statement needs, and checks them. `policy`: row-level security.
 //! * `conflict`: ON CONFLICT. `split_points`: the keys of SPLIT AT.
 //! * `steps`: statements that run as several, such as MERGE or one with writes in WITH. The constant `MERGE`
 //!   is the command name in the steps of a MERGE.
@@ -57,6 +57,7 @@ mod merge;
 mod named_argument;
 mod names;
 pub(crate) mod output_name;
+pub(crate) mod policy;
 mod query;
 mod resolve;
 pub(crate) mod same;

@@ -101,6 +101,7 @@ impl BoundStatement {
             let values = update.set.iter_mut().map(|(_, value)| value);
             values
                 .chain(&mut update.filter)
+                .chain(&mut update.test)
                 .for_each(|expr| subqueries(expr, visit));
         }
         if let Some(source) = self.source_mut() {

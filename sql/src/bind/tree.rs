@@ -419,6 +419,12 @@ pub enum Rel {
         /// Predicate.
         predicate: Expr,
     },
+    /// The rows of the input. An expression above it that could reveal a value, as by an error, is evaluated for
+    /// no other rows.
+    Barrier {
+        /// Input.
+        input: Box<Rel>,
+    },
     /// A join; outputs the columns of both sides.
     Join {
         /// Kind.
@@ -610,6 +616,8 @@ pub struct ConflictUpdate {
     pub generated: Vec<(usize, Expr)>,
     /// WHERE.
     pub filter: Option<Expr>,
+    /// Fails if the updated row violates a policy. Over `existing` with `set` and `generated` applied.
+    pub test: Option<Expr>,
 }
 
 /// UPDATE.
@@ -729,6 +737,7 @@ impl Rel {
         match self {
             Self::Unit
             | Self::Filter { .. }
+            | Self::Barrier { .. }
             | Self::Join { .. }
             | Self::Distinct { .. }
             | Self::Sort { .. }
@@ -788,6 +797,7 @@ impl Rel {
                 out
             }
             Self::Filter { input, .. }
+            | Self::Barrier { input }
             | Self::Distinct { input, .. }
             | Self::Sort { input, .. }
             | Self::Limit { input, .. }

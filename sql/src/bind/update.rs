@@ -10,6 +10,7 @@ use super::context::Binder;
 use super::expr::row_items;
 use super::lock::TableKey;
 use super::names::{Clause, Level, Namespace};
+use super::policy::TestedRow;
 use super::position::strip_parens;
 use super::position_of;
 use super::subscript::Source;
@@ -21,6 +22,7 @@ use super::write::{column, column_position, is_default};
 use crate::catalog::desc::{ColumnDesc, Identity, TableDesc};
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
+use crate::parse::policy::PolicyCommand;
 use crate::parse::statement::{Delete, SetClause, Update, WriteFilter};
 use crate::types::Datum;
 use crate::types::acl::Privileges;
@@ -246,9 +248,19 @@ impl Binder<'_> {
         ns.add(others)?;
         let returning = self.returning(returning, ns)?;
         let mut update = self.update_rows(target, rel, &to.assignments(set)?, &level)?;
+        if let Some(guarded) = self.guarded_destination(&to)? {
+            let (commands, new) = (to.policy_commands(PolicyCommand::Update), update.new_row());
+            self.hide_rows(&mut update.source, &guarded, &commands, &update.old)?;
+            self.test_rows(
+                &mut update.source,
+                &guarded,
+                &commands,
+                (TestedRow::New, &new),
+            )?;
+        }
         if to.has_check_option() {
-            update.source =
-                self.checked_rows(&to, update.source, &assigned(&update.old, &update.set))?;
+            let new = update.new_row();
+            update.source = self.checked_rows(&to, update.source, &new)?;
         }
         Ok(BoundUpdate {
             returning,
@@ -412,9 +424,20 @@ impl Binder<'_> {
             (rel, _) = self.joined_with(rel, &mut ns, using)?;
         }
         let level = Level::new(ns, None);
-        let source = self.filtered(rel, filter.as_ref(), &level)?;
+        let mut source = self.filtered(rel, filter.as_ref(), &level)?;
         let returning = self.returning(returning, level.ns)?;
+        if let Some(guarded) = self.guarded_destination(&to)? {
+            let commands = to.policy_commands(PolicyCommand::Delete);
+            self.hide_rows(&mut source, &guarded, &commands, &target.old)?;
+        }
         Ok(target.delete(source, returning))
+    }
+}
+
+impl BoundUpdate {
+    /// The columns of `source` that make the updated row, with their positions.
+    pub(super) fn new_row(&self) -> Vec<(usize, Column)> {
+        assigned(&self.old, &self.set)
     }
 }
 

@@ -5,6 +5,7 @@
 //! new text must then resolve each reference to the same column as the old one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use sqlparser::ast::{Expr as Ast, Ident};
 
@@ -14,7 +15,8 @@ use super::names::NamedColumn;
 use super::position_of;
 use super::tree::{ColId, Expr};
 use super::view_text::{ViewEdits, edited};
-use crate::catalog::desc::{CatalogSnapshot, Relation, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, Relation};
+use crate::catalog::names::always_quoted;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
 use crate::parse::list_items;
@@ -126,6 +128,34 @@ impl ViewEdits {
         Ok(())
     }
 
+    /// Gives the relations without an alias their names in `after` where they qualify a column.
+    fn rename_qualifiers(&mut self, text: &[char], after: &CatalogSnapshot) {
+        let mut edits = Vec::new();
+        for mention in self.mentions.iter().filter(|mention| !mention.has_alias) {
+            let Some(table) = after
+                .tables
+                .get(&mention.oid)
+                .filter(|table| table.name != mention.name)
+            else {
+                continue;
+            };
+            let is_own = |id| {
+                self.uses
+                    .sources
+                    .get(id)
+                    .is_some_and(|key| key.0 == table.oid)
+            };
+            let own = self.uses.references.iter().filter(|(id, _)| is_own(id));
+            let columns =
+                own.filter_map(|(_, name)| Some(char_position(name.as_ref()?.span.start)));
+            let qualifiers = columns.filter_map(|at| qualifier_before(text, at, &mention.name));
+            edits.extend(qualifiers.map(|span| (span, identifier(&table.name))));
+        }
+        for (span, name) in edits {
+            self.replace(span.start, span.end, name);
+        }
+    }
+
     /// Gives the relations their names in `after`. With `old_name_as_alias`, the old name of a relation becomes its
     /// alias.
     fn rename_relations(&mut self, after: &CatalogSnapshot, old_name_as_alias: bool) {
@@ -149,22 +179,41 @@ impl ViewEdits {
     }
 }
 
-/// The text of `view` for the catalog of `after`; `None` if edits cannot preserve its meaning.
+/// The positions of the qualifier `table` before the column name at `column`, if it is written there.
+fn qualifier_before(text: &[char], column: usize, table: &str) -> Option<Range<usize>> {
+    let before = String::from_iter(text.get(..column.checked_sub(1)?)?);
+    let before = before.trim_end().strip_suffix('.')?.trim_end();
+    let forms = [always_quoted(table), identifier(table)];
+    let written = forms.iter().find(|form| {
+        let start = before.len().saturating_sub(form.len());
+        before
+            .get(start..)
+            .is_some_and(|end| end.eq_ignore_ascii_case(form))
+    })?;
+    let end = before.chars().count() + 1;
+    Some(end - written.chars().count()..end)
+}
+
+/// The stored query `sql` for the catalog of `after`; `None` if edits cannot preserve its meaning. With
+/// `may_add_aliases`, a relation may keep its old name as an alias.
 pub fn renamed_view_text(
-    before: &BindContext<'_>,
-    after: &BindContext<'_>,
-    view: &TableDesc,
+    (before, after): (&BindContext<'_>, &BindContext<'_>),
+    sql: &str,
+    may_add_aliases: bool,
 ) -> Result<Option<String>, SqlError> {
     // A view of an earlier release may still have wildcards and unqualified names.
-    let sql = super::view_text(before, view.view.as_deref().unwrap_or_default())?.sql;
-    for old_name_as_alias in [false, true] {
+    let sql = super::view_text(before, sql)?.sql;
+    let chars: Vec<char> = sql.chars().collect();
+    for old_name_as_alias in [false].into_iter().chain(may_add_aliases.then_some(true)) {
         let (mut edits, _) = edited(before, &sql)?;
         edits.discard_replacements();
         edits.rename_columns(&sql, after.catalog)?;
+        if !old_name_as_alias {
+            edits.rename_qualifiers(&chars, after.catalog);
+        }
         edits.rename_relations(after.catalog, old_name_as_alias);
-        let chars: Vec<char> = sql.chars().collect();
         edits.qualify_literals(after.catalog, &chars);
-        let renamed = edits.apply(chars);
+        let renamed = edits.apply(chars.clone());
         if edited(after, &renamed)
             .is_ok_and(|(now, _)| now.uses.resolves_to_same_columns(&edits.uses))
         {

@@ -308,7 +308,10 @@ fn check_same_meaning(
     qualified: &str,
 ) -> Result<(), SqlError> {
     let tree = |sql| {
-        let bound = Binder::new(cx).query(&*parse_query(sql).ok()?).ok()?;
+        let bound = Binder::new(cx)
+            .without_policies()
+            .query(&*parse_query(sql).ok()?)
+            .ok()?;
         Some(crate::parse::depth::with_ample_stack(|| {
             format!("{:?}", bound.rel)
         }))
@@ -328,7 +331,7 @@ pub(super) fn edited<'a>(
     sql: &str,
 ) -> Result<(Box<ViewEdits>, Binder<'a>), SqlError> {
     let query = parse_query(sql)?;
-    let mut binder = Binder::new(cx);
+    let mut binder = Binder::new(cx).without_policies();
     binder.view_edits = Some(Box::new(ViewEdits {
         natural_joins: natural_joins(sql)?,
         ..ViewEdits::default()

@@ -14,12 +14,14 @@ use super::access::{ColumnReads, assigned_names, attnums, role_within};
 use super::context::{BindContext, Binder};
 use super::from::{Relation, VIEW_DEPTH_MAX, aliased_namespace};
 use super::names::{Clause, Level, NamedColumn, NamedTable};
+use super::policy::{GuardedTable, barrier, with_select_if};
 use super::position_of;
 use super::tree::{Column, Expr, Rel};
 use super::write::{column, column_position, is_default, scope_entry};
 use crate::catalog::desc::{RelationKind, TableDesc};
 use crate::catalog::view_options::CheckOption;
 use crate::error::{SqlError, SqlState};
+use crate::parse::policy::PolicyCommand;
 use crate::parse::statement::SetClause;
 use crate::parse::{TableHints, parse_query};
 use crate::types::acl::Privileges;
@@ -191,6 +193,11 @@ impl Destination {
         !self.layers.is_empty()
     }
 
+    /// The commands whose policies apply. Valid once the whole statement is bound.
+    pub(super) fn policy_commands(&self, command: PolicyCommand) -> Vec<PolicyCommand> {
+        with_select_if(!self.reads.is_empty(), command)
+    }
+
     pub(super) fn has_check_option(&self) -> bool {
         self.layers
             .iter()
@@ -276,6 +283,15 @@ impl Binder<'_> {
         for below in to.relations_below() {
             self.require_privilege(below, privilege, None);
         }
+    }
+
+    /// [`Self::guarded`] for the table of a write. Below a view, its owner is subject to the policies.
+    pub(super) fn guarded_destination(
+        &mut self,
+        to: &Destination,
+    ) -> Result<Option<GuardedTable>, SqlError> {
+        let role = to.relations_below().last().and_then(|(_, role)| role);
+        self.guarded(&to.table, role)
     }
 
     /// [`Self::require_write`] for the columns that SET assigns.
@@ -467,18 +483,17 @@ impl Binder<'_> {
         mut rel: Rel,
         row: &[(usize, Column)],
     ) -> Result<Rel, SqlError> {
-        if to.is_view() {
-            for predicate in self
-                .seen_row(to, row)?
-                .conditions
-                .into_iter()
-                .rev()
-                .flatten()
-            {
-                rel = Rel::Filter {
-                    input: Box::new(rel),
-                    predicate,
-                };
+        if !to.is_view() {
+            return Ok(rel);
+        }
+        let conditions = self.seen_row(to, row)?.conditions;
+        for (layer, condition) in to.layers.iter().zip(conditions).rev() {
+            if let Some(predicate) = condition {
+                let input = Box::new(rel);
+                rel = Rel::Filter { input, predicate };
+            }
+            if layer.view.is_option_on("security_barrier") {
+                rel = barrier(rel);
             }
         }
         Ok(rel)

@@ -83,6 +83,7 @@ macro_rules! walkers {
                     f(predicate);
                     g(input);
                 }
+                Rel::Barrier { input } => g(input),
                 Rel::Join {
                     left, right, on, ..
                 } => {

@@ -12,6 +12,7 @@ use super::foreign_key::ForeignKeyDesc;
 pub use super::index::IndexColumn;
 use super::index::{BoundCache, IndexSql};
 use super::inheritance::Inheritance;
+use super::policy::RowSecurity;
 use super::role::Roles;
 use super::securable::DefaultAclDesc;
 use super::shared_map::SharedMap;
@@ -293,6 +294,9 @@ pub struct TableDesc {
     /// The privileges that were granted on it and on its columns.
     #[serde(default, with = "super::stored_only")]
     pub grants: Grants,
+    /// Its policies.
+    #[serde(default, with = "super::stored_only")]
+    pub row_security: RowSecurity,
     /// Its row type, once that is derived.
     #[serde(skip)]
     pub derived_type: BoundCache,

@@ -10,6 +10,7 @@
 //! * `collation`: finds collations by OID, by name and in stored SQL.
 //! * `role`: roles. `verifier`: their stored passwords. `host_rules`: which clients may log in.
 //! * `securable`: objects with an owner and grants. `rights`: what a role may do with them.
+//! * `policy`: row-level security.
 //! * `advisory`: encodes the key of an advisory lock as bytes.
 //! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
@@ -39,6 +40,7 @@ pub(crate) mod oids;
 pub(crate) mod partition_hash;
 pub(crate) mod partition_map;
 pub(crate) mod placement;
+pub mod policy;
 pub(crate) mod pretty;
 pub(crate) mod recent;
 pub(crate) mod rights;

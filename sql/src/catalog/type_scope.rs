@@ -315,7 +315,7 @@ impl IndexDesc {
 }
 
 impl TableDesc {
-    /// The SQL of its defaults, generated columns, checks, indexes and view query.
+    /// The SQL of its defaults, generated columns, checks, indexes, policies and view query.
     pub(crate) fn stored_sql(&self) -> impl Iterator<Item = &String> {
         let of_columns = self
             .live_columns()
@@ -324,10 +324,11 @@ impl TableDesc {
         of_columns
             .chain(self.checks.iter().map(|check| &check.expr))
             .chain(of_indexes.map(|sql| &sql.text))
+            .chain(self.row_security.conditions().map(|own| &own.sql))
             .chain(&self.view)
     }
 
-    /// The user-defined types and extensions of OF, its columns, defaults, checks, indexes and view query.
+    /// The user-defined types and extensions of OF, its columns, defaults, checks, indexes, policies and view query.
     pub(crate) fn used_types(&self) -> BTreeSet<Oid> {
         self.stored_sql()
             .flat_map(|sql| types_in(sql))

@@ -17,11 +17,12 @@ fn name_key(name: &str) -> Oid {
 }
 
 impl TableDesc {
-    /// What the index lists it under: the relations of its query, its types and extensions, and the sequences
-    /// of its defaults.
+    /// What the index lists it under: the relations of its query and policies, its types and extensions, and the
+    /// sequences of its defaults.
     pub(super) fn used_objects(&self) -> Vec<Oid> {
         let mut used = self.depends.clone();
         used.extend(self.used_types());
+        used.extend(self.row_security.conditions().flat_map(|own| &own.depends));
         for column in &self.columns {
             used.extend(column.sequence);
             let before_casts = column.default.iter().flat_map(|text| {

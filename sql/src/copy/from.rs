@@ -286,6 +286,11 @@ pub(crate) fn copy_in(
     runner
         .rights(catalog)
         .check_columns(&table, Privileges::INSERT, &attnums)?;
+    if runner.rights(catalog).is_subject_to_policies(&table) {
+        let message = "COPY FROM not supported with row-level security";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("Use INSERT statements instead."));
+    }
     let eval = runner.eval(catalog);
     let path = Arc::clone(&runner.values.search_path);
     let row = position_columns(&table);

@@ -195,6 +195,7 @@ impl Ddl {
             AlterAction::AlterConstraint(name, deferral) => {
                 self.alter_constraint(&table, &name.value, *deferral)
             }
+            AlterAction::RowSecurity(action) => self.set_row_security(&table, *action),
             AlterAction::EnableTriggers(triggers, enabled) => {
                 self.enable_triggers(&table, triggers, *enabled)
             }
@@ -367,7 +368,12 @@ impl Ddl {
         if let Some(column) = table.columns.get(position) {
             self.drop_views_of_column(table, column, cascade)?;
         }
-        self.drop_foreign_keys_of_column(table, position, &name.value, cascade)?;
+        self.drop_foreign_keys_of_column(
+            &self.table_now(table.oid)?,
+            position,
+            &name.value,
+            cascade,
+        )?;
         self.drop_sequences_of_column(&*self.table_now(table.oid)?, position, cascade)?;
         let table = &self.table_now(table.oid)?;
         self.check_no_generated_use(table, position, name)?;

@@ -19,6 +19,7 @@ use crate::error::SqlError;
 use crate::parse::domain::AlterDomain;
 use crate::parse::index::{Reindex, ReindexScope};
 use crate::parse::inheritance::Relink;
+use crate::parse::policy::PolicyAction;
 use crate::parse::statement::{
     AlterAction, AlterTable, CommentTarget, CreateTable, DatabaseCommand, Name, ObjectKind,
     SchemaChange, TableElement,
@@ -111,6 +112,10 @@ impl Ddl {
                 .iter()
                 .try_for_each(|name| self.check_owns(ObjectKind::Table, name)),
             SchemaChange::Refresh(refresh) => self.check_owns(ObjectKind::Table, &refresh.name),
+            SchemaChange::Policy(change) => match change.action {
+                PolicyAction::Drop { .. } => self.check_owns_relation(&change.table),
+                _ => self.check_owns(ObjectKind::Table, &change.table),
+            },
             SchemaChange::Comment(comment) => self.authorize_comment(&comment.target),
             // These check as they work.
             SchemaChange::CreateView(_)
@@ -277,14 +282,19 @@ impl Ddl {
                     .rights()
                     .check_owner(&Securable::Database(self.catalog().databases.named(name)?));
             }
-            CommentTarget::Constraint(_, table) => table.clone(),
+            CommentTarget::Constraint(_, table) | CommentTarget::Policy(_, table) => table.clone(),
             CommentTarget::Column(name) => {
                 let mut table = name.clone();
                 table.0.pop();
                 table
             }
         };
-        match self.find(&relation)? {
+        self.check_owns_relation(&relation)
+    }
+
+    /// For a statement on a part of a relation, whose error does not name the relation's kind.
+    fn check_owns_relation(&self, name: &Name) -> Result<(), SqlError> {
+        match self.find(name)? {
             Some(found) if self.rights().check_owner(&found.clone().into()).is_err() => Err(
                 denied(format!("must be owner of relation {}", found.name())),
             ),

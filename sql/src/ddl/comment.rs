@@ -69,6 +69,11 @@ impl Ddl {
                 new.constraint_comments.extend(text.map(|text| (oid, text)));
                 self.change.put_table(new)?;
             }
+            CommentTarget::Policy(name, table) => {
+                let mut new = Arc::unwrap_or_clone(self.table(table)?);
+                super::policy::policy_named(&mut new, &name.value)?.comment = text;
+                self.change.put_table(new)?;
+            }
             CommentTarget::Database(name) => {
                 let mut new = Arc::unwrap_or_clone(self.catalog().databases.named(name)?);
                 new.comment = text;

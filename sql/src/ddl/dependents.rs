@@ -1,5 +1,5 @@
 //! Drops user-defined types, collations and extensions with the parts of relations that use them: columns,
-//! defaults, checks, indexes and views. A parameter `types` holds the OIDs of all three kinds.
+//! defaults, checks, indexes, policies and views. A parameter `types` holds the OIDs of all three kinds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use super::drop::refuse_drop;
 use super::execute::Ddl;
 use crate::catalog::collation::user_defined;
 use crate::catalog::desc::{IndexDesc, Relation, TableDesc};
+use crate::catalog::policy::PolicyDesc;
 use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
 use crate::types::extension::Extension;
@@ -23,6 +24,7 @@ enum TypeUse<'a> {
     Default(&'a str),
     Check(&'a str),
     Index(&'a IndexDesc),
+    Policy(&'a PolicyDesc),
 }
 
 /// The parts of `table` that use one of the `types` being dropped, each with that type. Generated columns
@@ -64,7 +66,15 @@ fn uses<'a>(table: &'a TableDesc, types: &BTreeSet<Oid>) -> Vec<(TypeUse<'a>, Oi
         let mut used = index.required_types();
         Some((TypeUse::Index(index), used.find(is_dropped)?))
     });
-    indexes.chain(columns).chain(checks).collect()
+    let policies = table.row_security.policies.iter().filter_map(|policy| {
+        let mut used = policy.conditions().flat_map(|own| types_in(&own.sql));
+        Some((TypeUse::Policy(policy), used.find(is_dropped)?))
+    });
+    policies
+        .chain(indexes)
+        .chain(columns)
+        .chain(checks)
+        .collect()
 }
 
 fn whole(table: Arc<TableDesc>) -> Relation {
@@ -145,6 +155,7 @@ impl Ddl {
                     }
                     TypeUse::Check(name) => self.constraint_text(table, name),
                     TypeUse::Index(index) => format!("index {}", index.name),
+                    TypeUse::Policy(policy) => self.policy_text(table, policy),
                 };
                 lines.push((what, self.type_text(ty)));
             }
@@ -226,6 +237,7 @@ impl Ddl {
                 }
             }
             TypeUse::Index(index) => return self.remove_index(&table, index, true).await,
+            TypeUse::Policy(policy) => return self.remove_policy(table.oid, policy.oid),
             TypeUse::Check(name) => new.checks.retain(|check| check.name != name),
         }
         self.change.put_table(new).map(drop)

@@ -215,6 +215,11 @@ impl Ddl {
                     }
                 }
             }
+            for (table, policy) in self.catalog().policies_using(relation.oid()) {
+                if !dropped_oids.contains(&table.oid) {
+                    lines.push((self.policy_text(table, policy), on.clone()));
+                }
+            }
             for view in self.views_and_children(&relation) {
                 if dropped_oids.insert(view.oid()) {
                     lines.push((
@@ -429,8 +434,9 @@ impl Ddl {
     }
 
     /// Removes a table or view with the sequences that it owns and the foreign keys that refer to it, or a
-    /// sequence with the defaults that use it.
+    /// sequence with the defaults that use it. Also removes the policies that use it.
     fn remove_relation(&mut self, oid: Oid) -> Result<(), SqlError> {
+        self.remove_policies_using(oid)?;
         match self.catalog().relation(oid) {
             Some(Relation::Table(table) | Relation::View(table) | Relation::Composite(table)) => {
                 self.check_nothing_deferred(&table, "DROP TABLE")?;

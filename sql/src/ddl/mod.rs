@@ -7,6 +7,7 @@
 //! * `change`: the catalog writes of one statement. `options`: storage parameters.
 //! * `inherit`, `partition`: link a table to a parent. `alter_tree`: carries a change down to its children.
 //! * `authorize`: whether the current role may run a statement. `role`, `grant`, `ownership`: change that.
+//! * `policy`: row-level security.
 //! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
 //! * `dependents`: drops types and extensions with the columns, indexes and other objects that use them.
 //! * `composite`: composite types, and the stored values of any row type that changes.
@@ -45,6 +46,7 @@ mod options;
 mod ownership;
 mod partition;
 mod partition_bound;
+mod policy;
 mod reindex;
 mod rename;
 mod rewrite;

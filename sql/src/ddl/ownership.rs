@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sqlparser::ast::Ident;
 
 use super::execute::Ddl;
-use crate::catalog::desc::{CatalogSnapshot, FIRST_USER_OID, Relation};
+use crate::catalog::desc::{CatalogSnapshot, FIRST_USER_OID, Relation, TableDesc};
 use crate::catalog::rights::denied;
 use crate::catalog::role::RoleDesc;
 use crate::catalog::securable::{DefaultAclDesc, Securable};
@@ -189,8 +189,20 @@ impl Ddl {
         self.drop(&schemas).await.map(drop)
     }
 
-    /// Revokes what was granted to the roles, and removes their default privileges.
+    /// Revokes what was granted to the roles, takes them out of policies, and removes their default privileges.
     fn forget_roles(&mut self, roles: &[Oid]) -> Result<(), SqlError> {
+        let tables = self.catalog().tables.values();
+        for old in Vec::from_iter(
+            tables
+                .filter(|table| !table.row_security.policies.is_empty())
+                .cloned(),
+        ) {
+            let mut new = TableDesc::clone(&old);
+            new.row_security.forget_roles(|role| roles.contains(role));
+            if new.row_security != old.row_security {
+                self.change.put_table(new)?;
+            }
+        }
         let is_granted = |object: &Securable| {
             !roles.contains(&object.owner())
                 && object
@@ -266,6 +278,19 @@ impl Ddl {
 
     fn uses_in_database(&self, role: Oid, catalog: &CatalogSnapshot) -> Vec<(Oid, String)> {
         let mut lines = self.uses_of_role(role, catalog.securables());
+        for table in catalog.tables.values() {
+            let policies = table
+                .row_security
+                .policies
+                .iter()
+                .filter(|policy| policy.roles.contains(&role));
+            lines.extend(policies.map(|policy| {
+                (
+                    policy.oid,
+                    format!("target of {}", self.policy_text(table, policy)),
+                )
+            }));
+        }
         for own in catalog
             .default_acls
             .values()
@@ -328,6 +353,9 @@ impl Ddl {
         let is_dropped = |role: &Oid| self.catalog().roles.get(*role).is_none();
         if is_dropped(&object.owner()) {
             object.set_owner(self.user());
+        }
+        if let Securable::Relation(table) = &mut object {
+            Arc::make_mut(table).row_security.forget_roles(is_dropped);
         }
         let owner = object.owner();
         if let Some(grants) = object.grants_mut() {

@@ -40,6 +40,7 @@ pub(super) fn changes_only_temporary(
         SchemaChange::CreateSequence(s) => creates_temporary(&s.name),
         SchemaChange::CreateIndex(s) => is_temporary(&s.table),
         SchemaChange::AlterTable(s) => is_temporary(&s.name),
+        SchemaChange::Policy(s) => is_temporary(&s.table),
         SchemaChange::AlterSequence(s) => is_temporary(&s.name),
         SchemaChange::Truncate(s) => s.tables.iter().all(|(name, _)| is_temporary(name)),
         SchemaChange::Drop(s) => {

@@ -24,7 +24,10 @@ impl Ddl {
         const TAG: &str = "CREATE VIEW";
         let catalog = self.change.snapshot_so_far();
         let query = Statement::Query(create.query.clone());
-        let bound = self.runner.bind(&catalog, &query, &[])?.statement;
+        let bound = self
+            .runner
+            .bind_without_policies(&catalog, &query)?
+            .statement;
         let ViewText {
             sql,
             reads,

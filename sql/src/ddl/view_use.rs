@@ -1,5 +1,5 @@
 //! Keeps views valid when the relations that they use change: finds the views of a column, and rewrites
-//! their texts after a rename.
+//! their texts after a rename. Each step also handles the policies, by [`super::policy`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Ddl {
         views
     }
 
-    /// Drops the views that use a column. Fails without `cascade` if there is one.
+    /// Drops the views and policies that use a column. Fails without `cascade` if there is one.
     pub(super) fn drop_views_of_column(
         &mut self,
         table: &Arc<TableDesc>,
@@ -41,11 +41,9 @@ impl Ddl {
         let key = (table.oid, column.attnum);
         let views = self.views_where(table.oid, |text| text.used_columns.contains(&key));
         let shown = self.display_name(&Relation::Table(Arc::clone(table)));
-        self.drop_views_of(
-            &format!("column {} of table {shown}", column.name),
-            &views,
-            cascade,
-        )?;
+        let shown = format!("column {} of table {shown}", column.name);
+        self.drop_policies_of_column(key, &shown, cascade)?;
+        self.drop_views_of(&shown, &views, cascade)?;
         // An alias list, t(a, b), is positional and would shift to other columns.
         let Some(view) = self
             .views_where(table.oid, |text| text.aliased_columns.contains(&key))
@@ -60,7 +58,7 @@ impl Ddl {
         Err(SqlError::unsupported(what).with_hint("Drop or replace the view first."))
     }
 
-    /// Fails if a view uses a column whose type changes.
+    /// Fails if a view or a policy uses a column whose type changes.
     pub(super) fn check_no_view_of_column(
         &mut self,
         table: &TableDesc,
@@ -69,7 +67,7 @@ impl Ddl {
         let key = (table.oid, column.attnum);
         let views = self.views_where(table.oid, |text| text.used_columns.contains(&key));
         let Some(view) = views.first() else {
-            return Ok(());
+            return self.check_no_policy_of_column(key, &column.name);
         };
         let kind = if view.is_materialized() {
             "materialized view"
@@ -85,7 +83,7 @@ impl Ddl {
     }
 
     /// Runs `rename`, which changes the names, schemas or column names of `relations`, and writes the new names
-    /// into the views that use them.
+    /// into the views and policies that use them.
     pub(super) fn renaming(
         &mut self,
         relations: &[Oid],
@@ -93,7 +91,8 @@ impl Ddl {
     ) -> Result<(), SqlError> {
         let views = relations.iter().flat_map(|oid| self.dependent_views(*oid));
         let views: BTreeMap<Oid, Arc<TableDesc>> = views.map(|view| (view.oid, view)).collect();
-        if views.is_empty() {
+        let has_policy = |oid: &Oid| self.catalog().policies_using(*oid).next().is_some();
+        if views.is_empty() && !relations.iter().any(has_policy) {
             return rename(self);
         }
         let before = self.change.snapshot_so_far();
@@ -117,7 +116,7 @@ impl Ddl {
             }
             pending = failed;
         }
-        Ok(())
+        self.rename_in_policies(&before, relations)
     }
 
     /// Rewrites the text of one view from the names in the catalog `before` to the current ones. Returns
@@ -129,9 +128,10 @@ impl Ddl {
     ) -> Result<bool, SqlError> {
         self.runner.interrupts.check()?;
         let after = self.change.snapshot_so_far();
+        let sql = view.view.as_deref().unwrap_or_default();
         let text = self.runner.with_bind_context(before, |old| {
             self.runner
-                .with_bind_context(&after, |new| renamed_view_text(old, new, view))
+                .with_bind_context(&after, |new| renamed_view_text((old, new), sql, true))
         })?;
         let (Some(text), Some(now)) = (text, after.tables.get(&view.oid)) else {
             return Ok(false);

@@ -8,7 +8,8 @@ use futures::future::BoxFuture;
 use pontoon_kv::{IsolationLevel, Key, LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
-use crate::bind::tree::OutputColumn;
+use crate::bind::policy::PolicyScope;
+use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::bind::{BindContext, Binder, ViewText};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rights::Rights;
@@ -134,35 +135,26 @@ impl Runner {
         as_of: Option<&sqlparser::ast::Expr>,
         params: &[Oid],
     ) -> Result<BoundExecutable, SqlError> {
-        let eval = self.eval(catalog);
-        let cx = BindContext {
-            catalog,
-            search_path: &self.values.search_path,
-            params,
-            eval: eval.as_ref(),
-            virtual_table,
-        };
-        let mut binder = Binder::new(&cx);
-        let bound = binder.statement(statement)?;
-        if let Some(when) = as_of {
-            // Bound only to infer its parameter types.
-            binder.standalone(when, None, AS_OF_CLAUSE)?;
-        }
-        let extensions = binder
-            .member_uses
-            .get_mut()
-            .iter()
-            .map(|used| used.extension);
-        binder.named_types.extend(extensions);
-        let named = binder.referenced_tables.take();
-        let mut executable = Executable::from(bound);
-        executable.requirements = binder.take_requirements();
-        Ok(BoundExecutable {
-            is_long: binder.has_long_call.get(),
-            params: binder.parameter_types()?,
-            statement: Arc::new(executable),
-            dependencies: named
-                .map(|named| dependency_rows(catalog, &named, binder.named_types).collect()),
+        self.with_bind_context(catalog, |cx| {
+            let mut binder = Binder::new(&BindContext { params, ..*cx });
+            let bound = binder.statement(statement)?;
+            if let Some(when) = as_of {
+                // Bound only to infer its parameter types.
+                binder.standalone(when, None, AS_OF_CLAUSE)?;
+            }
+            BoundExecutable::new(bound, binder)
+        })
+    }
+
+    /// Binds a statement to which row-level security does not apply.
+    pub(crate) fn bind_without_policies(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        statement: &Statement,
+    ) -> Result<BoundExecutable, SqlError> {
+        self.with_bind_context(catalog, |cx| {
+            let mut binder = Binder::new(cx).without_policies();
+            BoundExecutable::new(binder.statement(statement)?, binder)
         })
     }
 
@@ -206,8 +198,8 @@ impl Runner {
         Ok(rows)
     }
 
-    /// Runs an internal query and streams its rows. It needs no privilege on its tables: the caller has checked
-    /// the statement on whose behalf it runs.
+    /// Runs an internal query and streams its rows. It needs no privilege on its tables and sees all rows: the
+    /// caller has checked the statement on whose behalf it runs.
     pub(crate) async fn stream(
         &self,
         catalog: &Arc<CatalogSnapshot>,
@@ -217,7 +209,9 @@ impl Runner {
         let Some(first) = parsed.first() else {
             return Err(SqlError::internal("empty internal statement"));
         };
-        let mut bound = self.bind(catalog, &first.statement, &[])?.statement;
+        let mut bound = self
+            .bind_without_policies(catalog, &first.statement)?
+            .statement;
         Arc::get_mut(&mut bound)
             .into_iter()
             .for_each(|own| own.requirements.clear());
@@ -259,6 +253,31 @@ pub(crate) struct BoundExecutable {
     pub(crate) dependencies: Option<Arc<[Key]>>,
     /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub(crate) is_long: bool,
+    /// If it uses a table with row-level security, the state of the session for which it is valid.
+    pub(crate) policy_scope: Option<PolicyScope>,
+}
+
+impl BoundExecutable {
+    /// A statement with what its binder has collected.
+    fn new(bound: BoundStatement, mut binder: Binder<'_>) -> Result<Self, SqlError> {
+        let extensions = binder
+            .member_uses
+            .get_mut()
+            .iter()
+            .map(|used| used.extension);
+        binder.named_types.extend(extensions);
+        let (named, catalog) = (binder.referenced_tables.take(), binder.cx.catalog);
+        let mut executable = Executable::from(bound);
+        executable.requirements = binder.take_requirements();
+        Ok(Self {
+            is_long: binder.has_long_call.get(),
+            params: binder.parameter_types()?,
+            policy_scope: binder.policy_scope,
+            statement: Arc::new(executable),
+            dependencies: named
+                .map(|named| dependency_rows(catalog, &named, binder.named_types).collect()),
+        })
+    }
 }
 
 /// The result columns of a bound statement; `None` for a write without RETURNING.

@@ -7,7 +7,9 @@ use super::cursor::{Parse, ParseError, Parser};
 use super::statement::{ObjectKind, Prepare, SchemaChange, Statement};
 use super::user_type;
 use super::with::top_statement;
-use super::{database, dml, extension, grant, index, object, role, storage, table, utility};
+use super::{
+    database, dml, extension, grant, index, object, policy, role, storage, table, utility,
+};
 
 /// Consumes the remaining tokens of an unsupported statement.
 pub(super) fn skip_unsupported(p: &mut Parser<'_>, what: &'static str) -> Statement {
@@ -221,6 +223,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["collation"]) {
         return super::collation::create(p);
     }
+    if p.eat(&["policy"]) {
+        return policy::create(p);
+    }
     if p.eat(&["materialized", "view"]) {
         return object::create_materialized(p);
     }
@@ -242,7 +247,6 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         "aggregate" => Some("CREATE AGGREGATE"),
         "operator" => Some("CREATE OPERATOR"),
         "rule" => Some("CREATE RULE"),
-        "policy" => Some("CREATE POLICY"),
         "statistics" => Some("CREATE STATISTICS"),
         "cast" => Some("CREATE CAST"),
         "conversion" | "default" => Some("CREATE CONVERSION"),
@@ -292,6 +296,9 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if role::at_role(p) {
         return role::drop(p);
     }
+    if p.eat(&["policy"]) {
+        return policy::drop(p);
+    }
     if p.eat(&["owned"]) {
         return role::drop_owned(p);
     }
@@ -306,7 +313,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         "aggregate" => "DROP AGGREGATE",
         "operator" => "DROP OPERATOR",
         "rule" => "DROP RULE",
-        "policy" => "DROP POLICY",
         "statistics" => "DROP STATISTICS",
         "cast" => "DROP CAST",
         "publication" => "DROP PUBLICATION",
@@ -345,6 +351,9 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
     }
     if p.eat(&["default", "privileges"]) {
         return grant::default_privileges(p);
+    }
+    if p.eat(&["policy"]) {
+        return policy::alter(p);
     }
     if p.eat(&["system"]) {
         return role::alter_system(p);
@@ -391,7 +400,7 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
             p.expect_words(&["materialized", "view"])?;
             return table::alter_table(p, ObjectKind::MaterializedView);
         }
-        "aggregate" | "operator" | "conversion" | "foreign" | "language" | "large" | "policy"
+        "aggregate" | "operator" | "conversion" | "foreign" | "language" | "large"
         | "publication" | "rule" | "server" | "statistics" | "subscription" | "tablespace"
         | "text" => "ALTER of this kind of object",
         _ => return p.unexpected(),

@@ -368,6 +368,8 @@ pub enum AlterAction {
     ValidateConstraint(Ident),
     /// ENABLE TRIGGER (true) and DISABLE TRIGGER.
     EnableTriggers(Triggers, bool),
+    /// ENABLE, DISABLE, FORCE or NO FORCE ROW LEVEL SECURITY.
+    RowSecurity(super::policy::RowSecurityAction),
     /// SET (parameter = value, ...).
     SetOptions(Vec<StorageOption>),
     /// RESET (parameter, ...).
@@ -539,6 +541,8 @@ pub enum CommentTarget {
     Column(Name),
     /// CONSTRAINT name ON table.
     Constraint(Ident, Name),
+    /// POLICY name ON table.
+    Policy(Ident, Name),
     /// DATABASE.
     Database(String),
 }

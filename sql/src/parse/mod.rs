@@ -5,7 +5,7 @@
 //! * `command`: chooses a statement's grammar rule. `cursor`: the token cursor. `depth`: nesting limits.
 //! * `primary`: operands, such as names and calls. `special`: expressions that start with a keyword.
 //! * `object`: the DDL of sequences, views and schemas, and DROP, TRUNCATE and COMMENT.
-//! * `role`, `grant`: the statements about roles and privileges, whose AST is `access`.
+//! * `role`, `grant`: the statements about roles and privileges, whose AST is `access`. `policy`: row security.
 //! * `normal`: removes constants for `pg_stat_statements`. `as_of`: `AS OF SYSTEM TIME`.
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
@@ -38,6 +38,7 @@ mod marker;
 pub(crate) mod merge;
 pub(crate) mod normal;
 mod object;
+pub mod policy;
 mod primary;
 mod query;
 mod role;
@@ -56,6 +57,6 @@ pub(crate) mod with;
 pub use marker::Exclusion;
 pub(crate) use marker::{Sample, TableHints};
 pub use split::{expression, parse_query, split};
-pub(crate) use split::{list_items, natural_joins};
+pub(crate) use split::{list_items, natural_joins, stored_policy};
 pub use statement::{Parsed, Statement};
 pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

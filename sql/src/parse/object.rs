@@ -381,6 +381,10 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
             return Ok(skip_unsupported(p, "COMMENT on this kind of object"));
         }
         CommentTarget::Constraint(name, p.qualified()?)
+    } else if p.eat(&["policy"]) {
+        let name = p.column_id()?;
+        p.expect_words(&["on"])?;
+        CommentTarget::Policy(name, p.qualified()?)
     } else if p.eat(&["database"]) {
         CommentTarget::Database(p.column_id()?.value)
     } else {

@@ -12,6 +12,7 @@ use super::cursor::{Parse, Parser};
 use super::depth::{self, with_stack};
 use super::lexer::char_position;
 use super::lexer::{IDENTIFIER_BYTES_MAX, Lexed, lex};
+use super::policy::PolicyCondition;
 use super::statement::Parsed;
 use super::{as_of, normal};
 use crate::error::{Severity, SqlError, SqlState};
@@ -106,6 +107,19 @@ pub fn parse_query(sql: &str) -> Result<Box<Query>, SqlError> {
     let tokens = lex(sql)?;
     depth::check(&tokens)?;
     run(sql, &tokens, super::query::query)
+}
+
+/// Parses the stored form of a policy's condition, `SELECT FROM ONLY table WHERE (condition)`. Also returns the
+/// table's name without its schema.
+pub(crate) fn stored_policy(sql: &str) -> Result<(String, PolicyCondition), SqlError> {
+    run(sql, &lex(sql)?, |p| {
+        p.expect_words(&["select", "from", "only"])?;
+        let table = p.qualified()?.0.pop();
+        let table = table.as_ref().and_then(|part| part.as_ident());
+        let table = table.map(|name| name.value.clone()).unwrap_or_default();
+        p.expect_words(&["where"])?;
+        Ok((table, super::policy::condition(p)?))
+    })
 }
 
 /// The character positions of each NATURAL JOIN of a query, from that keyword to the end of the right

@@ -11,6 +11,7 @@ use super::extension::{AlterExtension, CreateExtension};
 use super::index::{Reindex, ReindexScope};
 use super::inheritance::Relink;
 use super::merge::Merge;
+use super::policy::PolicyChange;
 use super::user_type::AlterType;
 use super::with::WithWrites;
 use crate::error::SqlError;
@@ -272,6 +273,8 @@ pub enum SchemaChange {
     Comment(Comment),
     /// A statement about roles, privileges or host rules.
     Access(Box<AccessChange>),
+    /// CREATE, ALTER or DROP POLICY.
+    Policy(Box<PolicyChange>),
 }
 
 impl SchemaChange {
@@ -347,6 +350,7 @@ impl SchemaChange {
             Self::Undrop(_) => "UNDROP TABLE",
             Self::Comment(_) => "COMMENT",
             Self::Access(change) => change.tag(),
+            Self::Policy(change) => change.tag(),
         }
     }
 }

@@ -464,7 +464,12 @@ fn action(p: &mut Parser<'_>) -> Parse<AlterAction> {
             };
             Ok(AlterAction::EnableTriggers(triggers, enabled))
         }
-        Some("no" | "enable" | "disable" | "force") => refuse(p, "this form of ALTER TABLE"),
+        Some("no" | "enable" | "disable" | "force") => {
+            match super::policy::row_security_action(p) {
+                Some(action) => Ok(AlterAction::RowSecurity(action)),
+                None => refuse(p, "this form of ALTER TABLE"),
+            }
+        }
         _ => p.unexpected(),
     }
 }

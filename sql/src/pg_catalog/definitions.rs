@@ -34,7 +34,7 @@ pub(super) fn default_text(column: &ColumnDesc) -> Option<&str> {
     column.generated.as_deref().or(column.default.as_deref())
 }
 
-fn with_bind_context<T>(
+pub(super) fn with_bind_context<T>(
     catalog: &CatalogSnapshot,
     eval: &dyn EvalContext,
     bind: impl FnOnce(&BindContext<'_>) -> T,
@@ -87,6 +87,7 @@ pub(super) fn view_definition(
     let text = &with_type_names(text.strip_suffix(';').unwrap_or(text), eval);
     let bound = with_bind_context(catalog, eval, |cx| {
         Binder::new(cx)
+            .without_policies()
             .without_folding()
             .query(&*parse_query(text)?)
     });

@@ -11,6 +11,7 @@ use super::definitions::{
 use super::extension::PG_EXTENSION;
 use super::objects::PG_DATABASE;
 use super::partitions;
+use super::policies::{PG_POLICY, policy};
 use super::registered::PG_TYPE;
 use super::registered::arguments;
 use super::relations::PG_CLASS;
@@ -103,6 +104,11 @@ pub fn describe(
             .map_or(NULL, |role| Datum::Oid(role.oid)),
         name if name.starts_with("has_") || name == "pg_has_role" => {
             super::inquiry::has_privilege(s, cx, name, args)?
+        }
+        "row_security_active" => {
+            let found = text(0).map_or(Ok(oid(0)), |name| relation_named(s, search_path, name))?;
+            let rights = s.rights(cx.current_role());
+            Datum::Bool(table(s, found).is_some_and(|table| rights.is_subject_to_policies(table)))
         }
         // A partition bound is no expression.
         "pg_get_expr" if text(0).is_some_and(|text| text.starts_with("FOR VALUES ")) => {
@@ -336,6 +342,13 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
                 .clone()
         })
         .or_else(|| of(PG_AM).then(access_method).flatten())
+        .or_else(|| {
+            (class == Some(PG_POLICY))
+                .then(|| policy(s, oid))??
+                .1
+                .comment
+                .clone()
+        })
 }
 
 fn type_text(ty: Oid) -> String {
@@ -391,6 +404,8 @@ fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
             }
             index(s, oid).map(|(_, i)| format!("index {}", quoted(&i.name)))
         }
+        PG_POLICY => policy(s, oid)
+            .map(|(table, own)| format!("policy {} on table {}", own.name, quoted(&table.name))),
         PG_NAMESPACE => s
             .schemas
             .get(&oid)

@@ -14,7 +14,7 @@
 //! * `key_text`, `NamedSpan`: keys and key spans of the key-value store, formatted for display.
 //! * `definitions`: prints views, indexes and constraints as SQL. `statements`: pg_stat_statements.
 //! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity.
-//! * `roles`, `grants`: the rows of roles and of privileges. `inquiry`: `has_table_privilege` and its kin.
+//! * `roles`, `grants`, `policies`: the rows of these. `inquiry`: `has_table_privilege` and its kin.
 //! * `row`: builds catalog rows.
 //! * `session_views`: pg_settings, pg_stat_database and pg_timezone_names. `lock_mode`: `pg_locks.mode`.
 
@@ -34,6 +34,7 @@ mod key_text;
 mod locks;
 mod objects;
 mod partitions;
+mod policies;
 mod progress;
 mod registered;
 mod relations;

@@ -6,6 +6,7 @@ use super::collations::PG_COLLATION;
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use super::extension::PG_EXTENSION;
 use super::grants::acl_array;
+use super::policies::PG_POLICY;
 use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
 use super::roles::PG_AUTHID;
@@ -164,6 +165,14 @@ pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
         }
         for (constraint, text) in &table.constraint_comments {
             rows.push(row(*constraint, PG_CONSTRAINT, 0, text));
+        }
+        for policy in &table.row_security.policies {
+            rows.extend(
+                policy
+                    .comment
+                    .iter()
+                    .map(|text| row(policy.oid, PG_POLICY, 0, text)),
+            );
         }
         for index in &table.indexes {
             if let Some(text) = &index.comment {

@@ -68,6 +68,8 @@ struct Class<'a> {
     has_rules: bool,
     /// The table has constraints that PostgreSQL enforces with triggers, such as foreign keys.
     has_triggers: bool,
+    /// `relrowsecurity` and `relforcerowsecurity`.
+    row_security: (bool, bool),
     is_unpopulated: bool,
     has_children: bool,
     is_partition: bool,
@@ -136,8 +138,8 @@ fn class_row(c: &Class<'_>) -> Row {
         Datum::Bool(c.has_rules),
         Datum::Bool(c.has_triggers),
         Datum::Bool(c.has_children),
-        Datum::Bool(false),
-        Datum::Bool(false),
+        Datum::Bool(c.row_security.0),
+        Datum::Bool(c.row_security.1),
         Datum::Bool(!c.is_unpopulated),
         if is_table {
             code_or(c.tuning.replica_identity, "d")
@@ -178,6 +180,7 @@ impl<'a> Class<'a> {
             has_rules: table.view.is_some(),
             has_triggers: table.has_checks_after_write()
                 || s.references_to_rows(table).next().is_some(),
+            row_security: (table.row_security.is_enabled, table.row_security.is_forced),
             is_unpopulated: table.is_unpopulated,
             has_children: table.has_children(),
             is_partition: table.is_partition(),
@@ -601,7 +604,10 @@ pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 }
 
 pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |schema: &str, name: &str, owner: Oid, indexed: bool, has_triggers: bool| {
+    let row = |schema: &str,
+               name: &str,
+               owner: Oid,
+               [indexed, has_triggers, has_row_security]: [bool; 3]| {
         vec![
             Datum::text(schema),
             Datum::text(name),
@@ -610,17 +616,22 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::Bool(indexed),
             Datum::Bool(false),
             Datum::Bool(has_triggers),
-            Datum::Bool(false),
+            Datum::Bool(has_row_security),
         ]
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'r');
     let mut rows: Vec<Row> = computed
-        .map(|v| row(v.schema, v.name, Oid(10), false, false))
+        .map(|v| row(v.schema, v.name, Oid(10), [false; 3]))
         .collect();
     let tables = stored(s).filter(|x| !x.is_materialized());
     rows.extend(tables.map(|x| {
         let (indexed, has_triggers) = (!x.indexes.is_empty(), x.has_checks_after_write());
-        row(&x.schema_name, &x.name, x.owner, indexed, has_triggers)
+        row(
+            &x.schema_name,
+            &x.name,
+            x.owner,
+            [indexed, has_triggers, x.row_security.is_enabled],
+        )
     }));
     Ok(rows)
 }

@@ -19,6 +19,7 @@ use crate::types::registry::Function;
 use super::access::{self, UNKNOWN_ROWS};
 use super::free;
 use super::join::{equality, inner_joins, join};
+use super::leakproof::is_leakproof;
 use super::node::{JoinKey, JoinType, Op, Plan, TableScan};
 use super::{empty, prune, semi};
 
@@ -243,6 +244,7 @@ fn build_operator(rel: &Rel, conditions: Vec<Expr>, sizes: &RowEstimates<'_>) ->
         Rel::Project { input, exprs } => project(input, exprs, conditions, sizes),
         Rel::ProjectSet { input, sets } => project_set(input, sets, conditions, sizes),
         Rel::Filter { .. } => inner_joins(rel, conditions, sizes),
+        Rel::Barrier { input } => barrier(input, conditions, sizes),
         Rel::Join {
             kind: JoinKind::Inner,
             lateral: false,
@@ -344,6 +346,23 @@ pub(super) fn table_scan(
     };
     let columns = columns.iter().map(|(_, c)| c.clone()).collect();
     with_conditions(Op::Scan(Box::new(scan)), columns, rows, above, sizes)
+}
+
+/// Plans the input of a barrier with the leakproof conditions, and applies the others to its rows.
+fn barrier(input: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
+    let hidden = ids(&input.output());
+    // The input's own conditions go first: a pushed one may have an operand that fails for any row.
+    let (mut input, mut below) = (input, Vec::new());
+    if let Rel::Filter {
+        input: unfiltered,
+        predicate,
+    } = input
+    {
+        free::conjuncts(predicate, &mut below);
+        input = unfiltered;
+    }
+    below.extend(extract(&mut conditions, |c| is_leakproof(c, &hidden)));
+    filter(build(input, below, sizes), conditions, sizes)
 }
 
 /// Plans set-returning functions, pushing down conditions that do not reference their columns.

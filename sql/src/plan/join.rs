@@ -286,10 +286,7 @@ fn combine(
     sizes: &RowEstimates<'_>,
 ) -> Plan {
     // Look-up: the right side's scan takes its key from the left row.
-    if matches!(rel, Rel::Scan { .. } | Rel::TreeScan { .. })
-        && !join_conditions.is_empty()
-        && current.rows <= 100.0
-    {
+    if is_scan(rel) && !join_conditions.is_empty() && current.rows <= 100.0 {
         leaf_filter.extend(join_conditions.iter().cloned());
         let lookup = build(rel, leaf_filter, sizes);
         if is_lookup(&lookup) && lookup.rows * current.rows < right.rows {
@@ -376,7 +373,7 @@ pub(super) fn join(
     let mut lateral = lateral;
     if kind == JoinKind::Left
         && !lateral
-        && matches!(right, Rel::Scan { .. } | Rel::TreeScan { .. })
+        && is_scan(right)
         && left_plan.rows <= 100.0
         && on_conditions
             .iter()
@@ -416,6 +413,14 @@ pub(super) fn join(
         lateral,
     };
     filter(Plan { op, columns, rows }, conditions, sizes)
+}
+
+/// Whether `rel` is a scan, perhaps limited by policies.
+fn is_scan(rel: &Rel) -> bool {
+    match rel {
+        Rel::Barrier { input } => matches!(&**input, Rel::Filter { input, .. } if is_scan(input)),
+        rel => matches!(rel, Rel::Scan { .. } | Rel::TreeScan { .. }),
+    }
 }
 
 /// Whether `plan` is a scan by primary or index key, as the right side of a lookup join must be.

@@ -4,7 +4,8 @@
 //! [`node`] defines the operators, [`build`] builds plans, `join` plans joins, [`semi`] turns subqueries into
 //! semi joins, [`access`] selects access paths, `inverted` those through `gin` and `gist` indexes,
 //! `catalog_key` lookups by OID or name in catalog tables. [`append`] prunes partitions, `disjunction` factors
-//! ORs, and [`free`] finds outer references. Afterwards `empty` replaces provably empty joins by an empty result,
+//! ORs, `leakproof` selects the conditions that may pass a barrier, and [`free`] finds outer references.
+//! Afterwards `empty` replaces provably empty joins by an empty result,
 //! [`prune`] removes unused columns, and [`order`] redundant sorts. A plan keeps parameters and outer
 //! references as expressions, so it can be cached and run many times. Two engines run it: `exec::rows` row by
 //! row, and [`crate::exec::vector`] through DataFusion.
@@ -18,6 +19,7 @@ mod empty;
 pub mod free;
 pub(crate) mod inverted;
 mod join;
+mod leakproof;
 pub mod node;
 pub mod order;
 pub mod prune;

@@ -1,9 +1,11 @@
-//! Prepared statements: parsed once, bound once for each version of the catalog and search path.
+//! Prepared statements: parsed once, bound once for each version of the catalog and search path, and under
+//! row-level security for each role.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::bind::policy::PolicyScope;
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::run::{BoundExecutable, Runner, output_of};
@@ -119,6 +121,10 @@ impl Prepared {
             && cached.versions == catalog.versions()
             && (Arc::ptr_eq(&cached.search_path, &runner.values.search_path)
                 || cached.search_path == runner.values.search_path)
+            && cached
+                .bound
+                .policy_scope
+                .is_none_or(|scope| scope == PolicyScope::of(catalog, &*runner.eval(catalog)))
         {
             return Ok(cached.bound.clone());
         }

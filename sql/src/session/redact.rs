@@ -9,13 +9,16 @@ use crate::catalog::securable::Securable;
 use crate::error::{SqlError, SqlState};
 use crate::types::acl::Privileges;
 
-/// Whether a role may read all columns of a table, directly or through a parent.
+/// Whether a role may read all rows and columns of a table, directly or through a parent.
 fn may_read(rights: &Rights<'_>, table: &Arc<TableDesc>) -> bool {
     let mut parents = table
         .inheritance
         .parents
         .iter()
         .filter_map(|oid| rights.catalog.tables.get(oid));
+    if rights.is_subject_to_policies(table) {
+        return false;
+    }
     rights.has(&Securable::Relation(Arc::clone(table)), Privileges::SELECT)
         || (table.is_partition() && parents.any(|parent| may_read(rights, parent)))
 }

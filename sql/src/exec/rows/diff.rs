@@ -164,6 +164,10 @@ impl Executor {
             let message = "pontoon_diff: the table did not exist at either timestamp";
             return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
         }
+        for side in old.iter().chain(&new) {
+            let rights = self.cx.catalog.rights(eval.current_role());
+            rights.check_reads_all_history(&side.table)?;
+        }
         let mut rows = Vec::new();
         let mut compared = 0_u64;
         loop {

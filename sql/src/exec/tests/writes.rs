@@ -256,6 +256,7 @@ async fn on_conflict() {
                 set: vec![(2, value)],
                 generated: Vec::new(),
                 filter: None,
+                test: None,
             }),
         });
         BoundStatement::Insert(statement)

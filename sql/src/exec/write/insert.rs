@@ -351,6 +351,11 @@ impl<'a> Arbiter<'a> {
             )
             .await?;
         }
+        if let Some(test) = &update.test {
+            let (slots, updated) = project(&update.existing, &new);
+            self.values_of(&[test], Env::new(&slots, &updated, None))
+                .await?;
+        }
         Ok(Some(new))
     }
 

@@ -1,4 +1,4 @@
-//! The functions that implement clauses: WITH CHECK OPTION, TABLESAMPLE and WHERE CURRENT OF.
+//! The functions that implement clauses: WITH CHECK OPTION, policies, TABLESAMPLE and WHERE CURRENT OF.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -28,6 +28,14 @@ fn check_option(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
         SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
             .with_detail(failing_row(row, cx)),
     )
+}
+
+/// Always fails with the message in its argument: the plan calls it only for a row that violates a policy.
+fn deny(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    Err(SqlError::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        a.text(0)?.to_owned(),
+    ))
 }
 
 /// Whether a row is in a sample. The arguments are the percentage, the seed and the row's key.
@@ -78,5 +86,6 @@ fn cursor_key(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 pub(super) const SCALARS: &[Scalar] = &[
     ("pontoon_cursor_key", cursor_key),
     ("pontoon_check_option", check_option),
+    ("pontoon_deny", deny),
     ("pontoon_sample", sample),
 ];

@@ -315,8 +315,6 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_is_wal_replay_paused", no),
     ("pg_jit_available", no),
     ("pg_is_other_temp_schema", no),
-    ("row_security_active", no),
-    ("row_security_active_name", no),
     ("inet_server_port", null),
     ("inet_client_port", null),
     ("pg_my_temp_schema", temporary_schema),

@@ -275,4 +275,5 @@ privilege_checks! {
     "has_foreign_data_wrapper_privilege" "has_function_privilege" "has_language_privilege"
     "has_parameter_privilege" "has_schema_privilege" "has_sequence_privilege" "has_server_privilege"
     "has_table_privilege" "has_tablespace_privilege" "has_type_privilege" "pg_has_role"
+    "row_security_active"
 }

@@ -1,0 +1,136 @@
+//! Row-level security as the catalog stores it: the policies of a table, and the roles that are subject to them.
+//!
+//! A condition is stored as the query `SELECT FROM ONLY table WHERE (condition)`, in the form of a view's. So it
+//! keeps its meaning under any search path, and follows renames as a view does.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::desc::{CatalogSnapshot, TableDesc};
+use super::rights::{Rights, denied};
+use crate::error::SqlError;
+use crate::parse::policy::PolicyCommand;
+use crate::types::Oid;
+use crate::types::acl::PUBLIC_ROLE;
+
+/// The row-level security of a table.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RowSecurity {
+    /// Without it the policies have no effect.
+    pub(crate) is_enabled: bool,
+    /// The owner is subject to the policies too.
+    pub(crate) is_forced: bool,
+    /// In the order of their creation.
+    pub(crate) policies: Vec<PolicyDesc>,
+}
+
+/// A policy of a table.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PolicyDesc {
+    pub(crate) oid: Oid,
+    pub(crate) name: String,
+    pub(crate) command: PolicyCommand,
+    /// A row needs one permissive policy, and all others.
+    pub(crate) is_permissive: bool,
+    /// May be just [`PUBLIC_ROLE`].
+    pub(crate) roles: Vec<Oid>,
+    /// The condition on existing rows, and on new ones if there is no `check`.
+    pub(crate) using: Option<StoredCondition>,
+    /// The condition on new rows.
+    pub(crate) check: Option<StoredCondition>,
+    pub(crate) comment: Option<String>,
+}
+
+/// USING or WITH CHECK.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredCondition {
+    /// The query that holds it.
+    pub(crate) sql: String,
+    /// The relations that the query reads or names, including the policy's table.
+    pub(crate) depends: Vec<Oid>,
+}
+
+impl PolicyDesc {
+    pub(crate) fn conditions(&self) -> impl Iterator<Item = &StoredCondition> {
+        self.using.iter().chain(&self.check)
+    }
+
+    pub(crate) fn depends_on(&self, relation: Oid) -> bool {
+        self.conditions().any(|own| own.depends.contains(&relation))
+    }
+}
+
+impl RowSecurity {
+    pub(crate) fn conditions(&self) -> impl Iterator<Item = &StoredCondition> {
+        self.policies.iter().flat_map(PolicyDesc::conditions)
+    }
+
+    /// Removes roles from the policies, and the policies that have no other role.
+    pub(crate) fn forget_roles(&mut self, is_removed: impl Fn(&Oid) -> bool) {
+        self.policies.retain_mut(|policy| {
+            policy
+                .roles
+                .retain(|role| *role == PUBLIC_ROLE || !is_removed(role));
+            !policy.roles.is_empty()
+        });
+    }
+}
+
+impl CatalogSnapshot {
+    /// The policies whose conditions use a relation, each with its table.
+    pub(crate) fn policies_using(
+        &self,
+        relation: Oid,
+    ) -> impl Iterator<Item = (&Arc<TableDesc>, &PolicyDesc)> {
+        self.users_of(relation).flat_map(move |table| {
+            let policies = table.row_security.policies.iter();
+            let using = policies.filter(move |policy| policy.depends_on(relation));
+            using.map(move |policy| (table, policy))
+        })
+    }
+}
+
+impl Rights<'_> {
+    /// The current form of a table that may be from the past; the table itself if it is dropped.
+    fn table_now<'t>(&'t self, table: &'t TableDesc) -> &'t TableDesc {
+        self.catalog
+            .tables
+            .get(&table.oid)
+            .map_or(table, Arc::as_ref)
+    }
+
+    /// Whether policies limit the rows that the role reads and writes in a table.
+    pub(crate) fn is_subject_to_policies(&self, table: &TableDesc) -> bool {
+        let table = self.table_now(table);
+        table.row_security.is_enabled
+            && !self.has_attribute(|own| own.bypasses_row_security)
+            && (table.row_security.is_forced || !self.has_privileges_of(table.owner))
+    }
+
+    /// Whether a policy applies to the role and a command.
+    pub(crate) fn is_covered_by(&self, policy: &PolicyDesc, command: PolicyCommand) -> bool {
+        let is_own = |role: &Oid| *role == PUBLIC_ROLE || self.has_privileges_of(*role);
+        [PolicyCommand::All, command].contains(&policy.command) && policy.roles.iter().any(is_own)
+    }
+
+    /// Fails unless the policies of a table from the past show the role no more than the present ones would:
+    /// they are the same, and read no other relation.
+    pub(crate) fn check_past_policies(&self, table: &TableDesc) -> Result<(), SqlError> {
+        let then = &table.row_security;
+        let reads_others = then.conditions().any(|own| own.depends != [table.oid]);
+        match reads_others || *then != self.table_now(table).row_security {
+            true => self.check_reads_all_history(table),
+            false => Ok(()),
+        }
+    }
+
+    /// Fails if policies would have to hide rows of a table's history from the role.
+    pub(crate) fn check_reads_all_history(&self, table: &TableDesc) -> Result<(), SqlError> {
+        if !self.is_subject_to_policies(table) {
+            return Ok(());
+        }
+        let message = format!("permission denied for the history of table {}", table.name);
+        Err(denied(message).with_detail("The role is subject to its row-level security policies."))
+    }
+}
