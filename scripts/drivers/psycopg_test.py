@@ -6,6 +6,9 @@ Prints one line per check, then the totals; exits with 1 if a check failed.
 import datetime
 import decimal
 import ipaddress
+import os
+import socket
+import struct
 import sys
 import traceback
 import uuid
@@ -237,6 +240,140 @@ def text_travels_in_the_client_encoding(connection: psycopg.Connection) -> None:
                 assert cursor.fetchall() == [(text,)] and cursor.description[0].name == text
             fails_with(psycopg.errors.UntranslatableCharacter, other, "SELECT chr(8365)")
         connection.execute("DELETE FROM py_c")
+
+
+@check
+def binary_copy_reads_row_by_row(connection: psycopg.Connection) -> None:
+    for count in (0, 2):
+        with connection.cursor().copy(f"COPY (SELECT generate_series(1, {count})) TO STDOUT (FORMAT binary)") as copy:
+            copy.set_types(["int4"])
+            assert list(copy.rows()) == [(n + 1,) for n in range(count)]
+
+
+@check
+def a_stale_prepared_statement_names_the_routine(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE py_t (a int)")
+    connection.execute("SELECT * FROM py_t", prepare=True)
+    assert connection.execute("SELECT statement, from_sql FROM pg_prepared_statements").fetchall() == [
+        ("SELECT * FROM py_t", False)
+    ]
+    with psycopg.connect(autocommit=True) as other:
+        other.execute("ALTER TABLE py_t ADD b int")
+    try:
+        connection.execute("SELECT * FROM py_t", prepare=True)
+    except errors.FeatureNotSupported as error:
+        assert error.diag.source_function == "RevalidateCachedQuery"
+    else:
+        raise AssertionError("the stale statement has run")
+
+
+def message(kind: bytes, *fields: bytes) -> bytes:
+    body = b"".join(fields)
+    return kind + struct.pack("!i", len(body) + 4) + body
+
+
+def exchange(connection: psycopg.Connection, *messages: bytes) -> list[str | bytes]:
+    """Sends messages that libpq has no call for, up to one Sync or Query.
+
+    Returns the first value of each row, the command tags, the SQLSTATEs, and "suspended".
+    """
+    answers: list[str | bytes] = []
+    with socket.socket(fileno=os.dup(connection.fileno())) as raw:
+        raw.settimeout(30)
+        raw.sendall(b"".join(messages))
+        with raw.makefile("rb") as reader:
+            while True:
+                kind, length = struct.unpack("!ci", reader.read(5))
+                body = reader.read(length - 4)
+                if kind == b"Z":
+                    return answers
+                if kind == b"D":
+                    answers.append(body[6:])
+                elif kind == b"C":
+                    answers.append(body[:-1].decode())
+                elif kind == b"E":
+                    answers.append(body.split(b"\0C")[1][:5].decode())
+                elif kind == b"s":
+                    answers.append("suspended")
+
+
+@check
+def portals_and_cursors_share_their_names(_: psycopg.Connection) -> None:
+    with psycopg.connect(autocommit=True, sslmode="disable") as plain:
+        def sql(text: str) -> list[str | bytes]:
+            return exchange(plain, message(b"Q", text.encode(), b"\0"))
+
+        def execute(portal: bytes, rows: int) -> list[str | bytes]:
+            return exchange(plain, message(b"E", portal, b"\0", struct.pack("!i", rows)), message(b"S"))
+
+        sql("BEGIN")
+        parse = message(b"P", b"\0SELECT generate_series(1, 6)\0\0\0")
+        binds = [message(b"B", name, bytes(8)) for name in (b"p", b"q", b"r")]
+        assert exchange(plain, parse, *binds, message(b"S")) == []
+        assert execute(b"p", 2) == [b"1", b"2", "suspended"]
+        assert sql("MOVE 1 p; FETCH ABSOLUTE 4 p") == ["MOVE 1", b"4", "FETCH 1"]
+        assert execute(b"p", 1) == [b"5", "suspended"]
+        assert execute(b"p", 0) == [b"6", "SELECT 1"]
+        assert sql("FETCH 1 q; CLOSE q") == [b"1", "FETCH 1", "CLOSE CURSOR"]
+        # A portal outlives the errors of later savepoints.
+        assert execute(b"r", 1) == [b"1", "suspended"]
+        sql("SAVEPOINT s")
+        assert execute(b"q", 1) == ["34000"]
+        assert execute(b"r", 1) == ["25P02"]
+        sql("ROLLBACK TO s")
+        assert execute(b"r", 1) == [b"2", "suspended"]
+        sql("DECLARE c BINARY CURSOR FOR SELECT generate_series(1, 3)")
+        assert sql("FETCH c") == [struct.pack("!i", 1), "FETCH 1"]
+        exchange(plain, message(b"C", b"Pc\0"), message(b"S"))
+        assert sql("FETCH c") == ["34000"]
+        sql("ROLLBACK")
+
+
+@check
+def policies_hide_rows_from_copy_and_from_errors(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE py_t (a int UNIQUE); INSERT INTO py_t VALUES (1), (2)")
+    connection.execute("DROP ROLE IF EXISTS py_tenant; CREATE ROLE py_tenant; GRANT ALL ON py_t TO py_tenant")
+    connection.execute("ALTER TABLE py_t ENABLE ROW LEVEL SECURITY")
+    connection.execute("CREATE POLICY p ON py_t USING (a = 1) WITH CHECK (true); SET ROLE py_tenant")
+    with connection.cursor().copy("COPY py_t TO STDOUT") as copy:
+        assert list(copy.rows()) == [("1",)]
+    fails_with(errors.FeatureNotSupported, connection, "COPY py_t FROM STDIN")
+    try:
+        connection.execute("UPDATE py_t SET a = 2")
+    except errors.UniqueViolation as error:
+        assert error.diag.message_detail is None
+    else:
+        raise AssertionError("the hidden row has not conflicted")
+    connection.execute("RESET ROLE; DROP TABLE py_t; DROP ROLE py_tenant")
+
+
+@check
+def a_renamed_role_keeps_its_sessions(connection: psycopg.Connection) -> None:
+    connection.execute("DROP ROLE IF EXISTS py_old, py_new; CREATE USER py_old CONNECTION LIMIT 1")
+    with psycopg.connect(user="py_old", dbname=connection.info.dbname) as first:
+        connection.execute("ALTER ROLE py_old RENAME TO py_new")
+        listed = "SELECT usename FROM pg_stat_activity WHERE pid = %s"
+        assert connection.execute(listed, [first.info.backend_pid]).fetchall() == [("py_new",)]
+        try:
+            psycopg.connect(user="py_new", dbname=connection.info.dbname).close()
+        except psycopg.OperationalError as error:
+            assert "too many connections" in str(error), error
+        else:
+            raise AssertionError("the limit has not counted the first session")
+    connection.execute("DROP ROLE py_new")
+
+
+@check
+def notifications_do_not_renew_the_idle_timeout(connection: psycopg.Connection) -> None:
+    with psycopg.connect(autocommit=True) as listener:
+        listener.execute("LISTEN py_ticks; SET idle_session_timeout = 1000")
+        try:
+            for _ in range(300):
+                connection.execute("NOTIFY py_ticks")
+                list(listener.notifies(timeout=0.1))
+        except psycopg.OperationalError:
+            return
+    raise AssertionError("the session has outlived its timeout")
 
 
 def clean(connection):

@@ -220,6 +220,8 @@ pub struct Fields {
     pub constraint: Option<String>,
     /// Where it happened ("COPY t, line 3, column a: ...").
     pub context: Option<String>,
+    /// The name of PostgreSQL's source function, where clients depend on it.
+    pub routine: Option<&'static str>,
     /// How the session may recover instead of reporting the error.
     pub(crate) recovery: Option<Recovery>,
 }
@@ -263,6 +265,7 @@ impl SqlError {
             data_type: None,
             constraint: None,
             context: None,
+            routine: None,
             recovery: None,
         }))
     }

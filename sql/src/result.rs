@@ -85,6 +85,33 @@ pub enum Outcome {
     CopyOut(Box<dyn CopySource>),
 }
 
+/// The rows of a result that are yet to be sent. The session keeps those of a suspended portal.
+pub struct ResultStream {
+    /// The source of the rows.
+    pub source: Box<dyn RowSource>,
+    /// A batch that comes before them, and how many of its rows were sent.
+    pub pending: Option<(RowBatch, usize)>,
+    /// How many rows were sent in all.
+    pub sent: u64,
+    /// The command tag.
+    pub tag: RowsTag,
+    /// The query id in `pg_stat_statements` to which the rows of a resumed portal are added.
+    pub fingerprint: Option<i64>,
+}
+
+impl ResultStream {
+    /// A result of which no row was sent.
+    pub fn new(source: Box<dyn RowSource>, tag: RowsTag, fingerprint: Option<i64>) -> Self {
+        Self {
+            source,
+            pending: None,
+            sent: 0,
+            tag,
+            fingerprint,
+        }
+    }
+}
+
 /// How the tag of a statement with rows is made.
 #[derive(Clone, Debug)]
 pub enum RowsTag {

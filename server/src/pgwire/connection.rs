@@ -15,14 +15,13 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use pontoon_sql::error::Severity;
-use pontoon_sql::result::{Format, RowBatch, RowSource, RowsTag, SideMessage, TransactionStatus};
+use pontoon_sql::result::{Format, SideMessage, TransactionStatus};
 use pontoon_sql::session::{CancelHandle, Session};
 use pontoon_sql::{SqlError, SqlState, scheduling};
 
 use super::admission::SessionSlot;
 use super::frames::{self, Frame, Frontend};
 use super::io::{Io, Stream, WaitOutcome};
-use super::rows::RowEncoder;
 use super::{out, transcode};
 use crate::metrics::Metrics;
 
@@ -38,28 +37,13 @@ const LONG_FRAME_BYTES: usize = 16 << 10;
 /// has run for too long, since the check reads the clock.
 const STATEMENT_FRAMES: usize = 4;
 
-/// The execution state of a portal; the session holds its statement and parameters.
+/// The execution state of a portal. The session holds its statement and parameters, and the rest of its result
+/// while it is suspended; it has no state here then.
 pub(crate) enum Portal {
     /// Bound, not run. Holds the formats of the result columns.
     Bound(Vec<Format>),
-    /// Some rows were sent, more are to come.
-    Suspended(Box<ResultStream>),
     /// Completed. Holds the verb that answers another Execute (`SELECT 0`); `None` makes it an error.
     Finished(Option<&'static str>),
-}
-
-/// A result set that is being streamed.
-pub(crate) struct ResultStream {
-    /// The source of the rows.
-    pub(crate) source: Box<dyn RowSource>,
-    /// The encoder for the rows.
-    pub(crate) encoder: RowEncoder,
-    /// The command tag.
-    pub(crate) tag: RowsTag,
-    /// A batch and how many of its rows were sent.
-    pub(crate) pending: Option<(RowBatch, usize)>,
-    /// The query id in `pg_stat_statements` to which the rows of a resumed portal are added.
-    pub(crate) fingerprint: Option<i64>,
 }
 
 /// Whether the connection stays open.
@@ -82,6 +66,8 @@ pub(crate) struct Connection<S> {
     /// The unnamed portal, kept out of `portals` because it is by far the most used.
     pub(crate) unnamed: Option<Portal>,
     pub(crate) portals: HashMap<String, Portal>,
+    /// When the idle timeout of the current wait expires. Notifications do not renew it.
+    idle_until: Option<Instant>,
     /// Frames are dropped up to the next Sync.
     skipping: bool,
     /// Shutdown or termination has interrupted the statement: only the FATAL error remains to be sent.
@@ -115,6 +101,7 @@ impl<S: Stream> Connection<S> {
             slot: Arc::new(slot),
             unnamed: None,
             portals: HashMap::new(),
+            idle_until: None,
             skipping: false,
             ending: false,
         }
@@ -132,7 +119,7 @@ impl<S: Stream> Connection<S> {
                 true => Box::pin(self.wait_in_reserved_slot()).await,
             };
             match woken {
-                WaitOutcome::Input => {}
+                WaitOutcome::Input => self.idle_until = None,
                 WaitOutcome::Notified => {
                     self.write_notifications();
                     self.io.flush().await;
@@ -169,10 +156,12 @@ impl<S: Stream> Connection<S> {
 
     /// Waits for input or a notification. Closes the session on its idle timeout or when it must terminate.
     async fn wait(&mut self) -> WaitOutcome {
-        let until = self
-            .session
-            .idle_timeout()
-            .map(|limit| Instant::now() + limit);
+        let limit = self.session.idle_timeout();
+        let until = limit.map(|limit| {
+            *self
+                .idle_until
+                .get_or_insert_with(|| Instant::now() + limit)
+        });
         loop {
             let left = until.map(|until| until.saturating_duration_since(Instant::now()));
             let lock_check = self.session.has_locks().then_some(LOCK_CHECK_INTERVAL);

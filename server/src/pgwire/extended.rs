@@ -1,15 +1,15 @@
 //! The extended protocol: Parse, Bind, Describe, Execute, Close.
 //!
 //! Responses accumulate in the output buffer until Sync or Flush, or until it is large. A portal that reaches
-//! its row limit keeps its source, and the next Execute resumes it.
+//! its row limit leaves the rest of its result with the session, and the next Execute resumes it.
 
 use std::time::Instant;
 
-use pontoon_sql::result::{Format, Outcome, RowsTag, WireValue};
+use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag, WireValue};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 
-use super::connection::{Connection, Portal, ResultStream};
+use super::connection::{Connection, Portal};
 use super::frames::{self, Frontend, Target};
 use super::io::Stream;
 use super::out;
@@ -88,18 +88,23 @@ impl<S: Stream> Connection<S> {
 
     pub(crate) async fn execute(&mut self, name: &str, rows_max: usize) -> Result<(), SqlError> {
         let rows_max = if rows_max == 0 { usize::MAX } else { rows_max };
-        match self.take_portal(name) {
-            Some(Portal::Suspended(running)) => {
-                // Fails if the portal's transaction has ended.
-                self.session.describe_portal(name)?;
-                let (began, fingerprint) = (Instant::now(), running.fingerprint);
-                let rows = self.resume_portal(name, running, rows_max).await?;
-                if let Some(fingerprint) = fingerprint {
-                    self.session
-                        .record_resumed_portal(fingerprint, began.elapsed(), rows);
-                }
-                Ok(())
+        let (state, began) = (self.take_portal(name), Instant::now());
+        // SQL may have closed a named portal, or turned it into a cursor.
+        if !(name.is_empty() && matches!(state, Some(Portal::Bound(_)))) {
+            let Self {
+                io,
+                session,
+                cancel,
+                ..
+            } = self;
+            if let Some(rest) = io
+                .run_cancellable(cancel, session.resume_portal(name, rows_max))
+                .await?
+            {
+                return self.resume(name, rest, (rows_max, began)).await;
             }
+        }
+        match state {
             Some(Portal::Finished(Some(tag))) => {
                 self.put_portal(name, Portal::Finished(Some(tag)));
                 out::complete(&mut self.io.out, &format!("{tag} 0"));
@@ -113,7 +118,6 @@ impl<S: Stream> Connection<S> {
                 ))
             }
             Some(Portal::Bound(formats)) => {
-                let began = Instant::now();
                 let done = self.start(name, &formats, rows_max).await;
                 self.note_end(began, done.as_ref().ok().copied());
                 done.map(drop)
@@ -130,6 +134,24 @@ impl<S: Stream> Connection<S> {
                     .map(drop)
             }
         }
+    }
+
+    /// Continues a suspended portal or a cursor.
+    async fn resume(
+        &mut self,
+        name: &str,
+        rest: Box<ResultStream>,
+        (rows_max, began): (usize, Instant),
+    ) -> Result<(), SqlError> {
+        let (columns, formats) = self.session.describe_portal(name)?.unwrap_or_default();
+        let encoder = RowEncoder::new(&columns, &formats, self.session.output_context());
+        let fingerprint = rest.fingerprint;
+        let rows = self.send_portal_rows(name, rest, encoder, rows_max).await?;
+        if let Some(fingerprint) = fingerprint {
+            self.session
+                .record_resumed_portal(fingerprint, began.elapsed(), rows);
+        }
+        Ok(())
     }
 
     /// Runs a portal; returns the number of rows sent or changed. In a cluster, first passes the Binds that
@@ -169,14 +191,10 @@ impl<S: Stream> Connection<S> {
                 tag,
             } => {
                 let encoder = RowEncoder::new(&columns, formats, self.session.output_context());
-                let running = Box::new(ResultStream {
-                    source,
-                    encoder,
-                    tag,
-                    pending: None,
-                    fingerprint: self.session.fingerprint(),
-                });
-                return self.resume_portal(name, running, rows_max).await;
+                let running = Box::new(ResultStream::new(source, tag, self.session.fingerprint()));
+                return self
+                    .send_portal_rows(name, running, encoder, rows_max)
+                    .await;
             }
             Outcome::Done(tag) => tag,
             Outcome::Empty => {
@@ -192,16 +210,17 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Sends at most `rows_max` rows, then suspends or completes the portal; returns the number sent.
-    async fn resume_portal(
+    async fn send_portal_rows(
         &mut self,
         name: &str,
         mut running: Box<ResultStream>,
+        mut encoder: RowEncoder,
         rows_max: usize,
     ) -> Result<u64, SqlError> {
-        let (sent, is_exhausted) = self.send_rows(&mut running, rows_max).await?;
+        let (sent, is_exhausted) = self.send_rows(&mut running, &mut encoder, rows_max).await?;
         if !is_exhausted {
             self.write_notices_and_parameters();
-            self.put_portal(name, Portal::Suspended(running));
+            self.session.suspend_portal(name, running);
             self.io.out.extend_from_slice(out::PORTAL_SUSPENDED);
             return Ok(sent as u64);
         }

@@ -189,6 +189,9 @@ pub(crate) fn error(out: &mut Vec<u8>, e: &SqlError) {
                 field(code, value);
             }
         }
+        if let Some(routine) = e.routine {
+            field(b'R', routine);
+        }
         if let Some(position) = e.position {
             field(b'P', &position.to_string());
         }

@@ -7,10 +7,10 @@
 use std::time::Instant;
 
 use pontoon_sql::SqlError;
-use pontoon_sql::result::{Outcome, RowsTag};
+use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag};
 use pontoon_sql::session::Parsed;
 
-use super::connection::{Connection, ResultStream};
+use super::connection::Connection;
 use super::io::{FLUSH_BYTES, Stream};
 use super::out;
 use super::rows::RowEncoder;
@@ -79,7 +79,9 @@ impl<S: Stream> Connection<S> {
             io.run_cancellable(cancel, session.run(statement, last))
                 .await?
         };
-        let completion = self.answer(outcome).await?;
+        let completion = self
+            .answer(outcome, self.session.simple_format(statement))
+            .await?;
         if last {
             let Self {
                 io,
@@ -93,23 +95,20 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Sends a statement's rows or runs its COPY; returns the message that is to end the answer.
-    async fn answer(&mut self, outcome: Outcome) -> Result<Completion, SqlError> {
+    async fn answer(&mut self, outcome: Outcome, format: Format) -> Result<Completion, SqlError> {
         Ok(match outcome {
             Outcome::Rows {
                 columns,
                 source,
                 tag,
             } => {
-                out::row_description(&mut self.io.out, &columns, &[]);
-                let encoder = RowEncoder::new(&columns, &[], self.session.output_context());
-                let mut result_stream = ResultStream {
-                    source,
-                    encoder,
-                    tag,
-                    pending: None,
-                    fingerprint: None,
-                };
-                let (sent, _) = self.send_rows(&mut result_stream, usize::MAX).await?;
+                out::row_description(&mut self.io.out, &columns, &[format]);
+                let mut encoder =
+                    RowEncoder::new(&columns, &[format], self.session.output_context());
+                let mut result_stream = ResultStream::new(source, tag, None);
+                let (sent, _) = self
+                    .send_rows(&mut result_stream, &mut encoder, usize::MAX)
+                    .await?;
                 Completion::Tag(rows_tag(&result_stream.tag, sent))
             }
             Outcome::Done(tag) => Completion::Tag(tag),
@@ -123,6 +122,7 @@ impl<S: Stream> Connection<S> {
     pub(crate) async fn send_rows(
         &mut self,
         result_stream: &mut ResultStream,
+        encoder: &mut RowEncoder,
         rows_max: usize,
     ) -> Result<(usize, bool), SqlError> {
         let mut sent = 0;
@@ -144,14 +144,10 @@ impl<S: Stream> Connection<S> {
             let mut at = from;
             while at < rows && sent < rows_max {
                 let until = rows.min(at.saturating_add(rows_max - sent));
-                let n = result_stream.encoder.write(
-                    &batch,
-                    at..until,
-                    &mut self.io.out,
-                    FLUSH_BYTES,
-                )?;
+                let n = encoder.write(&batch, at..until, &mut self.io.out, FLUSH_BYTES)?;
                 at += n;
                 sent += n;
+                result_stream.sent += n as u64;
                 if self.io.out.len() >= FLUSH_BYTES {
                     self.io.flush().await;
                     if self.io.closed {

@@ -18,6 +18,7 @@ use super::type_name::{resolve_with_domain, type_named};
 use crate::catalog::names;
 use crate::error::SqlError;
 use crate::parse::lexer::char_position;
+use crate::types::RangeType;
 use crate::types::registry::registry;
 use crate::types::{Datum, Oid, PgType, catalog_text};
 
@@ -144,27 +145,45 @@ impl Binder<'_> {
         Expr::Const(Datum::Text(text), PgType::new(Oid::UNKNOWN))
     }
 
-    /// In a view's text, replaces a literal that was read as `value` of a user-defined type by its reference.
-    /// The literal is identified by the address of `text`, which [`Self::string`] allocated.
+    /// In a view's text, replaces a literal that was read as `value`: that of a user-defined type by its reference,
+    /// and one that depends on `DateStyle` or `IntervalStyle` by one that does not. The literal is identified by
+    /// the address of `text`, which [`Self::string`] allocated.
     pub(super) fn note_constant(&mut self, text: &Arc<str>, value: &Datum, ty: PgType) {
-        if let Some(desc) = ty
-            .oid
-            .underlying_user_type()
-            .and_then(|oid| self.cx.catalog.type_desc(oid))
-            && let Some((_, span)) = self
-                .strings
-                .iter()
-                .rfind(|(known, _)| Arc::ptr_eq(known, text))
-        {
-            let constant = catalog_text::constant(value, ty, self.cx.eval);
-            let edit = format!("{constant}.{}", names::always_quoted(&desc.name));
-            self.note_edit(char_position(span.start), char_position(span.end), edit);
+        let user_type = ty.oid.underlying_user_type();
+        let desc = user_type.and_then(|oid| self.cx.catalog.type_desc(oid));
+        if self.strings.is_empty() || (desc.is_none() && !may_depend_on_styles(text, ty.oid)) {
+            return;
         }
+        let mut strings = self.strings.iter();
+        let Some((_, span)) = strings.rfind(|(known, _)| Arc::ptr_eq(known, text)) else {
+            return;
+        };
+        let edit = match desc {
+            Some(desc) => {
+                let constant = catalog_text::constant(value, ty, self.cx.eval);
+                format!("{constant}.{}", names::always_quoted(&desc.name))
+            }
+            None => super::literal(&catalog_text::value_text(value, ty, self.cx.eval)),
+        };
+        self.note_edit(char_position(span.start), char_position(span.end), edit);
     }
 
     fn note_edit(&mut self, start: usize, end: usize, text: String) {
         if let Some(edits) = &mut self.view_edits {
             edits.replace(start, end, text);
         }
+    }
+}
+
+/// Whether a session with another `DateStyle` or `IntervalStyle` might read a literal of a type differently.
+fn may_depend_on_styles(text: &str, ty: Oid) -> bool {
+    let element = element_of(ty).unwrap_or(ty);
+    match RangeType::of(element).map_or(element, |range| range.subtype) {
+        Oid::DATE | Oid::TIMESTAMP | Oid::TIMESTAMPTZ => {
+            let leading_digits = text.bytes().take_while(u8::is_ascii_digit).count();
+            leading_digits < 4 && text.contains(|c: char| c.is_ascii_digit())
+        }
+        Oid::INTERVAL => text.contains('-') && text.split_whitespace().count() > 1,
+        _ => false,
     }
 }

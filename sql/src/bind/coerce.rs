@@ -350,7 +350,11 @@ impl Binder<'_> {
             Oid::INTERVAL => target,
             oid => PgType::new(oid),
         };
-        let value = io::input(text, read_as, self.cx.eval).map_err(|e| e.at(position))?;
+        let value = match self.is_in_stored_sql {
+            true => io::in_default_styles(self.cx.eval, |cx| io::input(text, read_as, cx)),
+            false => io::input(text, read_as, self.cx.eval),
+        };
+        let value = value.map_err(|e| e.at(position))?;
         self.note_constant(text, &value, target);
         if let (Oid::REGCLASS, Datum::Oid(relation)) = (target.oid, &value)
             && let Some(edits) = &mut self.view_edits

@@ -294,7 +294,7 @@ impl Printer<'_> {
         {
             // A constant with a typmod cast prints its type once.
             let mut text = String::new();
-            io::output_with(datum, *from, io::ExtraDigits::EXACT, self.cx, &mut text);
+            io::output_exact(datum, *from, self.cx, &mut text);
             return Ok(format!(
                 "{}::{}",
                 literal(&text),
@@ -325,7 +325,7 @@ impl Printer<'_> {
             return Ok(catalog_text::constant(datum, ty, self.cx));
         }
         let mut text = String::new();
-        io::output_with(datum, ty, io::ExtraDigits::EXACT, self.cx, &mut text);
+        io::output_exact(datum, ty, self.cx, &mut text);
         Ok(match ty.oid {
             Oid::BOOL => (if text == "t" { "true" } else { "false" }).to_owned(),
             Oid::INT4 if !text.starts_with('-') => text,

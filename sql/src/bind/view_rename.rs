@@ -201,6 +201,12 @@ pub fn renamed_view_text(
     sql: &str,
     may_add_aliases: bool,
 ) -> Result<Option<String>, SqlError> {
+    let defaults = [before, after].map(|cx| cx.eval.with_default_styles());
+    let [before, after] =
+        &[(before, &defaults[0]), (after, &defaults[1])].map(|(cx, eval)| BindContext {
+            eval: eval.as_deref().unwrap_or(cx.eval),
+            ..*cx
+        });
     // A view of an earlier release may still have wildcards and unqualified names.
     let sql = super::view_text(before, sql)?.sql;
     let chars: Vec<char> = sql.chars().collect();

@@ -304,16 +304,9 @@ impl<'a> Rights<'a> {
         self.has_privileges_of(role) || self.has_privileges_of(READ_ALL_STATS)
     }
 
-    /// The OID of the role of a session; 0 if that was dropped or renamed since the session began.
-    pub(crate) fn role_of_session(&self, user: &str) -> Oid {
-        self.roles()
-            .named(user)
-            .map_or(Oid::INVALID, |role| role.oid)
-    }
-
-    /// Fails unless it may cancel the statement of a session of `user`, or else terminate the session.
-    pub(crate) fn check_signal(&self, user: &str, only_cancels: bool) -> Result<(), SqlError> {
-        let role = self.roles().named(user).ok();
+    /// Fails unless it may cancel the statement of a session of `role`, or else terminate the session.
+    pub(crate) fn check_signal(&self, role: Oid, only_cancels: bool) -> Result<(), SqlError> {
+        let role = self.roles().get(role);
         let (verb, noun, participle) = match only_cancels {
             true => ("cancel", "query", "canceled"),
             false => ("terminate", "process", "terminated"),

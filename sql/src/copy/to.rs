@@ -52,8 +52,11 @@ impl CopyOut {
 }
 
 impl CopyOut {
-    fn header(&self) -> Option<Vec<u8>> {
+    /// The header, unless it was taken before. That of the binary format must start the message of the first row,
+    /// as psycopg expects.
+    fn take_header(&mut self) -> Option<Vec<u8>> {
         match self.options.format {
+            _ if std::mem::replace(&mut self.header_sent, true) => None,
             CopyFormat::Binary => {
                 let mut header = SIGNATURE.to_vec();
                 // The flags and the length of the header extension, four bytes each.
@@ -156,8 +159,8 @@ impl CopySource for CopyOut {
 
     fn next(&mut self) -> BoxFuture<'_, Result<Option<Vec<Vec<u8>>>, SqlError>> {
         Box::pin(async {
-            if !std::mem::replace(&mut self.header_sent, true)
-                && let Some(first) = self.header()
+            if self.options.format != CopyFormat::Binary
+                && let Some(first) = self.take_header()
             {
                 return Ok(Some(vec![self.converted(first)?]));
             }
@@ -168,7 +171,8 @@ impl CopySource for CopyOut {
             if self.pending.len() == 0 {
                 let Some(batch) = self.source.next().await? else {
                     self.source_exhausted = true;
-                    let trailer = (-1_i16).to_be_bytes().to_vec();
+                    let mut trailer = self.take_header().unwrap_or_default();
+                    trailer.extend((-1_i16).to_be_bytes());
                     let binary = self.options.format == CopyFormat::Binary;
                     return Ok(binary.then(|| vec![trailer]));
                 };
@@ -178,10 +182,16 @@ impl CopySource for CopyOut {
             let rows: Vec<_> = self.pending.by_ref().take(count).collect();
             let mut text = String::new();
             self.count += rows.len() as u64;
-            rows.iter()
-                .map(|row| self.converted(self.row(row, &mut text)?))
-                .collect::<Result<_, _>>()
-                .map(Some)
+            let messages = rows
+                .iter()
+                .map(|row| self.converted(self.row(row, &mut text)?));
+            let mut messages = messages.collect::<Result<Vec<_>, _>>()?;
+            if let Some(first) = messages.first_mut()
+                && let Some(header) = self.take_header()
+            {
+                first.splice(..0, header);
+            }
+            Ok(Some(messages))
         })
     }
 

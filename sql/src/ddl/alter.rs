@@ -369,7 +369,7 @@ impl Ddl {
             self.drop_views_of_column(table, column, cascade)?;
         }
         self.drop_foreign_keys_of_column(
-            &self.table_now(table.oid)?,
+            &*self.table_now(table.oid)?,
             position,
             &name.value,
             cascade,

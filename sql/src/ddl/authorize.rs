@@ -114,7 +114,9 @@ impl Ddl {
             SchemaChange::Refresh(refresh) => self.check_owns(ObjectKind::Table, &refresh.name),
             SchemaChange::Policy(change) => match change.action {
                 PolicyAction::Drop { .. } => self.check_owns_relation(&change.table),
-                _ => self.check_owns(ObjectKind::Table, &change.table),
+                PolicyAction::Create { .. } | PolicyAction::Alter(_) | PolicyAction::Rename(_) => {
+                    self.check_owns(ObjectKind::Table, &change.table)
+                }
             },
             SchemaChange::Comment(comment) => self.authorize_comment(&comment.target),
             // These check as they work.

@@ -205,9 +205,7 @@ impl Channels {
     pub(crate) fn receive(&self) -> Vec<Notification> {
         let waiting = {
             let mut queue = self.inbox.queue.lock();
-            if queue.loss.is_none() {
-                queue.bytes = 0;
-            }
+            queue.bytes = 0;
             std::mem::take(&mut queue.waiting)
         };
         let state = self.state.lock();

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use pontoon_kv::concurrency::blocking_sessions;
-use pontoon_kv::{IsolationLevel, Key, StoredBytes, Timestamp, Txn};
+use pontoon_kv::{Key, StoredBytes, Timestamp, Txn};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
@@ -35,14 +35,17 @@ use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequ
 use crate::exec::write::table_lock::WrittenTables;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
 use crate::result::SideMessage;
-use crate::settings::values::{SavedSettings, SettingValues, Settings, isolation_name};
+use crate::settings::modes::DeclaredModes;
+use crate::settings::values::{SavedSettings, SettingValues, Settings};
 use crate::settings::variables::check_settable;
 use crate::table::key;
 use crate::types::UserTypes;
 use crate::types::acl::Privileges;
 use crate::types::advisory::AdvisoryCall;
-use crate::types::backend::{Activity, Backend, BackendState, Progress, Signal};
-use crate::types::datetime::Zone;
+use crate::types::backend::{
+    Activity, Backend, BackendState, ListedCursor, ListedStatement, Progress, Signal,
+};
+use crate::types::datetime::{DateStyle, IntervalStyle, Zone};
 use crate::types::encoding::Encoding;
 use crate::types::registry::{CatalogLookup, EvalContext};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
@@ -73,6 +76,8 @@ pub(crate) struct SharedSession {
     pub(crate) marked_tables: MarkedTables,
     pub(crate) temporary: TemporaryObjects,
     pub(crate) cursor_keys: CursorKeys,
+    /// The rows of `pg_prepared_statements`, by name.
+    pub(crate) listed_statements: Mutex<BTreeMap<String, ListedStatement>>,
     pub(crate) channels: Channels,
     /// Notices queued for the client.
     messages: Mutex<Vec<SideMessage>>,
@@ -136,6 +141,7 @@ impl SharedSession {
             marked_tables: MarkedTables::default(),
             temporary: TemporaryObjects::default(),
             cursor_keys: CursorKeys::default(),
+            listed_statements: Mutex::default(),
             messages: Mutex::default(),
             sequences: Mutex::default(),
             random: Mutex::new(SmallRng::from_os_rng()),
@@ -270,6 +276,7 @@ pub(crate) fn now_micros() -> i64 {
 }
 
 /// The evaluation context of one statement.
+#[derive(Clone)]
 pub(crate) struct StatementContext {
     pub(crate) shared: Arc<SharedSession>,
     pub(crate) catalog: Arc<CatalogSnapshot>,
@@ -279,7 +286,7 @@ pub(crate) struct StatementContext {
     /// Start of the transaction. Like `statement_time`, in microseconds since 1970.
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
-    pub(crate) isolation: IsolationLevel,
+    pub(crate) modes: DeclaredModes,
     pub(crate) read_only: bool,
     /// `None` where values are only converted, as the parameters and results of the extended protocol are.
     pub(crate) txn: Option<Txn>,
@@ -339,12 +346,8 @@ impl StatementContext {
 
     /// Value of a variable as SHOW prints it.
     pub(crate) fn show(&self, name: &str) -> Option<String> {
-        let on_off = |b: bool| Some(if b { "on" } else { "off" }.to_owned());
-        match name.to_ascii_lowercase().as_str() {
-            "transaction_isolation" => Some(isolation_name(self.isolation).to_owned()),
-            "transaction_read_only" => on_off(self.read_only),
-            _ => self.shared.settings.lock().current().show(name),
-        }
+        let mode = self.modes.show(name, self.read_only);
+        mode.or_else(|| self.shared.settings.lock().current().show(name))
     }
 }
 
@@ -363,6 +366,38 @@ impl EvalContext for StatementContext {
 
     fn time_zone(&self) -> Zone {
         self.values.time_zone
+    }
+
+    fn date_style(&self) -> DateStyle {
+        self.values.date_style
+    }
+
+    fn interval_style(&self) -> IntervalStyle {
+        self.values.interval_style
+    }
+
+    fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
+        let defaults = Default::default();
+        if (self.date_style(), self.interval_style()) == defaults {
+            return None;
+        }
+        let mut own = self.clone();
+        let values = Arc::make_mut(&mut own.values);
+        (values.date_style, values.interval_style) = defaults;
+        Some(Box::new(own))
+    }
+
+    fn prepared_statements(&self) -> Vec<ListedStatement> {
+        self.shared
+            .listed_statements
+            .lock()
+            .values()
+            .cloned()
+            .collect()
+    }
+
+    fn cursors(&self) -> Vec<ListedCursor> {
+        self.shared.cursor_keys.listed()
     }
 
     fn extra_float_digits(&self) -> crate::types::io::ExtraDigits {
@@ -546,7 +581,7 @@ impl EvalContext for StatementContext {
             match wait_blocking(self.interrupts.run(found.map(Ok)))?.first() {
                 Some(found) => self
                     .rights()
-                    .check_signal(&found.user, signal == Signal::Cancel)?,
+                    .check_signal(found.role, signal == Signal::Cancel)?,
                 None => {
                     self.shared.warn_of_unknown_pid(backend);
                     return Ok(false);

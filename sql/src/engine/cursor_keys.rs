@@ -1,4 +1,5 @@
-//! [`CursorKeys`]: the keys of the rows that a session's cursors are on, for WHERE CURRENT OF.
+//! [`CursorKeys`]: the keys of the rows that a session's cursors are on, for WHERE CURRENT OF, and the
+//! list of these cursors.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -6,6 +7,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use crate::error::{SqlError, SqlState};
+use crate::types::backend::ListedCursor;
 use crate::types::{Datum, Oid};
 
 /// The keys of the rows that one cursor is on, one for each table that it can update.
@@ -16,6 +18,8 @@ pub(crate) struct CursorKey {
     pub(crate) values: Option<Vec<Datum>>,
     /// The cursor has outlived its transaction.
     pub(crate) is_held: bool,
+    /// Its row of `pg_cursors`.
+    pub(crate) listed: ListedCursor,
 }
 
 /// By cursor name. A cursor owns its entry, which ends with it.
@@ -32,16 +36,30 @@ pub(crate) fn no_cursor(name: &str) -> SqlError {
 
 impl CursorKeys {
     /// Adds a cursor that is before its first row.
-    pub(crate) fn declare(&self, name: &str, columns: Vec<(Oid, i16)>) -> Arc<Mutex<CursorKey>> {
+    pub(crate) fn declare(
+        &self,
+        listed: ListedCursor,
+        columns: Vec<(Oid, i16)>,
+    ) -> Arc<Mutex<CursorKey>> {
+        let name = listed.name.clone();
         let key = Arc::new(Mutex::new(CursorKey {
             columns,
             values: None,
             is_held: false,
+            listed,
         }));
         let mut keys = self.0.lock();
         keys.retain(|_, key| key.strong_count() > 0);
-        keys.insert(name.to_owned(), Arc::downgrade(&key));
+        keys.insert(name, Arc::downgrade(&key));
         key
+    }
+
+    /// The open cursors, the oldest first.
+    pub(super) fn listed(&self) -> Vec<ListedCursor> {
+        let keys = Vec::from_iter(self.0.lock().values().filter_map(Weak::upgrade));
+        let mut all = Vec::from_iter(keys.iter().map(|key| key.lock().listed.clone()));
+        all.sort_by_key(|cursor| cursor.created);
+        all
     }
 
     /// The value of a key column, given by table and position, in the row that a cursor is on. `None` if the

@@ -17,6 +17,7 @@ use crate::engine::node::Engine;
 use crate::error::SqlError;
 use crate::exec::ExecContext;
 use crate::exec::remote::{PlanFragment, SqlPeers, SqlTransport};
+use crate::settings::modes::DeclaredModes;
 use crate::settings::values::Settings;
 use crate::types::Oid;
 
@@ -73,7 +74,7 @@ impl Engine {
             interrupts,
             transaction_time: 0,
             statement_time: 0,
-            isolation: txn.options().isolation,
+            modes: DeclaredModes::default(),
             read_only: true,
             source_as_of: None,
             txn,

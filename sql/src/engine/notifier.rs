@@ -67,6 +67,9 @@ pub(super) struct InboxQueue {
 impl Inbox {
     fn push(&self, commit: Timestamp, notification: &Notification) {
         let mut queue = self.queue.lock();
+        if queue.loss.is_some() {
+            return;
+        }
         queue.bytes += bytes_of(&notification.channel, &notification.payload);
         if queue.bytes > INBOX_BYTES_MAX {
             drop(queue);

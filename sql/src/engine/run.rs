@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use pontoon_kv::{IsolationLevel, Key, LockWait, Timestamp, Txn};
+use pontoon_kv::{Key, LockWait, Timestamp, Txn};
 
 use super::cancel::Interrupts;
 use crate::bind::policy::PolicyScope;
@@ -20,6 +20,7 @@ use crate::error::SqlError;
 use crate::exec::{self, ExecContext, Executable};
 use crate::parse::{self, Statement};
 use crate::result::{Outcome, RowBatch, RowSource};
+use crate::settings::modes::DeclaredModes;
 use crate::settings::values::SettingValues;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, arrow};
@@ -35,7 +36,7 @@ pub(crate) struct Runner {
     /// Start of the transaction. Like `statement_time`, in microseconds since 1970.
     pub(crate) transaction_time: i64,
     pub(crate) statement_time: i64,
-    pub(crate) isolation: IsolationLevel,
+    pub(crate) modes: DeclaredModes,
     pub(crate) read_only: bool,
     /// The AS OF SYSTEM TIME at which a schema change, such as CREATE TABLE AS or UNDROP, reads its rows.
     pub(crate) source_as_of: Option<Timestamp>,
@@ -77,7 +78,7 @@ impl Runner {
             interrupts: self.interrupts.clone(),
             transaction_time: self.transaction_time,
             statement_time: self.statement_time,
-            isolation: self.isolation,
+            modes: self.modes,
             read_only: self.read_only,
             txn: Some(self.txn.clone()),
         })

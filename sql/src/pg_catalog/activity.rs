@@ -23,7 +23,7 @@ pub(super) fn pg_stat_activity(
     let time = |micros: Option<i64>| micros.map_or(NULL, Datum::Timestamptz);
     let rights = catalog.rights(cx.current_role());
     let row = |backend: Backend| {
-        let role = rights.role_of_session(&backend.user);
+        let role = backend.role;
         let (state, wait) = state_and_wait(&backend, locks);
         let database = catalog.databases.0.get(&backend.database);
         let ((address, port), activity) = (backend.client, backend.activity);
@@ -33,7 +33,7 @@ pub(super) fn pg_stat_activity(
             Datum::Int4(backend.pid),
             NULL,
             Datum::Oid(role),
-            Datum::text(backend.user),
+            text_or_null(rights.roles().get(role).map(|role| role.name.as_str())),
             Datum::text(backend.application),
             Datum::text(address),
             NULL,

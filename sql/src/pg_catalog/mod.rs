@@ -16,7 +16,7 @@
 //! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity.
 //! * `roles`, `grants`, `policies`: the rows of these. `inquiry`: `has_table_privilege` and its kin.
 //! * `row`: builds catalog rows.
-//! * `session_views`: pg_settings, pg_stat_database and pg_timezone_names. `lock_mode`: `pg_locks.mode`.
+//! * `session_views`: pg_settings, pg_cursors and the like. `lock_mode`: `pg_locks.mode`.
 
 mod access_methods;
 mod activity;

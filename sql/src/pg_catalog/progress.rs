@@ -29,7 +29,7 @@ fn rows(
                 Datum::Oid(backend.database),
                 text_or_null(database.map(|database| database.name.as_str())),
             ];
-            let is_shown = rights.may_watch(rights.role_of_session(&backend.user));
+            let is_shown = rights.may_watch(backend.role);
             let values = columns(backend.activity.progress?)?.into_iter();
             row.extend(values.map(|value| if is_shown { value } else { NULL }));
             Some(row)

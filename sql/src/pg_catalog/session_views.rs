@@ -1,4 +1,6 @@
-//! The rows of pg_settings, pg_stat_database and pg_timezone_names.
+//! The rows of pg_settings, pg_prepared_statements, pg_cursors, pg_stat_database and pg_timezone_names.
+
+use std::sync::atomic::Ordering;
 
 use super::row::*;
 use crate::catalog::desc::CatalogSnapshot;
@@ -7,6 +9,7 @@ use crate::settings::table::VARIABLES;
 use crate::settings::variables::{Changeable, Kind, Variable};
 use crate::types::Datum;
 use crate::types::Oid;
+use crate::types::backend::{ListedCursor, ListedStatement};
 use crate::types::datetime::Zone;
 use crate::types::registry::EvalContext;
 
@@ -14,6 +17,39 @@ type Rows = Result<Vec<Row>, SqlError>;
 
 pub(super) fn pg_settings(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(VARIABLES.iter().map(|v| setting_row(v, cx)).collect())
+}
+
+/// Each execution counts as one of the generic plan.
+pub(super) fn pg_prepared_statements(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let row = |statement: ListedStatement| {
+        vec![
+            Datum::text(statement.name),
+            Datum::Text(statement.text),
+            Datum::Timestamptz(statement.created),
+            array(
+                Oid::REGTYPE,
+                statement.parameters.into_iter().map(Datum::Oid).collect(),
+            ),
+            Datum::Bool(statement.is_from_sql),
+            number(statement.executions.load(Ordering::Relaxed)),
+            number(0),
+        ]
+    };
+    Ok(cx.prepared_statements().into_iter().map(row).collect())
+}
+
+pub(super) fn pg_cursors(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let row = |cursor: ListedCursor| {
+        vec![
+            Datum::text(cursor.name),
+            Datum::Text(cursor.text),
+            Datum::Bool(cursor.is_holdable),
+            Datum::Bool(cursor.is_binary),
+            Datum::Bool(cursor.is_scrollable),
+            Datum::Timestamptz(cursor.created),
+        ]
+    };
+    Ok(cx.cursors().into_iter().map(row).collect())
 }
 
 fn setting_row(v: &Variable, cx: &dyn EvalContext) -> Row {

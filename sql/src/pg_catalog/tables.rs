@@ -201,6 +201,8 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_operator" => registered::pg_operator,
         "pg_cast" => registered::pg_cast,
         "pg_aggregate" => registered::pg_aggregate,
+        "pg_prepared_statements" => session_views::pg_prepared_statements,
+        "pg_cursors" => session_views::pg_cursors,
         "pg_settings" => session_views::pg_settings,
         "pg_stat_database" => session_views::pg_stat_database,
         "pg_stat_statements" => statements::pg_stat_statements,

@@ -31,6 +31,7 @@ impl SharedSession {
         Some(Backend {
             pid: self.pid,
             database: self.catalog.database,
+            role: self.login_role,
             user: self.user.clone(),
             application: self.values().show("application_name").unwrap_or_default(),
             client: (client.ip().to_canonical().to_string(), client.port()),

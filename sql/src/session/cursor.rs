@@ -1,24 +1,31 @@
 //! DECLARE, FETCH, MOVE, CLOSE. A cursor reads rows on demand and buffers them while it may still scroll
 //! back.
+//!
+//! Cursors and the portals of the extended protocol share their names, as in PostgreSQL: Execute reads from a
+//! cursor, and FETCH or MOVE turns a portal into one.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use crate::bind::tree::OutputColumn;
 use crate::engine::cursor_keys::{CursorKey, no_cursor};
 use crate::engine::run::{ReadyRows, rows_of};
 use crate::error::{SqlError, SqlState};
-use crate::parse::Statement;
 use crate::parse::statement::{DeclareCursor, Fetch, FetchDirection};
-use crate::result::{Outcome, RowSource, RowsTag};
+use crate::parse::{Parsed, Statement};
+use crate::result::{Format, Outcome, ResultStream, RowSource, RowsTag};
 use crate::types::Datum;
+use crate::types::backend::ListedCursor;
 
 /// A cursor.
 pub(crate) struct Cursor {
     /// The columns that FETCH returns.
     pub(crate) columns: Arc<[OutputColumn]>,
+    /// Their formats for Execute.
+    pub(super) formats: Vec<Format>,
     /// The columns of `source` and `rows`: `columns`, then those of `key`.
     source_columns: Arc<[OutputColumn]>,
     /// The key of the current row, for WHERE CURRENT OF.
@@ -174,9 +181,6 @@ impl Session {
         if !declare.hold {
             self.require_block("DECLARE CURSOR")?;
         }
-        if declare.binary {
-            return Err(SqlError::unsupported("a binary cursor"));
-        }
         if self.cursors.contains_key(&declare.name) || self.portals.contains_key(&declare.name) {
             return Err(SqlError::new(
                 SqlState::DUPLICATE_CURSOR,
@@ -200,13 +204,22 @@ impl Session {
         }
         let (keys, visible): (Vec<_>, _) = columns.iter().cloned().partition(|c| c.name.is_empty());
         let keys = keys.iter().filter_map(|column| column.origin).collect();
+        let listed = ListedCursor {
+            name: declare.name.clone(),
+            text: Arc::clone(&self.text),
+            created: self.statement_time,
+            is_holdable: declare.hold,
+            is_binary: declare.binary,
+            is_scrollable: declare.scroll != Some(false),
+        };
         let mut cursor = Cursor {
+            formats: vec![Format::Text; visible.len()],
             columns: visible.into(),
             source_columns: columns,
-            key: self.shared.cursor_keys.declare(&declare.name, keys),
             with_hold: declare.hold,
             savepoints_before: Some(self.transaction.as_ref().map_or(0, |tx| tx.savepoints_set)),
-            scroll: declare.scroll != Some(false),
+            scroll: listed.is_scrollable,
+            key: self.shared.cursor_keys.declare(listed, keys),
             source: Some(source),
             rows: Vec::new(),
             start: 0,
@@ -228,8 +241,97 @@ impl Session {
         Ok(())
     }
 
+    /// Replaces a portal whose statement is a query, or a write with RETURNING, by a cursor at its position. Starts
+    /// the portal if no Execute has.
+    async fn turn_into_cursor(&mut self, name: &str) -> Result<(), SqlError> {
+        let portal = self.portals.get_mut(name).ok_or_else(|| no_cursor(name))?;
+        let (parsed, formats) = (Arc::clone(&portal.prepared.parsed), portal.formats.clone());
+        let columns = portal
+            .prepared
+            .output
+            .clone()
+            .filter(|_| is_query_or_dml(&parsed.statement));
+        let columns = columns
+            .ok_or_else(|| SqlError::unsupported("FETCH or MOVE in a portal of this statement"))?;
+        let listed = ListedCursor {
+            name: name.to_owned(),
+            text: Arc::clone(&parsed.text),
+            created: self.statement_time,
+            is_holdable: false,
+            is_binary: false,
+            is_scrollable: false,
+        };
+        let (mut rows, mut sent) = (Vec::new(), 0);
+        let source = match portal.suspended.take() {
+            Some(rest) => {
+                if let Some((batch, from)) = rest.pending {
+                    rows.extend(rows_of(batch, &columns).into_iter().skip(from));
+                }
+                sent = i64::try_from(rest.sent).map_err(SqlError::internal)?;
+                Some(rest.source)
+            }
+            None if portal.is_started() => None,
+            None => match self.try_execute(name).await? {
+                Outcome::Rows { source, .. } => Some(source),
+                _ => None,
+            },
+        };
+        self.transaction().replay_log = None;
+        let cursor = Cursor {
+            formats,
+            source_columns: Arc::clone(&columns),
+            columns,
+            key: self.shared.cursor_keys.declare(listed, Vec::new()),
+            with_hold: false,
+            savepoints_before: Some(0),
+            scroll: false,
+            source,
+            rows,
+            start: sent,
+            at: sent,
+        };
+        self.portals.remove(name);
+        self.cursors.insert(name.to_owned(), cursor);
+        Ok(())
+    }
+
+    /// The next `rows_max` rows of a cursor, for Execute.
+    pub(super) async fn execute_cursor(
+        &mut self,
+        name: &str,
+        rows_max: usize,
+    ) -> Result<Box<ResultStream>, SqlError> {
+        self.begin_command();
+        self.check_not_failed(&Statement::Empty)?;
+        let interrupts = self.interrupts();
+        let cursor = self.cursors.get_mut(name).ok_or_else(|| no_cursor(name))?;
+        let forward = FetchDirection::Forward(i64::try_from(rows_max).unwrap_or(i64::MAX));
+        let rows = ReadyRows(Some(interrupts.run(cursor.move_by(forward)).await?));
+        Ok(Box::new(ResultStream::new(
+            Box::new(rows),
+            RowsTag::Counted("SELECT"),
+            None,
+        )))
+    }
+
+    /// The format of a statement's result in the simple protocol: binary only for FETCH from a BINARY cursor.
+    pub fn simple_format(&self, statement: &Parsed) -> Format {
+        let is_binary = |name| {
+            self.cursors
+                .get(name)
+                .is_some_and(|own| own.key.lock().listed.is_binary)
+        };
+        match &statement.statement {
+            Statement::Fetch(fetch) if is_binary(&fetch.cursor) => Format::Binary,
+            _ => Format::Text,
+        }
+    }
+
     /// FETCH and MOVE.
     pub(crate) async fn fetch(&mut self, fetch: &Fetch) -> Result<Outcome, SqlError> {
+        if !self.cursors.contains_key(&fetch.cursor) {
+            Box::pin(self.turn_into_cursor(&fetch.cursor)).await?;
+        }
         let interrupts = self.interrupts();
         let Some(cursor) = self.cursors.get_mut(&fetch.cursor) else {
             return Err(no_cursor(&fetch.cursor));
@@ -252,10 +354,11 @@ impl Session {
                 self.cursors.clear();
                 Ok(Outcome::Done("CLOSE CURSOR ALL".to_owned()))
             }
-            Some(name) => match self.cursors.remove(name) {
-                Some(_) => Ok(Outcome::Done("CLOSE CURSOR".to_owned())),
-                None => Err(no_cursor(name)),
-            },
+            Some(name) if self.cursors.contains_key(name) || self.portals.contains_key(name) => {
+                self.close_portal(name);
+                Ok(Outcome::Done("CLOSE CURSOR".to_owned()))
+            }
+            Some(name) => Err(no_cursor(name)),
         }
     }
 }

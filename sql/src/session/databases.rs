@@ -84,7 +84,7 @@ impl Session {
                 .iter()
                 .filter(|backend| backend.database == database.oid);
             ended.try_for_each(|backend| {
-                runner.rights(&catalog).check_signal(&backend.user, false)
+                runner.rights(&catalog).check_signal(backend.role, false)
             })?;
         }
         let request = DatabaseSessionsRequest {

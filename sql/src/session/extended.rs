@@ -8,7 +8,7 @@ use crate::bind::tree::OutputColumn;
 use crate::engine::context::now_micros;
 use crate::error::{SqlError, SqlState};
 use crate::parse::{self, Parsed, Statement};
-use crate::result::{Format, Outcome, StatementDescription, WireValue};
+use crate::result::{Format, Outcome, ResultStream, StatementDescription, WireValue};
 use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
 use crate::types::encoding::binary_is_text;
@@ -20,10 +20,12 @@ type PortalColumns = (Arc<[OutputColumn]>, Vec<Format>);
 
 /// A prepared statement with the parameter values and result formats of a Bind message.
 pub(crate) struct Portal {
-    prepared: Arc<Prepared>,
+    pub(super) prepared: Arc<Prepared>,
     params: Arc<[Datum]>,
-    formats: Vec<Format>,
+    pub(super) formats: Vec<Format>,
     started: bool,
+    /// The rest of its result, after it has reached a row limit.
+    pub(super) suspended: Option<Box<ResultStream>>,
 }
 
 impl Portal {
@@ -91,7 +93,7 @@ impl Session {
             ));
         }
         let prepared = self.make_prepared(Arc::new(parsed), types).await?;
-        self.statements.insert(name.to_owned(), Arc::new(prepared));
+        self.put_statement(name, prepared, None);
         Ok(())
     }
 
@@ -234,6 +236,7 @@ impl Session {
             params,
             formats,
             started: false,
+            suspended: None,
         };
         self.portals.insert(portal.to_owned(), bound);
         Ok(())
@@ -260,8 +263,7 @@ impl Session {
     pub fn describe_portal(&mut self, name: &str) -> Result<Option<PortalColumns>, SqlError> {
         let Some(portal) = self.portals.get(name) else {
             if let Some(cursor) = self.cursors.get(name) {
-                let formats = vec![Format::Text; cursor.columns.len()];
-                return Ok(Some((Arc::clone(&cursor.columns), formats)));
+                return Ok(Some((Arc::clone(&cursor.columns), cursor.formats.clone())));
             }
             self.abort();
             return Err(no_portal(name));
@@ -282,8 +284,8 @@ impl Session {
         }))
     }
 
-    /// Execute: starts a portal, once. If a row limit suspends the portal, the server keeps the returned row
-    /// stream and serves later Execute messages from it.
+    /// Execute: starts a portal, once. If it reaches a row limit, the server hands the rest of the result to
+    /// [`Self::suspend_portal`].
     pub async fn execute(&mut self, portal: &str) -> Result<Outcome, SqlError> {
         self.begin_command();
         let interrupts = self.interrupts();
@@ -294,7 +296,36 @@ impl Session {
         result
     }
 
-    async fn try_execute(&mut self, name: &str) -> Result<Outcome, SqlError> {
+    /// Keeps the rest of a portal's result for the next Execute or FETCH.
+    pub fn suspend_portal(&mut self, name: &str, rest: Box<ResultStream>) {
+        if let Some(portal) = self.portals.get_mut(name) {
+            portal.suspended = Some(rest);
+        }
+    }
+
+    /// Execute of a suspended portal, or of a cursor, which moves by at most `rows_max` rows. `None` for any other
+    /// portal.
+    pub async fn resume_portal(
+        &mut self,
+        name: &str,
+        rows_max: usize,
+    ) -> Result<Option<Box<ResultStream>>, SqlError> {
+        let Some(portal) = self.portals.get(name) else {
+            return match self.cursors.contains_key(name) {
+                true => Box::pin(self.execute_cursor(name, rows_max))
+                    .await
+                    .map(Some),
+                false => Err(no_portal(name)),
+            };
+        };
+        self.check_not_failed(&portal.prepared.parsed.statement)?;
+        Ok(self
+            .portals
+            .get_mut(name)
+            .and_then(|portal| portal.suspended.take()))
+    }
+
+    pub(super) async fn try_execute(&mut self, name: &str) -> Result<Outcome, SqlError> {
         let Some(portal) = self.portals.get_mut(name) else {
             return Err(no_portal(name));
         };
@@ -309,6 +340,9 @@ impl Session {
         self.advance_pipeline(&prepared);
         self.has_open_readers = self.has_open_portals(Some(name));
         let parsed = Arc::clone(&prepared.parsed);
+        if !is_query_or_dml(&parsed.statement) {
+            self.text = Arc::clone(&parsed.text);
+        }
         self.report_active(&parsed.text, self.statement_time);
         self.record_and_log_start(&parsed);
         if parsed.as_of.is_some() {
@@ -324,12 +358,13 @@ impl Session {
 
     /// Close of a statement.
     pub fn close_statement(&mut self, name: &str) {
-        self.statements.remove(name);
+        self.remove_statement(name);
     }
 
-    /// Close of a portal.
+    /// Close of a portal or a cursor.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
+        self.cursors.remove(name);
     }
 }
 

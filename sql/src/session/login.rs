@@ -322,7 +322,7 @@ impl SharedSession {
                 "role",
                 &role.name,
                 all.iter()
-                    .filter(|backend| backend.user == role.name)
+                    .filter(|backend| backend.role == role.oid)
                     .count(),
             ),
             (

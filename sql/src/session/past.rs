@@ -111,7 +111,7 @@ impl Session {
                 "SET TRANSACTION SNAPSHOT must be called before any query",
             ));
         }
-        if tx.isolation == IsolationLevel::ReadCommitted {
+        if tx.modes.level() == IsolationLevel::ReadCommitted {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "a snapshot-importing transaction must have isolation level SERIALIZABLE or \

@@ -2,17 +2,21 @@
 //! row-level security for each role.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::state::Session;
 use crate::bind::policy::PolicyScope;
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::context::now_micros;
 use crate::engine::run::{BoundExecutable, Runner, output_of};
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::StatementClass;
 use crate::parse::{Parsed, Statement};
 use crate::types::Oid;
+use crate::types::backend::ListedStatement;
 
 /// The result of binding.
 struct Cached {
@@ -32,6 +36,8 @@ pub(crate) struct Prepared {
     /// The statement inside DECLARE or EXPLAIN, which takes the parameters.
     pub(crate) inner: Option<Arc<Prepared>>,
     cache: Mutex<Option<Cached>>,
+    /// Shared with its row of `pg_prepared_statements`.
+    executions: Arc<AtomicU64>,
 }
 
 /// Whether the binder handles this statement: a query or DML.
@@ -76,6 +82,7 @@ impl Prepared {
             output,
             inner: inner.map(Arc::new),
             cache: Mutex::new(None),
+            executions: Arc::default(),
         }
     }
 
@@ -101,6 +108,7 @@ impl Prepared {
             output,
             inner: None,
             cache: Mutex::new(Some(cached)),
+            executions: Arc::default(),
         })
     }
 
@@ -116,6 +124,7 @@ impl Prepared {
         runner: &Runner,
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<BoundExecutable, SqlError> {
+        self.executions.fetch_add(1, Ordering::Relaxed);
         let mut cache = self.cache.lock();
         if let Some(cached) = cache.as_ref()
             && cached.versions == catalog.versions()
@@ -138,10 +147,11 @@ impl Prepared {
             _ => false,
         };
         if !same {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cached plan must not change result type",
-            ));
+            let message = "cached plan must not change result type";
+            let mut error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            // By this name asyncpg, pgJDBC and others know to prepare the statement again.
+            error.0.routine = Some("RevalidateCachedQuery");
+            return Err(error);
         }
         *cache = Some(Cached {
             versions: catalog.versions(),
@@ -149,5 +159,36 @@ impl Prepared {
             bound: bound.clone(),
         });
         Ok(bound)
+    }
+}
+
+impl Session {
+    /// Adds a prepared statement. `sql` is the text of PREPARE, if that has made it.
+    pub(super) fn put_statement(&mut self, name: &str, prepared: Prepared, sql: Option<Arc<str>>) {
+        if !name.is_empty() {
+            let listed = ListedStatement {
+                name: name.to_owned(),
+                is_from_sql: sql.is_some(),
+                text: sql.unwrap_or_else(|| Arc::clone(&prepared.parsed.text)),
+                created: now_micros(),
+                parameters: prepared.params.clone(),
+                executions: Arc::clone(&prepared.executions),
+            };
+            self.shared
+                .listed_statements
+                .lock()
+                .insert(name.to_owned(), listed);
+        }
+        self.statements.insert(name.to_owned(), Arc::new(prepared));
+    }
+
+    pub(super) fn remove_statement(&mut self, name: &str) -> Option<Arc<Prepared>> {
+        self.shared.listed_statements.lock().remove(name);
+        self.statements.remove(name)
+    }
+
+    pub(super) fn clear_statements(&mut self) {
+        self.shared.listed_statements.lock().clear();
+        self.statements.clear();
     }
 }

@@ -43,6 +43,7 @@ use crate::result::{Outcome, SideMessage, TransactionStatus};
 use crate::scheduling;
 use crate::session::prefetch::PipelinedStatement;
 use crate::session::replay::is_conflict;
+use crate::settings::modes::DeclaredModes;
 use crate::settings::values::SettingValues;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
@@ -94,7 +95,7 @@ pub struct Session {
     pub(crate) statements: HashMap<String, Arc<Prepared>>,
     pub(crate) portals: HashMap<String, Portal>,
     pub(crate) cursors: HashMap<String, Cursor>,
-    /// The text of the latest statement of the simple protocol, which a replay parses again.
+    /// The text of the latest statement that is not a prepared query or write. A replay parses it again.
     pub(super) text: Arc<str>,
     /// The variables of the statement being replayed.
     pub(super) replayed_settings: Option<Arc<SettingValues>>,
@@ -271,7 +272,7 @@ impl Session {
             interrupts: self.interrupts(),
             transaction_time: self.statement_time,
             statement_time: self.statement_time,
-            isolation: pontoon_kv::IsolationLevel::Serializable,
+            modes: DeclaredModes::default(),
             read_only: false,
             txn: None,
         })
@@ -358,7 +359,7 @@ impl Session {
             interrupts,
             transaction_time: tx.start_time,
             statement_time,
-            isolation: tx.isolation,
+            modes: tx.modes,
             read_only: tx.read_only,
             source_as_of,
         }

@@ -15,11 +15,12 @@ use crate::engine::identity::is_guarded_variable;
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::statement::{
-    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass,
+    DiscardWhat, Execute, Name, Prepare, SchemaChange, Set, StatementClass, TransactionModes,
 };
 use crate::parse::{Parsed, Statement, normal};
 use crate::result::{Outcome, RowsTag};
 use crate::scheduling;
+use crate::settings::modes::isolation_named;
 use crate::settings::table::VARIABLES;
 use crate::settings::variables;
 use crate::settings::variables::join_set_values;
@@ -157,7 +158,9 @@ impl Session {
             Statement::Explain(_) => Some(Arc::from([text_column("QUERY PLAN")])),
             Statement::Execute(e) => self.statements.get(&e.name).and_then(|p| p.output.clone()),
             Statement::Fetch(f) if !f.is_move => {
-                self.cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns))
+                let of_portal = || self.portals.get(&f.cursor)?.prepared.output.clone();
+                let of_cursor = self.cursors.get(&f.cursor).map(|c| Arc::clone(&c.columns));
+                of_cursor.or_else(of_portal)
             }
             _ => None,
         }
@@ -177,7 +180,10 @@ impl Session {
             Some(values) => join_set_values(name, values)?,
         };
         match (name, value.as_deref()) {
-            ("transaction_isolation" | "transaction_read_only", Some(value)) => {
+            (
+                "transaction_isolation" | "transaction_read_only" | "transaction_deferrable",
+                Some(value),
+            ) => {
                 self.set_transaction(false, &transaction_mode(name, value)?)?;
             }
             (_, value) => self.assign(name, value, set.local).await?,
@@ -243,22 +249,12 @@ impl Session {
     }
 
     fn show_value(&mut self, name: &str) -> Result<String, SqlError> {
-        let mode = match (&self.transaction, name.to_ascii_lowercase().as_str()) {
-            (Some(t), "transaction_isolation") => {
-                Some(crate::settings::values::isolation_name(t.isolation).to_owned())
-            }
-            (Some(t), "transaction_read_only") => {
-                Some(if t.read_only { "on" } else { "off" }.to_owned())
-            }
-            (None, "transaction_isolation") => {
-                self.shared.values().show("default_transaction_isolation")
-            }
-            (None, "transaction_read_only") => {
-                self.shared.values().show("default_transaction_read_only")
-            }
-            _ => None,
+        let values = self.shared.values();
+        let mode = match &self.transaction {
+            Some(tx) => tx.modes.show(name, tx.read_only),
+            None => values.modes.show(name, values.read_only),
         };
-        mode.or_else(|| self.shared.values().show(name))
+        mode.or_else(|| values.show(name))
             .ok_or_else(|| variables::unrecognized(name))
     }
 
@@ -269,7 +265,10 @@ impl Session {
                 format!("prepared statement \"{}\" already exists", prepare.name),
             ));
         }
-        let mut types = Vec::with_capacity(prepare.types.len());
+        let (mut types, text) = (
+            Vec::with_capacity(prepare.types.len()),
+            Arc::clone(&self.text),
+        );
         let (runner, catalog) = self.catalog_for_lookup().await?;
         let scope = runner.eval(&catalog);
         for ty in &prepare.types {
@@ -288,8 +287,7 @@ impl Session {
             notices: Vec::new(),
         });
         let prepared = self.make_prepared(parsed, &types).await?;
-        self.statements
-            .insert(prepare.name.clone(), Arc::new(prepared));
+        self.put_statement(&prepare.name, prepared, Some(text));
         done("PREPARE")
     }
 
@@ -375,10 +373,10 @@ impl Session {
     fn deallocate(&mut self, name: Option<&str>) -> Result<Outcome, SqlError> {
         match name {
             None => {
-                self.statements.clear();
+                self.clear_statements();
                 done("DEALLOCATE ALL")
             }
-            Some(name) => match self.statements.remove(name) {
+            Some(name) => match self.remove_statement(name) {
                 Some(_) => done("DEALLOCATE"),
                 None => Err(no_statement(name)),
             },
@@ -406,7 +404,7 @@ impl Session {
                 self.shared.channels.discard();
                 self.portals.clear();
                 self.cursors.clear();
-                self.statements.clear();
+                self.clear_statements();
                 self.shared.settings.lock().discard_all();
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all().boxed().await;
@@ -456,25 +454,16 @@ fn show_columns(name: &str) -> Arc<[OutputColumn]> {
     Arc::from([text_column(name)])
 }
 
-fn transaction_mode(
-    name: &str,
-    value: &str,
-) -> Result<crate::parse::statement::TransactionModes, SqlError> {
-    use crate::parse::statement::{Isolation, TransactionModes};
+fn transaction_mode(name: &str, value: &str) -> Result<TransactionModes, SqlError> {
     let Some(variable) = variables::find(name) else {
         return Err(variables::unrecognized(name));
     };
     let value = variables::canonicalize(variable, value)?;
     let mut modes = TransactionModes::default();
-    if name == "transaction_read_only" {
-        modes.read_only = Some(value == "on");
-    } else {
-        modes.isolation = Some(match value.as_str() {
-            "read uncommitted" => Isolation::ReadUncommitted,
-            "read committed" => Isolation::ReadCommitted,
-            "repeatable read" => Isolation::RepeatableRead,
-            _ => Isolation::Serializable,
-        });
+    match name {
+        "transaction_read_only" => modes.read_only = Some(value == "on"),
+        "transaction_deferrable" => modes.deferrable = Some(value == "on"),
+        _ => modes.isolation = Some(isolation_named(&value)),
     }
     Ok(modes)
 }

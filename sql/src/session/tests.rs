@@ -26,6 +26,7 @@ mod online;
 mod partitions;
 /// AS OF SYSTEM TIME and UNDROP.
 mod past;
+mod policies;
 
 async fn engine() -> Arc<Engine> {
     Engine::open(Db::in_memory(), EngineConfig::default())

@@ -16,9 +16,10 @@ use crate::engine::advisory;
 use crate::engine::context::now_micros;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::integrity::DeferredMark;
-use crate::parse::statement::{Isolation, TransactionModes};
+use crate::parse::statement::TransactionModes;
 use crate::session::replay::ReplayLog;
-use crate::settings::values::{SavedSettings, isolation_name};
+use crate::settings::modes::{DeclaredModes, isolation_name, on_or_off};
+use crate::settings::values::SavedSettings;
 
 /// A named savepoint, with the transaction state that ROLLBACK TO restores.
 pub(crate) struct SavepointEntry {
@@ -54,7 +55,7 @@ pub(crate) struct Transaction {
     pub(crate) catalog: Option<Arc<CatalogSnapshot>>,
     /// It has changed the catalog.
     pub(crate) has_changed_catalog: bool,
-    pub(crate) isolation: IsolationLevel,
+    pub(crate) modes: DeclaredModes,
     pub(crate) read_only: bool,
     /// The timestamp of a historical read, used instead of the start timestamp.
     as_of: Option<Timestamp>,
@@ -73,14 +74,6 @@ pub(crate) struct Transaction {
     savepoints: Vec<SavepointEntry>,
     /// The variables at its start, which a rollback restores.
     settings: SavedSettings,
-}
-
-fn level(isolation: Isolation) -> IsolationLevel {
-    match isolation {
-        Isolation::ReadUncommitted | Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
-        Isolation::RepeatableRead => IsolationLevel::RepeatableRead,
-        Isolation::Serializable => IsolationLevel::Serializable,
-    }
 }
 
 /// The modes and AS OF timestamp that AND CHAIN passes to the next transaction.
@@ -157,7 +150,7 @@ impl Session {
                 failed: false,
                 catalog: None,
                 has_changed_catalog: false,
-                isolation: values.isolation,
+                modes: values.modes,
                 read_only: values.read_only,
                 as_of: None,
                 is_as_of_imported: false,
@@ -197,7 +190,7 @@ impl Session {
             None => {
                 is_new = true;
                 let options = TxnOptions {
-                    isolation: tx.isolation,
+                    isolation: tx.modes.level(),
                     read_only: tx.read_only,
                     as_of: tx.as_of,
                     snapshot: tx.snapshot,
@@ -216,7 +209,7 @@ impl Session {
         if !is_new {
             txn.begin_statement(has_open_readers).await?;
             // After acquiring an advisory lock, the transaction must see the previous holder's writes.
-            if tx.isolation == IsolationLevel::Serializable && advisory.take_snapshot_stale() {
+            if tx.modes.level() == IsolationLevel::Serializable && advisory.take_snapshot_stale() {
                 txn.catch_up().boxed().await?;
             }
         }
@@ -224,7 +217,7 @@ impl Session {
             txn.validate_reads(true);
         }
         // Except at REPEATABLE READ, the read timestamp can advance past schema changes: reload the catalog.
-        let snapshot_may_advance = tx.isolation != IsolationLevel::RepeatableRead;
+        let snapshot_may_advance = tx.modes.level() != IsolationLevel::RepeatableRead;
         let catalog = match &tx.catalog {
             Some(catalog) if !is_new && (tx.has_changed_catalog || !snapshot_may_advance) => {
                 Arc::clone(catalog)
@@ -395,13 +388,18 @@ impl Session {
         let tx = self.transaction();
         let begun = tx.has_begun();
         if let Some(isolation) = modes.isolation {
-            if begun && level(isolation) != tx.isolation {
+            let new = DeclaredModes {
+                isolation,
+                ..tx.modes
+            };
+            if begun && new.level() != tx.modes.level() {
                 return Err(before_any_query(
                     "SET TRANSACTION ISOLATION LEVEL must be called before any query",
                 ));
             }
-            tx.isolation = level(isolation);
+            tx.modes = new;
         }
+        tx.modes.is_deferrable = modes.deferrable.unwrap_or(tx.modes.is_deferrable);
         match modes.read_only {
             Some(true) => (tx.read_only, tx.replay_log) = (true, None),
             Some(false) if tx.as_of.is_some() => {
@@ -491,13 +489,9 @@ impl Session {
             return Ok((None, false));
         };
         let modes = TransactionModes {
-            isolation: Some(match tx.isolation {
-                IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
-                IsolationLevel::RepeatableRead => Isolation::RepeatableRead,
-                IsolationLevel::Serializable => Isolation::Serializable,
-            }),
+            isolation: Some(tx.modes.isolation),
             read_only: Some(tx.read_only),
-            deferrable: None,
+            deferrable: Some(tx.modes.is_deferrable),
         };
         let as_of = tx.as_of.filter(|_| !tx.is_as_of_imported);
         Ok((chain.then_some((modes, as_of)), tx.failed))
@@ -522,23 +516,26 @@ impl Session {
         if session {
             // Opens an implicit transaction if there is none, so that a later error in it undoes the SET.
             self.transaction();
-            if let Some(isolation) = modes.isolation {
-                let name = isolation_name(level(isolation));
-                self.shared.settings.lock().assign(
+            for (name, value) in [
+                (
                     "default_transaction_isolation",
-                    Some(name),
-                    false,
-                    false,
-                )?;
-            }
-            if let Some(read_only) = modes.read_only {
-                let value = if read_only { "on" } else { "off" };
-                self.shared.settings.lock().assign(
+                    modes.isolation.map(isolation_name),
+                ),
+                (
                     "default_transaction_read_only",
-                    Some(value),
-                    false,
-                    false,
-                )?;
+                    modes.read_only.map(on_or_off),
+                ),
+                (
+                    "default_transaction_deferrable",
+                    modes.deferrable.map(on_or_off),
+                ),
+            ] {
+                if value.is_some() {
+                    self.shared
+                        .settings
+                        .lock()
+                        .assign(name, value, false, false)?;
+                }
             }
             return Ok(());
         }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pontoon_kv::IsolationLevel;
 
+use super::modes::{DeclaredModes, isolation_named};
 use super::variables::{self, Changeable, Variable};
 use super::zone;
 use crate::error::{SqlError, SqlState};
 use crate::settings::table::VARIABLES;
 use crate::types::Oid;
 use crate::types::acl::POSTGRES_ROLE;
-use crate::types::datetime::Zone;
+use crate::types::datetime::{DateStyle, IntervalStyle, Zone};
 use crate::types::encoding::Encoding;
 
 /// The roles of a session, each as its OID and its name when the session assumed it.
@@ -59,6 +59,10 @@ pub(crate) struct SettingValues {
     pub(crate) time_zone: Zone,
     /// `client_encoding`, unless that needs no conversion.
     pub(crate) client_encoding: Option<Encoding>,
+    /// `DateStyle`.
+    pub(crate) date_style: DateStyle,
+    /// `IntervalStyle`.
+    pub(crate) interval_style: IntervalStyle,
     /// `extra_float_digits`.
     pub(crate) extra_float_digits: i8,
     /// `statement_timeout`, 0 for none.
@@ -77,8 +81,8 @@ pub(crate) struct SettingValues {
     pub(crate) logs_lock_waits: bool,
     /// `deadlock_timeout`: only the wait after which `log_lock_waits` logs. Deadlock detection ignores it.
     pub(crate) deadlock_timeout_ms: u64,
-    /// `default_transaction_isolation`.
-    pub(crate) isolation: IsolationLevel,
+    /// `default_transaction_isolation` and `default_transaction_deferrable`.
+    pub(crate) modes: DeclaredModes,
     /// `default_transaction_read_only`.
     pub(crate) read_only: bool,
     /// `session_replication_role` is `replica`.
@@ -114,6 +118,8 @@ impl Default for SettingValues {
             identity: SessionRoles::default(),
             time_zone: Zone::Fixed(0),
             client_encoding: None,
+            date_style: DateStyle::default(),
+            interval_style: IntervalStyle::default(),
             extra_float_digits: 1,
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
@@ -123,7 +129,7 @@ impl Default for SettingValues {
             log_min_duration: None,
             logs_lock_waits: false,
             deadlock_timeout_ms: 1_000,
-            isolation: IsolationLevel::Serializable,
+            modes: DeclaredModes::default(),
             read_only: false,
             is_replica: false,
             search_path: Arc::from([]),
@@ -208,6 +214,11 @@ impl SettingValues {
             "client_encoding" => {
                 self.client_encoding = Encoding::named(canonical, String::new).ok().flatten()
             }
+            "DateStyle" => {
+                let default = DateStyle::default();
+                self.date_style = default.changed(canonical, default).unwrap_or(default);
+            }
+            "IntervalStyle" => self.interval_style = IntervalStyle::named(canonical),
             "extra_float_digits" => self.extra_float_digits = canonical.parse().unwrap_or(1),
             "statement_timeout" => self.statement_timeout_ms = number(),
             "lock_timeout" => self.lock_timeout_ms = number(),
@@ -226,7 +237,8 @@ impl SettingValues {
             }
             "log_lock_waits" => self.logs_lock_waits = canonical == "on",
             "deadlock_timeout" => self.deadlock_timeout_ms = number(),
-            "default_transaction_isolation" => self.isolation = isolation(canonical),
+            "default_transaction_isolation" => self.modes.isolation = isolation_named(canonical),
+            "default_transaction_deferrable" => self.modes.is_deferrable = canonical == "on",
             "default_transaction_read_only" => self.read_only = canonical == "on",
             "session_replication_role" => self.is_replica = canonical == "replica",
             "search_path" => {
@@ -254,24 +266,6 @@ impl SettingValues {
             }
             _ => {}
         }
-    }
-}
-
-/// The isolation level of that name; READ UNCOMMITTED is READ COMMITTED, as in PostgreSQL.
-pub(crate) fn isolation(name: &str) -> IsolationLevel {
-    match name {
-        "read committed" | "read uncommitted" => IsolationLevel::ReadCommitted,
-        "repeatable read" => IsolationLevel::RepeatableRead,
-        _ => IsolationLevel::Serializable,
-    }
-}
-
-/// The name of an isolation level.
-pub(crate) fn isolation_name(level: IsolationLevel) -> &'static str {
-    match level {
-        IsolationLevel::ReadCommitted => "read committed",
-        IsolationLevel::RepeatableRead => "repeatable read",
-        IsolationLevel::Serializable => "serializable",
     }
 }
 
@@ -366,6 +360,11 @@ impl Settings {
             Changeable::Reload => return Err(cannot_be("changed now")),
         }
         let canonical = match value {
+            Some(value) if variable.name == "DateStyle" => variables::changed_date_style(
+                variable,
+                value,
+                [self.current.date_style, self.start.date_style],
+            )?,
             Some(value) => variables::canonicalize(variable, value)?,
             None => self
                 .start

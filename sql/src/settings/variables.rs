@@ -7,7 +7,7 @@
 
 use crate::error::{SqlError, SqlState};
 use crate::parse::keywords::quoted;
-use crate::types::datetime::{Unit, Zone, parse_interval};
+use crate::types::datetime::{DateStyle, Unit, Zone, parse_interval};
 use crate::types::encoding::Encoding;
 
 use super::zone;
@@ -329,9 +329,8 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
                 Encoding::named(&value, || invalid(variable, &value).message.to_string())?;
             Ok(encoding.map_or(unconverted, Encoding::name).to_owned())
         }
-        "DateStyle" => check_date_style(variable, &value),
+        "DateStyle" => changed_date_style(variable, &value, [DateStyle::default(); 2]),
         "standard_conforming_strings" | "integer_datetimes" => only(&["on"]),
-        "IntervalStyle" => only(&["postgres"]),
         "bytea_output" => only(&["hex"]),
         "default_with_oids" => only(&["off"]),
         "array_nulls" => only(&["on"]),
@@ -350,22 +349,16 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
     }
 }
 
-fn check_date_style(variable: &Variable, value: &str) -> Result<String, SqlError> {
-    let mut order = "MDY";
-    for word in value.split(',').map(|w| w.trim().to_ascii_lowercase()) {
-        match word.as_str() {
-            "iso" | "default" => {}
-            "mdy" | "us" | "noneuro" | "noneuropean" => order = "MDY",
-            "dmy" | "euro" | "european" => order = "DMY",
-            "ymd" => order = "YMD",
-            "sql" | "postgres" | "german" => return Err(unsupported_value(variable, value)),
-            _ => return Err(invalid(variable, value)),
-        }
+/// The canonical value of `DateStyle` after it is set to `value`; see [`DateStyle::changed`].
+pub(super) fn changed_date_style(
+    variable: &Variable,
+    value: &str,
+    [current, initial]: [DateStyle; 2],
+) -> Result<String, SqlError> {
+    match current.changed(value, initial) {
+        Ok(style) => Ok(style.to_string()),
+        Err(detail) => Err(invalid(variable, value).with_detail(detail)),
     }
-    if order != "MDY" {
-        return Err(unsupported_value(variable, value));
-    }
-    Ok(format!("ISO, {order}"))
 }
 
 /// A canonical value as SHOW prints it: with the largest unit that divides it.

@@ -1,4 +1,8 @@
-//! [`Backend`]: a client session as `pg_stat_activity` shows it, and the signals it can receive.
+//! [`Backend`]: a client session as `pg_stat_activity` shows it, the signals it can receive, and its
+//! prepared statements and cursors.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +31,10 @@ pub struct Backend {
     pub pid: i32,
     /// Its database.
     pub database: Oid,
-    /// Its role.
+    /// The role that has logged in. Other nodes get it beside this struct.
+    #[serde(skip)]
+    pub role: Oid,
+    /// The name of that role at the login.
     pub user: String,
     /// `application_name`.
     pub application: String,
@@ -91,4 +98,38 @@ pub enum Signal {
     Cancel,
     /// Ends the session.
     Terminate,
+}
+
+/// A prepared statement as `pg_prepared_statements` shows it.
+#[derive(Clone, Debug)]
+pub struct ListedStatement {
+    /// Its name.
+    pub name: String,
+    /// The text that has created it.
+    pub text: Arc<str>,
+    /// When, in microseconds since 1970.
+    pub created: i64,
+    /// The types of its parameters.
+    pub parameters: Vec<Oid>,
+    /// PREPARE has created it, and not a message of the protocol.
+    pub is_from_sql: bool,
+    /// How often it has run.
+    pub executions: Arc<AtomicU64>,
+}
+
+/// A cursor as `pg_cursors` shows it.
+#[derive(Clone, Debug)]
+pub struct ListedCursor {
+    /// Its name.
+    pub name: String,
+    /// The text that has created it.
+    pub text: Arc<str>,
+    /// When, in microseconds since 1970.
+    pub created: i64,
+    /// WITH HOLD.
+    pub is_holdable: bool,
+    /// BINARY.
+    pub is_binary: bool,
+    /// It can move backward.
+    pub is_scrollable: bool,
 }

@@ -118,7 +118,7 @@ pub(crate) fn value_text(value: &Datum, ty: PgType, cx: &dyn EvalContext) -> Str
     let mut text = String::new();
     match ty.oid.underlying_user_type() {
         Some(_) => io::output(&convert(value, Oid::BYTEA), key_type(ty.oid), cx, &mut text),
-        None => io::output_with(value, ty, io::ExtraDigits::EXACT, cx, &mut text),
+        None => io::output_exact(value, ty, cx, &mut text),
     }
     text
 }
@@ -136,13 +136,7 @@ pub(crate) fn parse_value(text: &str, ty: PgType, cx: &dyn EvalContext) -> Resul
 pub(crate) fn check_value(value: &Datum, ty: Oid, cx: &dyn EvalContext) -> Result<(), SqlError> {
     let survives_input = || {
         let mut text = String::new();
-        io::output_with(
-            value,
-            PgType::new(ty),
-            io::ExtraDigits::EXACT,
-            cx,
-            &mut text,
-        );
+        io::output_exact(value, PgType::new(ty), cx, &mut text);
         io::input(&text, PgType::new(ty), cx).is_ok_and(|read| stored(&read) == stored(value))
     };
     match value {

@@ -79,6 +79,26 @@ pub trait EvalContext: Send + Sync {
     }
     /// A session variable as text (`current_setting`), `None` if there is none of that name.
     fn setting(&self, name: &str) -> Option<String>;
+    /// `DateStyle`.
+    fn date_style(&self) -> super::datetime::DateStyle {
+        super::datetime::DateStyle::default()
+    }
+    /// `IntervalStyle`.
+    fn interval_style(&self) -> super::datetime::IntervalStyle {
+        super::datetime::IntervalStyle::default()
+    }
+    /// This context with the defaults of these two; `None` if it has them.
+    fn with_default_styles(&self) -> Option<Box<dyn EvalContext>> {
+        None
+    }
+    /// The session's prepared statements that have a name.
+    fn prepared_statements(&self) -> Vec<super::backend::ListedStatement> {
+        Vec::new()
+    }
+    /// The session's cursors.
+    fn cursors(&self) -> Vec<super::backend::ListedCursor> {
+        Vec::new()
+    }
     /// How long to wait for a row lock, in milliseconds (`lock_timeout`); 0 means no timeout.
     fn lock_timeout_ms(&self) -> u64 {
         0

@@ -14,7 +14,7 @@ use super::datum::Datum;
 use super::oid::{Oid, PgType};
 use super::registry::EvalContext;
 use super::user::UserTypes;
-use super::{binary, datetime, io};
+use super::{binary, io};
 
 thread_local! {
     static TEXT_BUFFER: RefCell<String> = const { RefCell::new(String::new()) };
@@ -127,12 +127,14 @@ pub fn wire_text_at(
         }
         Oid::DATE => {
             if let Some(a) = column.as_primitive_opt::<Date32Type>() {
-                return through_text(out, |text| datetime::write_date(a.value(row), text));
+                return through_text(out, |text| cx.date_style().write_date(a.value(row), text));
             }
         }
         Oid::TIMESTAMP => {
             if let Some(a) = column.as_primitive_opt::<TimestampMicrosecondType>() {
-                return through_text(out, |text| datetime::write_timestamp(a.value(row), text));
+                return through_text(out, |text| {
+                    cx.date_style().write_timestamp(a.value(row), None, text)
+                });
             }
         }
         _ => {}

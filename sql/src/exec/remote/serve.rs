@@ -71,6 +71,8 @@ pub(super) enum PeerRequest {
     ContendedTables(ContendedTablesRequest),
     /// Asks for the progress of long statements.
     Progress,
+    /// Like `Backends`, with the OID of each session's role.
+    BackendsWithRoles(BackendsRequest),
 }
 
 /// Cluster-wide id of a running fragment: a random id of the gateway's process, and a counter.
@@ -170,6 +172,10 @@ impl Cursors {
             PeerRequest::ContendedTables(request) => {
                 sessions.mark_contended(request).await;
                 Reply::Page(Page::default())
+            }
+            PeerRequest::BackendsWithRoles(request) => {
+                let all = sessions.backends(request).into_iter();
+                Reply::BackendsWithRoles(all.map(|one| (one.role, one)).collect())
             }
             PeerRequest::Progress => {
                 let all = sessions.backends(BackendsRequest::default()).into_iter();

@@ -9,6 +9,7 @@ use super::SqlPeers;
 use super::serve::PeerRequest;
 use super::wire::{Reply, decode, encode};
 use crate::types::Oid;
+use crate::types::acl::POSTGRES_ROLE;
 use crate::types::backend::{Backend, Progress, Signal};
 use crate::types::statistics::{StatementFilter, StatementStatistics};
 
@@ -58,10 +59,20 @@ pub(crate) struct BackendsRequest {
 impl BackendsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
-        match send(sql_peers, node, PeerRequest::Backends(self)).await? {
-            Reply::Backends(backends) => Some(backends),
-            _ => None,
+        let request = PeerRequest::BackendsWithRoles(self);
+        if let Some(Reply::BackendsWithRoles(all)) = send(sql_peers, node, request).await {
+            return Some(
+                all.into_iter()
+                    .map(|(role, one)| Backend { role, ..one })
+                    .collect(),
+            );
         }
+        // A release without roles knows only the older request.
+        let Reply::Backends(all) = send(sql_peers, node, PeerRequest::Backends(self)).await? else {
+            return None;
+        };
+        let role = POSTGRES_ROLE;
+        Some(all.into_iter().map(|one| Backend { role, ..one }).collect())
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{connect, engine};
 
 /// A timestamp with a short idle period on either side.
-async fn a_quiet_moment(client: &mut super::Client) -> String {
+pub(super) async fn a_quiet_moment(client: &mut super::Client) -> String {
     let quiet = || tokio::time::sleep(Duration::from_millis(60));
     quiet().await;
     let now = client.sql("SELECT clock_timestamp()").await;

@@ -250,6 +250,30 @@ pub fn parse_interval(text: &str, range: Option<(Unit, Unit)>) -> Result<Interva
     sum.finish(text)
 }
 
+/// [`parse_interval`] for the `IntervalStyle` `sql_standard`: a leading minus applies to all fields, unless
+/// another has a sign.
+pub fn parse_standard_interval(
+    text: &str,
+    range: Option<(Unit, Unit)>,
+) -> Result<Interval, SqlError> {
+    let value = parse_interval(text, range)?;
+    let is_signed = |field: &str| field.starts_with(['+', '-']);
+    let rest = text.trim_start().strip_prefix('-');
+    let Some(rest) = rest.filter(|rest| !rest.split_whitespace().any(is_signed)) else {
+        return Ok(value);
+    };
+    // The magnitude of the least value is out of range.
+    let Ok(magnitude) = parse_interval(rest, range) else {
+        return Ok(value);
+    };
+    let negated = Sum {
+        months: -i128::from(magnitude.months),
+        days: -i128::from(magnitude.days),
+        micros: -i128::from(magnitude.micros),
+    };
+    negated.finish(text)
+}
+
 /// Parses ISO 8601 after the leading `P`: "1Y2M3DT4H5M6.5S", "3W", "0001-02-03T04:05:06".
 fn parse_iso(text: &str) -> Option<Sum> {
     let mut sum = Sum::default();

@@ -1,8 +1,8 @@
 //! Dates, times, zones: input, output and arithmetic.
 //!
 //! A date is an `i32` of days and a timestamp an `i64` of microseconds since 1970-01-01; the least and
-//! greatest integers are the infinities. Texts are read by PostgreSQL's token rules with DateStyle "ISO, MDY"
-//! and written in ISO form.
+//! greatest integers are the infinities. Texts are read by PostgreSQL's token rules. `output` and `interval_text`
+//! write the default styles, `style` all of them.
 //!
 //! * `Civil`: a Gregorian date and time of day. `fields`: `extract`, `date_part` and `date_trunc`.
 //! * A *template* is the format string of `to_char`, `to_date` or `to_timestamp`. `StandardTemplate` is
@@ -18,6 +18,7 @@ mod interval_text;
 mod iso;
 mod output;
 mod parse;
+mod style;
 mod template;
 mod template_day;
 mod template_in;
@@ -26,9 +27,10 @@ mod words;
 pub mod zone;
 
 pub use civil::Civil;
-pub use interval_text::{parse_interval, write_interval};
+pub use interval_text::{parse_interval, parse_standard_interval, write_interval};
 pub use output::{write_date, write_time, write_timestamp, write_timestamptz, write_timetz};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
+pub use style::{DateStyle, IntervalStyle};
 pub use template::follows_locale;
 pub(super) use template_in::StandardTemplate;
 pub use template_in::{ParsedDateTime, parse_with_template};

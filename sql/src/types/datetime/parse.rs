@@ -4,6 +4,7 @@ use super::civil::{
     check_date, check_timestamp, days_from_civil, days_in_month, days_to_timestamp,
 };
 use super::iso::read_iso;
+use super::style::FieldOrder;
 use super::words::{Field, Shape, fraction_micros, is_weekday, month, split};
 use super::zone::{Zone, abbreviation, parse_hms};
 use super::{DATE_INFINITY, DATE_NEG_INFINITY, DAY, HOUR, INFINITY, MINUTE, NEG_INFINITY, SECOND};
@@ -52,6 +53,7 @@ enum Special {
 
 #[derive(Default)]
 struct ParsedFields {
+    order: FieldOrder,
     year: Option<i64>,
     two_digit_year: bool,
     month: Option<i64>,
@@ -258,26 +260,33 @@ impl ParsedFields {
         Ok(())
     }
 
-    /// Assigns a number to a date field, based on which fields are still missing (order MDY).
+    /// Assigns a number to a date field, based on which fields are still missing.
     fn date_number(&mut self, digits: &str) -> Result<(), ParseFailure> {
         let value = i64::from(digits.parse::<i32>().map_err(|_| ParseFailure::Overflow)?);
         let year = |read: &mut Self| {
             read.two_digit_year = digits.len() <= 2;
             read.year = Some(value);
         };
+        let is_year = digits.len() >= 3 || self.order == FieldOrder::Ymd;
         match (
             self.year.is_some(),
             self.month.is_some(),
             self.day.is_some(),
         ) {
-            (false, false, false) if digits.len() >= 3 => year(self),
+            (false, false, false) if is_year => year(self),
+            (false, false, false) if self.order == FieldOrder::Dmy => self.day = Some(value),
             (false, false, false) => self.month = Some(value),
-            (false, true, false) if self.text_month && digits.len() >= 3 => year(self),
+            (false, true, false) if self.text_month && is_year => year(self),
             (false, true, false) => self.day = Some(value),
             (false, true, true) => year(self),
             (false, false, true) => self.month = Some(value),
             (true, false, false) if digits.len() == 3 => self.day_of_year = Some(value),
             (true, false, false) => self.month = Some(value),
+            // "08 Jan 1999" in the order YMD: the first number was the day.
+            (true, true, false) if self.text_month && self.two_digit_year && digits.len() >= 3 => {
+                self.day = self.year;
+                year(self);
+            }
             (true, true, false) => self.day = Some(value),
             (true, false, true) => self.month = Some(value),
             (true, true, true) => {
@@ -449,9 +458,9 @@ fn time(text: &str) -> Result<i64, ParseFailure> {
 }
 
 /// Decodes the text of a date or timestamp.
-fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
+fn read(text: &str, cx: &dyn EvalContext) -> Result<ParsedFields, ParseFailure> {
     let Some(iso) = read_iso(text) else {
-        return read_any_form(text);
+        return read_any_form(text, cx.date_style().order);
     };
     let [year, month, day] = iso.date.map(Some);
     Ok(ParsedFields {
@@ -468,12 +477,15 @@ fn read(text: &str) -> Result<ParsedFields, ParseFailure> {
 }
 
 /// Splits a text into fields and decodes them.
-fn read_any_form(text: &str) -> Result<ParsedFields, ParseFailure> {
+fn read_any_form(text: &str, order: FieldOrder) -> Result<ParsedFields, ParseFailure> {
     let fields = split(text).ok_or(ParseFailure::Format)?;
     if fields.is_empty() {
         return Err(ParseFailure::Format);
     }
-    let mut read = ParsedFields::default();
+    let mut read = ParsedFields {
+        order,
+        ..ParsedFields::default()
+    };
     // "J2451187"
     if let (Some((Shape::Word, word)), Some((Shape::Number, digits))) =
         (fields.first(), fields.get(1))
@@ -508,7 +520,7 @@ enum Moment {
 
 /// Parses the text of a date or timestamp, and resolves words such as `today`.
 fn temporal(text: &str, cx: &dyn EvalContext) -> Result<Moment, ParseFailure> {
-    let read = read(text)?;
+    let read = read(text, cx)?;
     let today = || {
         cx.time_zone()
             .to_local(cx.transaction_time())
@@ -607,6 +619,7 @@ fn parse_time_and_offset(
     // "040506": digits alone are a time here
     let mut parsed = ParsedFields {
         iso_time: true,
+        order: cx.date_style().order,
         ..ParsedFields::default()
     };
     if let Some((shape @ Shape::Number, digits)) = fields.first_mut() {
@@ -704,9 +717,9 @@ mod tests {
                 let fields = read.and_then(|read| Ok((read.days()?, read.clock()?, read.zone)));
                 fields.map_err(|failure| format!("{:?}", failure.error("timestamp", &text)))
             };
-            let general = outcome(read_any_form(&text));
+            let general = outcome(read_any_form(&text, FieldOrder::Dmy));
             prop_assert!(general.is_err() || read_iso(&text).is_some());
-            prop_assert_eq!(outcome(read(&text)), general);
+            prop_assert_eq!(outcome(read(&text, &crate::types::testing::FixedContext::UTC)), general);
         }
     }
 }

@@ -56,7 +56,12 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         Oid::TIMESTAMPTZ => Datum::Timestamptz(datetime::parse_timestamptz(text, cx)?),
         Oid::INTERVAL => {
             let range = crate::types::typmod::interval_range(ty.typmod);
-            Datum::Interval(datetime::parse_interval(text, range)?)
+            Datum::Interval(match cx.interval_style() {
+                datetime::IntervalStyle::Standard => {
+                    datetime::parse_standard_interval(text, range)?
+                }
+                _ => datetime::parse_interval(text, range)?,
+            })
         }
         Oid::REGCLASS
         | Oid::REGTYPE

@@ -8,8 +8,9 @@ mod output;
 mod scalar;
 
 pub use input::input;
+pub(super) use output::output_with;
+pub(crate) use output::{in_default_styles, output_exact, type_of};
 pub use output::{output, quote_identifier, to_text};
-pub(crate) use output::{output_with, type_of};
 pub use scalar::{
     ExtraDigits, parse_bool, parse_bytea, parse_float, parse_integer, parse_uuid, write_bytea,
     write_float4, write_float8, write_uuid,

@@ -14,9 +14,22 @@ pub fn output(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String)
     output_with(value, ty, cx.extra_float_digits(), cx, out);
 }
 
-/// [`output`] with `extra` in place of the session's `extra_float_digits`. A text that is stored must use
-/// [`ExtraDigits::EXACT`].
-pub(crate) fn output_with(
+/// Calls `f` with a context that has the default `DateStyle` and `IntervalStyle`, in which the catalog has its
+/// constants.
+pub(crate) fn in_default_styles<T>(
+    cx: &dyn EvalContext,
+    f: impl FnOnce(&dyn EvalContext) -> T,
+) -> T {
+    f(cx.with_default_styles().as_deref().unwrap_or(cx))
+}
+
+/// [`output`] for a text that is stored: any session reads it back as the same value.
+pub(crate) fn output_exact(value: &Datum, ty: PgType, cx: &dyn EvalContext, out: &mut String) {
+    in_default_styles(cx, |cx| output_with(value, ty, ExtraDigits::EXACT, cx, out));
+}
+
+/// [`output`] with `extra` in place of the session's `extra_float_digits`.
+pub(in crate::types) fn output_with(
     value: &Datum,
     ty: PgType,
     extra: ExtraDigits,
@@ -51,12 +64,14 @@ pub(crate) fn output_with(
         }
         Datum::Json(v) => out.push_str(v),
         Datum::Bytea(v) => write_bytea(v, out),
-        Datum::Date(v) => datetime::write_date(*v, out),
+        Datum::Date(v) => cx.date_style().write_date(*v, out),
         Datum::Time(v) => datetime::write_time(*v, out),
         Datum::TimeTz(v, offset) => datetime::write_timetz(*v, *offset, out),
-        Datum::Timestamp(v) => datetime::write_timestamp(*v, out),
-        Datum::Timestamptz(v) => datetime::write_timestamptz(*v, cx.time_zone(), out),
-        Datum::Interval(v) => datetime::write_interval(*v, out),
+        Datum::Timestamp(v) => cx.date_style().write_timestamp(*v, None, out),
+        Datum::Timestamptz(v) => cx
+            .date_style()
+            .write_timestamp(*v, Some(cx.time_zone()), out),
+        Datum::Interval(v) => cx.interval_style().write(*v, out),
         Datum::Uuid(v) => write_uuid(v, out),
         Datum::Other(v) if geometry::is_geometric(v.ty()) => geometry::write(v, extra, out),
         Datum::Other(v) => v.output(cx, out),

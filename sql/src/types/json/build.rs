@@ -83,7 +83,7 @@ fn scalar_text(value: &Datum, cx: &dyn EvalContext) -> String {
             }
             return out;
         }
-        Datum::Interval(v) => datetime::write_interval(*v, &mut out),
+        Datum::Interval(v) => cx.interval_style().write(*v, &mut out),
         Datum::Uuid(v) => io::write_uuid(v, &mut out),
         Datum::Other(v) => return io::to_text(value, v.ty(), cx),
         Datum::Null | Datum::Array(_) | Datum::Record(_) => {}
