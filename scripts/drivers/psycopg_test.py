@@ -267,6 +267,27 @@ def a_stale_prepared_statement_names_the_routine(connection: psycopg.Connection)
         raise AssertionError("the stale statement has run")
 
 
+@check
+def explain_returns_json(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE py_t (a int); INSERT INTO py_t VALUES (1), (2)")
+    [(report,)] = connection.execute("EXPLAIN (ANALYZE, FORMAT JSON) SELECT a FROM py_t WHERE a > 1 ORDER BY a")
+    root = report[0]["Plan"]
+    [scan] = root["Plans"]
+    assert (root["Node Type"], root["Actual Rows"]) == ("Sort", 1) and report[0]["Execution Time"] >= 0
+    assert (scan["Node Type"], scan["Relation Name"], scan["Filter"]) == ("Seq Scan", "py_t", "(a > 1)")
+    [(report,)] = connection.execute("EXPLAIN (FORMAT JSON) DELETE FROM py_t")
+    assert report[0]["Plan"]["Operation"] == "Delete"
+
+
+@check
+def a_binary_row_names_the_domains_of_its_attributes(connection: psycopg.Connection) -> None:
+    with connection.transaction(force_rollback=True):
+        connection.execute("CREATE DOMAIN py_count AS int; CREATE TYPE py_row AS (n py_count)")
+        [(domain,)] = connection.execute("SELECT 'py_count'::regtype::oid")
+        [(row,)] = connection.execute("SELECT '(7)'::py_row", binary=True)
+        assert row == struct.pack("!iIii", 1, domain, 4, 7)
+
+
 def message(kind: bytes, *fields: bytes) -> bytes:
     body = b"".join(fields)
     return kind + struct.pack("!i", len(body) + 4) + body

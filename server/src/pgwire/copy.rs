@@ -18,7 +18,7 @@ impl<S: Stream> Connection<S> {
         out::copy_response(&mut self.io.out, b'G', columns, binary);
         self.io.flush().await;
         loop {
-            let frame = match frames::take(&mut self.io.input)? {
+            let mut frame = match frames::take(&mut self.io.input)? {
                 Some(frame) => frame,
                 None => match self.io.wait().await {
                     WaitOutcome::Input | WaitOutcome::Notified => continue,
@@ -31,6 +31,10 @@ impl<S: Stream> Connection<S> {
                 },
             };
             let kind = frame.kind;
+            // As in PostgreSQL, the body of these messages is not read during COPY.
+            if matches!(kind, b'c' | b'H' | b'S') {
+                frame.body.clear();
+            }
             match frame.read()? {
                 Frontend::CopyData(piece) => {
                     let Self { io, cancel, .. } = self;

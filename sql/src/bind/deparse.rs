@@ -230,6 +230,9 @@ impl Printer<'_> {
                 _ => format!("({name} {})", self.list(args, "")?),
             });
         }
+        if matches!(function.name, "current_user" | "session_user") {
+            return Ok(function.name.to_uppercase());
+        }
         let name = catalog_text::built_in_name(function.oid, identifier(function.name));
         // Keywords with special syntax parse as function names only when qualified.
         let name = if name.starts_with('"') {

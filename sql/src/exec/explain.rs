@@ -1,4 +1,4 @@
-//! EXPLAIN: formats a plan in PostgreSQL's terms.
+//! EXPLAIN: describes a plan in PostgreSQL's terms.
 //!
 //! ANALYZE runs the statement and adds the actual rows and time to the first line; per-operator row counts
 //! are planner estimates. [`super::explain_dist`] formats the DIST section.
@@ -10,6 +10,7 @@ use std::time::Instant;
 use crate::bind::tree::{BoundStatement, ColId, Expr, SetOp, SortKey};
 use crate::error::SqlError;
 use crate::exec::point::PointPlan;
+use crate::parse::depth::with_ample_stack;
 use crate::plan::build;
 use crate::plan::node::{Access, InvertedAccess, JoinType, KeyAccess, Op, Plan};
 use crate::plan::prune::children;
@@ -19,6 +20,7 @@ use crate::types::{Datum, io};
 
 use super::context::ExecContext;
 use super::explain_dist::{self, DistReport};
+use super::explain_report::{ExplainReport, Measured, PlanLine, ShownOperator};
 use super::prepared::Executable;
 use super::remote::FragmentStats;
 use super::rows::Executor;
@@ -45,9 +47,11 @@ pub struct ExplainOptions {
     pub buffers: bool,
     /// WAL, handled like BUFFERS.
     pub wal: bool,
+    /// FORMAT JSON.
+    pub is_json: bool,
 }
 
-/// The lines of EXPLAIN. `settings` is the line that the SETTINGS option adds.
+/// The rows of EXPLAIN. `settings` is the text that the SETTINGS option adds.
 pub async fn explain(
     executable: &Executable,
     mut cx: ExecContext,
@@ -63,7 +67,7 @@ pub async fn explain(
         cx: &cx,
         options,
         names: HashMap::new(),
-        lines: Vec::new(),
+        report: ExplainReport::default(),
     };
     let (statement, started) = (&executable.statement, Instant::now());
     let point = executable.point().filter(|_| cx.fast_path);
@@ -72,15 +76,29 @@ pub async fn explain(
     if let Some(plan) = &plan {
         out.engine(point, plan);
     }
-    let mut lines = out.lines;
-    lines.extend(settings);
-    if options.summary {
-        lines.push(format!("Planning Time: {planning_ms:.3} ms"));
-    }
+    let mut report = out.report;
+    report
+        .properties
+        .extend(settings.map(|text| ("Settings", text)));
+    report
+        .times_ms
+        .extend(options.summary.then_some(("Planning Time", planning_ms)));
     let local_reason = explain_dist::local_reason(&cx);
     if options.analyze {
-        analyze(executable, &cx, options, &mut lines).await?;
+        let started = Instant::now();
+        let rows = count_rows(super::execute(executable, cx.clone()).await?).await?;
+        let elapsed_ms = started.elapsed().as_secs_f64() * 1_000.0;
+        let time_ms = options.timing.then_some(elapsed_ms);
+        report.measured = Some(Measured { rows, time_ms });
+        report
+            .times_ms
+            .extend(options.summary.then_some(("Execution Time", elapsed_ms)));
     }
+    if options.is_json {
+        // Its values nest as deeply as the plan.
+        return Ok(vec![with_ample_stack(|| report.json())]);
+    }
+    let mut lines = report.text();
     if let Some(fragment_stats) = &cx.fragment_stats {
         if !options.analyze
             && let Some(plan) = &plan
@@ -96,15 +114,8 @@ pub async fn explain(
     Ok(lines)
 }
 
-/// Runs a statement and adds the measurements to `lines`.
-async fn analyze(
-    executable: &Executable,
-    cx: &ExecContext,
-    options: ExplainOptions,
-    lines: &mut Vec<String>,
-) -> Result<(), SqlError> {
-    let started = Instant::now();
-    let outcome = super::execute(executable, cx.clone()).await?;
+/// The number of rows that a statement returns or writes.
+async fn count_rows(outcome: Outcome) -> Result<usize, SqlError> {
     let mut rows = 0;
     match outcome {
         Outcome::Rows { mut source, .. } => {
@@ -117,28 +128,21 @@ async fn analyze(
                 .rsplit(' ')
                 .next()
                 .and_then(|n| n.parse().ok())
-                .unwrap_or(0);
+                .unwrap_or(0)
         }
         _ => {}
     }
-    let elapsed = started.elapsed().as_secs_f64() * 1_000.0;
-    if let Some(first) = lines.first_mut() {
-        let _ = match options.timing {
-            true => write!(first, " (actual time={elapsed:.3} rows={rows} loops=1)"),
-            false => write!(first, " (actual rows={rows} loops=1)"),
-        };
-    }
-    if options.summary {
-        lines.push(format!("Execution Time: {elapsed:.3} ms"));
-    }
-    Ok(())
+    Ok(rows)
 }
+
+/// The key in JSON of the table that an operator reads or writes.
+const RELATION: &str = "Relation Name";
 
 struct Printer<'a> {
     cx: &'a ExecContext,
     options: ExplainOptions,
     names: HashMap<ColId, String>,
-    lines: Vec<String>,
+    report: ExplainReport,
 }
 
 impl Printer<'_> {
@@ -160,7 +164,7 @@ impl Printer<'_> {
                         .cte
                         .map(|cte| format!(": CTE {cte}"))
                         .unwrap_or_default();
-                    self.lines.push(format!("Step {number}{cte}"));
+                    self.line(0, &format!("Step {number}{cte}"), None);
                     self.statement(&step.statement, 1)?;
                 }
                 return Ok(None);
@@ -174,11 +178,13 @@ impl Printer<'_> {
         })?;
         self.collect_names(&plan);
         if let Some(table) = statement.target_table() {
-            self.lines.push(format!(
-                "{}{verb} on {}",
-                "  ->  ".repeat(depth),
-                table.name
-            ));
+            let write = self.operator(depth, verb, None);
+            let object = Some((RELATION, table.name.clone()));
+            self.report.plan.push(PlanLine::Operator(ShownOperator {
+                object,
+                is_write: true,
+                ..write
+            }));
             depth += 1;
         }
         self.plan(&plan, depth);
@@ -199,34 +205,50 @@ impl Printer<'_> {
     /// Adds a line that says how the statement runs: by a `point` plan (direct key access without the
     /// planner) or vectorized by DataFusion. The default, row-at-a-time execution, gets no line.
     fn engine(&mut self, point: Option<&PointPlan>, plan: &Plan) {
-        let engine = match point {
-            Some(PointPlan::Insert { .. }) => "Compiled: insert of values",
-            Some(_) => "Compiled: access by key",
+        let (name, value) = match point {
+            Some(PointPlan::Insert { .. }) => ("Compiled", "insert of values"),
+            Some(_) => ("Compiled", "access by key"),
             None if super::query::is_worth_vectorizing(plan, &self.cx.node_resources) => {
-                "Engine: vectorized"
+                ("Engine", "vectorized")
             }
             None => return,
         };
-        self.lines.push(engine.to_owned());
+        self.report.properties.push((name, value.to_owned()));
     }
 
-    fn line(&mut self, depth: usize, text: String, rows: Option<f64>) {
-        let mut line = if depth == 0 {
-            String::new()
-        } else {
-            format!("{}->  ", " ".repeat(depth * 6 - 4))
-        };
-        line.push_str(&text);
-        if let Some(rows) = rows.filter(|_| !self.options.no_costs) {
-            let _ = write!(line, "  (rows={rows:.0})");
+    fn operator(&self, depth: usize, kind: &str, rows: Option<f64>) -> ShownOperator {
+        ShownOperator {
+            depth,
+            kind: kind.to_owned(),
+            rows: rows.filter(|_| !self.options.no_costs),
+            ..ShownOperator::default()
         }
-        self.lines.push(line);
     }
 
-    /// Adds a detail line, such as `Filter: ...`, under the operator at `depth`.
-    fn note(&mut self, depth: usize, text: String) {
-        self.lines
-            .push(format!("{}{text}", " ".repeat(depth * 6 + 2)));
+    fn line(&mut self, depth: usize, kind: &str, rows: Option<f64>) {
+        let operator = self.operator(depth, kind, rows);
+        self.report.plan.push(PlanLine::Operator(operator));
+    }
+
+    /// Adds an operator that reads the object `name`, perhaps by an index. `key` is the kind of that in JSON.
+    fn scan(
+        &mut self,
+        (depth, rows): (usize, f64),
+        kind: &str,
+        (key, name): (&'static str, &str),
+        index: Option<&str>,
+    ) {
+        let operator = ShownOperator {
+            object: Some((key, name.to_owned())),
+            index: index.map(str::to_owned),
+            ..self.operator(depth, kind, Some(rows))
+        };
+        self.report.plan.push(PlanLine::Operator(operator));
+    }
+
+    /// Adds a detail, such as the filter, to the operator at `depth`.
+    fn note(&mut self, depth: usize, name: &'static str, value: String) {
+        self.report.plan.push(PlanLine::Detail(depth, name, value));
     }
 
     fn conditions(&self, conditions: &[Expr]) -> String {
@@ -276,15 +298,13 @@ impl Printer<'_> {
             .collect();
         indexes.sort_unstable();
         indexes.dedup();
-        let text = format!(
-            "Inverted Index Scan using {} on {table}",
-            indexes.join(", ")
+        self.scan(
+            (depth, rows),
+            "Inverted Index Scan",
+            (RELATION, table),
+            Some(&indexes.join(", ")),
         );
-        self.line(depth, text, Some(rows));
-        self.note(
-            depth,
-            format!("Index Cond: {}", self.conditions(&access.conditions)),
-        );
+        self.note(depth, "Index Cond", self.conditions(&access.conditions));
     }
 
     /// Prints a scan by key. `primary` is the name of the primary key index that stores the rows, if any.
@@ -297,17 +317,11 @@ impl Printer<'_> {
         rows: f64,
     ) {
         let index = access.index.as_ref().map(|i| i.name.as_str()).or(primary);
-        match index {
-            Some(index) => self.line(
-                depth,
-                format!("Index Scan using {index} on {table}"),
-                Some(rows),
-            ),
-            None => self.line(depth, format!("Tid Range Scan on {table}"), Some(rows)),
-        }
+        let kind = index.map_or("Tid Range Scan", |_| "Index Scan");
+        self.scan((depth, rows), kind, (RELATION, table), index);
         if !access.conditions.is_empty() {
             let text = self.conditions(&access.conditions);
-            self.note(depth, format!("Index Cond: {text}"));
+            self.note(depth, "Index Cond", text);
         }
     }
 
@@ -317,17 +331,18 @@ impl Printer<'_> {
         match &plan.op {
             Op::Project { input, .. } => return self.plan(input, depth),
             Op::Filter { input, conditions } => {
-                let at = self.lines.len();
+                let at = self.report.plan.len();
                 self.plan(input, depth);
-                let text = self.conditions(conditions);
-                let note = format!("{}Filter: {text}", " ".repeat(depth * 6 + 2));
-                self.lines.insert((at + 1).min(self.lines.len()), note);
+                let note = PlanLine::Detail(depth, "Filter", self.conditions(conditions));
+                self.report
+                    .plan
+                    .insert((at + 1).min(self.report.plan.len()), note);
                 return;
             }
-            Op::Unit => self.line(depth, "Result".to_owned(), rows),
+            Op::Unit => self.line(depth, "Result", rows),
             Op::Empty => {
-                self.line(depth, "Result".to_owned(), rows);
-                self.note(depth, "One-Time Filter: false".to_owned());
+                self.line(depth, "Result", rows);
+                self.note(depth, "One-Time Filter", "false".to_owned());
             }
             Op::Scan(scan) => {
                 let name = scan.table.name.clone();
@@ -338,7 +353,7 @@ impl Printer<'_> {
                     .find(|i| crate::table::key::is_primary(i));
                 match &scan.access {
                     Access::Full | Access::Part(_) => {
-                        self.line(depth, format!("Seq Scan on {name}"), rows)
+                        self.scan((depth, plan.rows), "Seq Scan", (RELATION, &name), None)
                     }
                     Access::Inverted(access) => self.search(depth, &name, access, plan.rows),
                     Access::Key(access) => {
@@ -348,17 +363,27 @@ impl Printer<'_> {
                 }
                 if !scan.filter.is_empty() {
                     let text = self.conditions(&scan.filter);
-                    self.note(depth, format!("Filter: {text}"));
+                    self.note(depth, "Filter", text);
                 }
             }
             Op::Virtual { table, .. } => {
-                self.line(depth, format!("Catalog Scan on {}", table.name), rows);
+                self.scan(
+                    (depth, plan.rows),
+                    "Catalog Scan",
+                    (RELATION, table.name),
+                    None,
+                );
             }
-            Op::Values(_) => self.line(depth, "Values Scan".to_owned(), rows),
+            Op::Values(_) => self.line(depth, "Values Scan", rows),
             Op::Function { function, .. } => {
-                self.line(depth, format!("Function Scan on {}", function.name), rows);
+                self.scan(
+                    (depth, plan.rows),
+                    "Function Scan",
+                    ("Function Name", function.name),
+                    None,
+                );
             }
-            Op::ProjectSet { .. } => self.line(depth, "ProjectSet".to_owned(), rows),
+            Op::ProjectSet { .. } => self.line(depth, "ProjectSet", rows),
             Op::Join {
                 kind,
                 keys,
@@ -376,7 +401,7 @@ impl Printer<'_> {
                     (JoinType::Inner, other) => other.to_owned(),
                     (kind, other) => format!("{other} {kind:?} Join"),
                 };
-                self.line(depth, name, rows);
+                self.line(depth, &name, rows);
                 if !keys.is_empty() {
                     let parts: Vec<String> = keys
                         .iter()
@@ -386,11 +411,11 @@ impl Printer<'_> {
                         [one] => one.clone(),
                         _ => format!("({})", parts.join(" AND ")),
                     };
-                    self.note(depth, format!("Hash Cond: {text}"));
+                    self.note(depth, "Hash Cond", text);
                 }
                 if !residual.is_empty() {
                     let text = self.conditions(residual);
-                    self.note(depth, format!("Join Filter: {text}"));
+                    self.note(depth, "Join Filter", text);
                 }
             }
             Op::Aggregate { keys, sets, .. } => {
@@ -399,37 +424,38 @@ impl Printer<'_> {
                     (false, None) => "HashAggregate",
                     (false, Some(_)) => "MixedAggregate",
                 };
-                self.line(depth, name.to_owned(), rows);
+                self.line(depth, name, rows);
                 if !keys.is_empty() {
                     let text = self.list(keys);
-                    self.note(depth, format!("Group Key: {text}"));
+                    self.note(depth, "Group Key", text);
                 }
             }
-            Op::Window { .. } => self.line(depth, "WindowAgg".to_owned(), rows),
+            Op::Window { .. } => self.line(depth, "WindowAgg", rows),
             Op::Distinct { on, .. } => {
                 let name = if on.is_empty() {
                     "HashAggregate"
                 } else {
                     "Unique"
                 };
-                self.line(depth, name.to_owned(), rows);
+                self.line(depth, name, rows);
             }
             Op::Sort { keys, .. } => {
-                self.line(depth, "Sort".to_owned(), rows);
+                self.line(depth, "Sort", rows);
                 let text = self.keys(keys);
-                self.note(depth, format!("Sort Key: {text}"));
+                self.note(depth, "Sort Key", text);
             }
-            Op::Limit { .. } => self.line(depth, "Limit".to_owned(), rows),
-            Op::Lock { .. } => self.line(depth, "LockRows".to_owned(), rows),
+            Op::Limit { .. } => self.line(depth, "Limit", rows),
+            Op::Lock { .. } => self.line(depth, "LockRows", rows),
             Op::Append { branches, pruning } => {
-                self.line(depth, "Append".to_owned(), rows);
+                self.line(depth, "Append", rows);
                 let selected = self
                     .cx
                     .selected_branches(branches, pruning.as_deref(), None);
                 if selected.len() < branches.len() {
                     self.note(
                         depth,
-                        format!("Subplans Removed: {}", branches.len() - selected.len()),
+                        "Subplans Removed",
+                        (branches.len() - selected.len()).to_string(),
                     );
                 }
                 return selected
@@ -445,7 +471,7 @@ impl Printer<'_> {
                     (SetOp::Except, true) => "HashSetOp Except All",
                     (SetOp::Except, false) => "HashSetOp Except",
                 };
-                self.line(depth, name.to_owned(), rows);
+                self.line(depth, name, rows);
             }
             Op::With {
                 recursive,
@@ -455,9 +481,9 @@ impl Printer<'_> {
                 ..
             } => {
                 self.plan(body, depth);
-                self.note(depth, format!("CTE {cte}"));
+                self.report.plan.push(PlanLine::Cte(depth, *cte));
                 if recursive.is_some() {
-                    self.line(depth + 1, "Recursive Union".to_owned(), None);
+                    self.line(depth + 1, "Recursive Union", None);
                     self.plan(query, depth + 2);
                     if let Some((step, _)) = recursive {
                         self.plan(step, depth + 2);
@@ -467,8 +493,15 @@ impl Printer<'_> {
                 }
                 return;
             }
-            Op::CteRef { cte, .. } => self.line(depth, format!("CTE Scan on {cte}"), rows),
-            Op::ExchangeInput(number) => self.line(depth, format!("Exchange Input {number}"), rows),
+            Op::CteRef { cte, .. } => self.scan(
+                (depth, plan.rows),
+                "CTE Scan",
+                ("CTE Name", &cte.to_string()),
+                None,
+            ),
+            Op::ExchangeInput(number) => {
+                self.line(depth, &format!("Exchange Input {number}"), rows)
+            }
         }
         for child in children(plan) {
             self.plan(child, depth + 1);

@@ -13,6 +13,7 @@
 //! * `NodeResources`: the memory pool, spill files and caches that a node's statements share.
 //! * `rerun`: the signal to retry a statement whose read timestamp has advanced.
 //! * `remote`: runs plan fragments on other nodes. `explain_dist`: EXPLAIN (DIST), which shows where they run.
+//! * `explain_report`: the formats of EXPLAIN.
 //! * `ColumnCache`: caches table data as decoded columns for scans.
 //! * `delete_storage`: deletes all rows and index entries of a table.
 
@@ -20,6 +21,7 @@ pub mod context;
 pub mod error;
 pub mod explain;
 mod explain_dist;
+mod explain_report;
 pub mod integrity;
 pub mod memory;
 pub mod point;

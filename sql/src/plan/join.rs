@@ -10,6 +10,7 @@ use super::build::{RowEstimates, build, empty_if_false, extract, filter, ids};
 use super::disjunction;
 use super::free;
 use super::node::{Access, JoinKey, JoinType, Op, Plan};
+use super::postpone::Postponed;
 use crate::bind::comparable::{share_sort_keys, strip_binary_casts};
 use crate::bind::tree::{ColId, Expr, JoinKind, Rel};
 use crate::interrupt;
@@ -22,6 +23,22 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstim
     if let Some(plan) = empty_if_false(rel, &conditions) {
         return plan;
     }
+    if leaves.len() == 1 {
+        return join_leaves(&leaves, conditions, sizes);
+    }
+    let used = BTreeSet::from_iter(conditions.iter().flat_map(free::of_expr));
+    let mut postponed = Postponed::default();
+    let changed = Vec::from_iter(leaves.iter().map(|leaf| postponed.take_from(leaf, &used)));
+    let leaves = Vec::from_iter(
+        changed
+            .iter()
+            .zip(leaves)
+            .map(|(changed, leaf)| changed.as_ref().unwrap_or(leaf)),
+    );
+    postponed.compute(join_leaves(&leaves, conditions, sizes), rel)
+}
+
+fn join_leaves(leaves: &[&Rel], conditions: Vec<Expr>, sizes: &RowEstimates<'_>) -> Plan {
     let outputs: Vec<BTreeSet<ColId>> = leaves.iter().map(|l| ids(&l.output())).collect();
     let all: BTreeSet<ColId> = outputs.iter().flatten().copied().collect();
     // Precompute the group's columns that each condition references.
@@ -34,7 +51,7 @@ pub(super) fn inner_joins(rel: &Rel, mut conditions: Vec<Expr>, sizes: &RowEstim
         .collect();
     add_transitive(&mut pending);
     add_implied(&mut pending, &outputs);
-    if let [leaf] = leaves.as_slice() {
+    if let [leaf] = leaves {
         return build(leaf, pending.into_iter().map(|(c, _)| c).collect(), sizes);
     }
     // Volatile conditions and those with subqueries over several leaves stay on top.

@@ -1,7 +1,8 @@
 //! Turns the bound tree into a plan: pushes predicates down to scans as key spans, orders inner joins and
 //! chooses hash or lookup joins, and prunes unused columns.
 //!
-//! [`node`] defines the operators, [`build`] builds plans, `join` plans joins, [`semi`] turns subqueries into
+//! [`node`] defines the operators, [`build`] builds plans, `join` plans joins, `postpone` moves subqueries
+//! above them, [`semi`] turns subqueries into
 //! semi joins, [`access`] selects access paths, `inverted` those through `gin` and `gist` indexes,
 //! `catalog_key` lookups by OID or name in catalog tables. [`append`] prunes partitions, `disjunction` factors
 //! ORs, `leakproof` selects the conditions that may pass a barrier, and [`free`] finds outer references.
@@ -22,5 +23,6 @@ mod join;
 mod leakproof;
 pub mod node;
 pub mod order;
+mod postpone;
 pub mod prune;
 pub mod semi;

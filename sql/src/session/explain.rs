@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::prepared::is_query_or_dml;
 use super::state::{Session, StatementToRun};
 use super::statement::text_column;
-use crate::bind::tree::BoundStatement;
+use crate::bind::tree::{BoundStatement, OutputColumn};
 use crate::engine::run::ReadyRows;
 use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::{self, ExplainOptions};
@@ -15,7 +15,7 @@ use crate::result::{Outcome, RowsTag};
 use crate::settings::table::VARIABLES;
 use crate::settings::values::SettingValues;
 use crate::settings::variables::{Variable, option_flag};
-use crate::types::Datum;
+use crate::types::{Datum, Oid, PgType};
 
 /// Variables outside the category "Query Tuning" that PostgreSQL's SETTINGS option shows.
 const OTHER_PLANNER_SETTINGS: [&str; 10] = [
@@ -78,13 +78,26 @@ impl Session {
             .run(Box::pin(exec::explain(&bound, context, options, settings)))
             .await?;
         self.transaction().statements += 1;
-        let rows = lines.into_iter().map(|l| vec![Datum::text(l)]).collect();
+        let row = |line: String| match options.is_json {
+            true => vec![Datum::Json(line.into())],
+            false => vec![Datum::text(line)],
+        };
+        let rows = lines.into_iter().map(row).collect();
         Ok(Outcome::Rows {
-            columns: Arc::from([text_column("QUERY PLAN")]),
+            columns: explain_columns(explain),
             source: Box::new(ReadyRows(Some(rows))),
             tag: RowsTag::Fixed("EXPLAIN"),
         })
     }
+}
+
+/// The column of the result.
+pub(super) fn explain_columns(explain: &Explain) -> Arc<[OutputColumn]> {
+    let mut column = text_column("QUERY PLAN");
+    if explain_options(explain).is_ok_and(|options| options.is_json) {
+        column.ty = PgType::new(Oid::JSON);
+    }
+    Arc::from([column])
 }
 
 /// The planner's settings that differ from their defaults; `None` when none does.
@@ -100,7 +113,7 @@ fn settings_line(values: &SettingValues) -> Option<String> {
         Some(format!("{name} = '{}'", values.show(name)?))
     };
     let changed: Vec<String> = VARIABLES.iter().filter_map(shown).collect();
-    (!changed.is_empty()).then(|| format!("Settings: {}", changed.join(", ")))
+    (!changed.is_empty()).then(|| changed.join(", "))
 }
 
 /// Parses the options of EXPLAIN. For a repeated option the last value wins.
@@ -119,14 +132,26 @@ pub(super) fn explain_options(explain: &Explain) -> Result<ExplainOptions, SqlEr
             "buffers" => options.buffers = on()?,
             "wal" => options.wal = on()?,
             "format" => match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
-                Some("text") => {}
-                _ => return Err(SqlError::unsupported("an EXPLAIN format other than TEXT")),
+                Some(format @ ("text" | "json")) => options.is_json = format == "json",
+                Some("xml" | "yaml") => {
+                    return Err(SqlError::unsupported("EXPLAIN in XML or YAML"));
+                }
+                other => {
+                    let message = format!(
+                        "unrecognized value for EXPLAIN option \"format\": \"{}\"",
+                        other.unwrap_or_default()
+                    );
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
             },
             other => {
                 let message = format!("unrecognized EXPLAIN option \"{other}\"");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         }
+    }
+    if options.dist && options.is_json {
+        return Err(SqlError::unsupported("the option DIST with FORMAT JSON"));
     }
     options.timing = timing.unwrap_or(options.analyze);
     options.summary = summary.unwrap_or(options.analyze);

@@ -155,7 +155,7 @@ impl Session {
     pub(crate) fn utility_columns(&self, statement: &Statement) -> Option<Arc<[OutputColumn]>> {
         match statement {
             Statement::Show(name) => Some(show_columns(name)),
-            Statement::Explain(_) => Some(Arc::from([text_column("QUERY PLAN")])),
+            Statement::Explain(explain) => Some(super::explain::explain_columns(explain)),
             Statement::Execute(e) => self.statements.get(&e.name).and_then(|p| p.output.clone()),
             Statement::Fetch(f) if !f.is_move => {
                 let of_portal = || self.portals.get(&f.cursor)?.prepared.output.clone();

@@ -357,8 +357,11 @@ pub fn send(value: &Datum, ty: Oid, types: &dyn UserTypes, out: &mut Vec<u8>) {
         Datum::Array(v) => send_array(v, v.element_type(ty), types, out),
         Datum::Record(fields) => {
             out.extend_from_slice(&(fields.len() as i32).to_be_bytes());
-            for (ty, value) in fields.iter() {
-                out.extend_from_slice(&ty.0.to_be_bytes());
+            // Clients compare the types with those of `pg_attribute`, which has an attribute's domain.
+            let attributes = super::composite::attributes(fields.ty(), types).unwrap_or_default();
+            for (at, (ty, value)) in fields.iter().enumerate() {
+                let declared = attributes.get(at).map_or(*ty, |own| own.declared);
+                out.extend_from_slice(&declared.0.to_be_bytes());
                 send_with_length(value, *ty, types, out);
             }
         }
