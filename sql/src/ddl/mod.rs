@@ -66,4 +66,4 @@ pub(crate) use authorize::authorize_database_command;
 pub(crate) use database::template_name;
 pub(crate) use execute::{execute, lock_catalog};
 pub(crate) use expression::column_default;
-pub(crate) use temporary::apply_on_commit;
+pub(crate) use temporary::{apply_on_commit, is_repeatable};

@@ -18,6 +18,20 @@ fn invalid(message: &'static str) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
+/// Whether a replay of the transaction can repeat the statement. Other changes of temporary objects may restart a
+/// sequence, whose values a replay reuses.
+pub(crate) fn is_repeatable(
+    statement: &SchemaChange,
+    catalog: &CatalogSnapshot,
+    path: &[String],
+) -> bool {
+    use SchemaChange::{CreateIndex, CreateTable, CreateTableAs, CreateView, Drop};
+    matches!(
+        statement,
+        CreateTable(_) | CreateTableAs(_) | CreateView(_) | CreateIndex(_) | Drop(_)
+    ) && changes_only_temporary(statement, catalog, path)
+}
+
 /// Whether all targets of a statement are temporary objects, so that it needs no catalog lock. Always false
 /// for COMMENT and for statements on types, whatever their target.
 pub(super) fn changes_only_temporary(

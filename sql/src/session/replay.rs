@@ -10,7 +10,7 @@
 //! are reused.
 //!
 //! Invariant: a replay covers the whole transaction. It is refused if the log lacks a statement, such as a
-//! schema change or COPY FROM, or if the client has not read a result to its end.
+//! change of a permanent object or COPY FROM, or if the client has not read a result to its end.
 
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hasher};
@@ -53,7 +53,7 @@ enum Step {
     Notify(String, String),
 }
 
-/// An executed query or write.
+/// An executed query, write or change of a temporary object.
 struct ReplayStatement {
     what: ReplaySource,
     params: Arc<[Datum]>,
@@ -98,6 +98,14 @@ impl fmt::Write for Hashing {
 }
 
 impl Digest {
+    fn of_tag(tag: &str) -> Self {
+        Self {
+            tag: Some(tag.to_owned()),
+            ended: true,
+            ..Self::default()
+        }
+    }
+
     fn add_row(&mut self, row: impl Iterator<Item = Datum>) {
         let mut hasher = Hashing(DefaultHasher::new());
         if self.is_ordered {
@@ -215,41 +223,22 @@ impl Session {
         values: &Arc<SettingValues>,
         outcome: Outcome,
     ) -> Outcome {
-        let (text, time) = (&self.text, self.statement_time);
-        let Some(tx) = &mut self.transaction else {
-            return outcome;
-        };
         // A query outside a block usually ends its transaction, so it is not logged.
-        let is_loggable = tx.block || matches!(outcome, Outcome::Done(_));
-        let full = |log: &ReplayLog| log.steps.len() >= STEPS_MAX;
-        let Some(log) = tx
-            .replay_log
-            .as_mut()
-            .filter(|log| is_loggable && !full(log))
-        else {
+        let is_loggable = self.in_block() || matches!(outcome, Outcome::Done(_));
+        let prepared = match work {
+            StatementToRun::Unprepared(_) => None,
+            StatementToRun::Prepared(prepared) => Some(prepared),
+        };
+        if let Some(tx) = self.transaction.as_mut().filter(|_| !is_loggable) {
             tx.replay_log = None;
+        }
+        let Some(result_digest) = self.log_statement(prepared, params, values) else {
             return outcome;
         };
-        let result_digest = Arc::new(ResultDigest::default());
         result_digest.0.lock().is_ordered = has_order_by(work);
-        log.statements += 1;
-        log.steps.push(Step::Statement(ReplayStatement {
-            what: match work {
-                StatementToRun::Unprepared(_) => ReplaySource::Text(Arc::clone(text)),
-                StatementToRun::Prepared(prepared) => ReplaySource::Prepared(Arc::clone(prepared)),
-            },
-            params,
-            settings: Arc::clone(values),
-            time,
-            result_digest: Arc::clone(&result_digest),
-        }));
         match outcome {
             Outcome::Done(tag) => {
-                *result_digest.0.lock() = Digest {
-                    tag: Some(tag.clone()),
-                    ended: true,
-                    ..Digest::default()
-                };
+                *result_digest.0.lock() = Digest::of_tag(&tag);
                 Outcome::Done(tag)
             }
             Outcome::Rows {
@@ -267,6 +256,38 @@ impl Session {
             },
             other => other,
         }
+    }
+
+    /// Logs a schema change for which [`crate::ddl::is_repeatable`] holds.
+    pub(super) fn record_change_for_replay(&mut self, values: &Arc<SettingValues>, tag: &str) {
+        if let Some(result_digest) = self.log_statement(None, Arc::from([]), values) {
+            *result_digest.0.lock() = Digest::of_tag(tag);
+        }
+    }
+
+    /// Appends the current statement to the log, and returns its empty digest. Discards a log that is full.
+    fn log_statement(
+        &mut self,
+        prepared: Option<&Arc<Prepared>>,
+        params: Arc<[Datum]>,
+        values: &Arc<SettingValues>,
+    ) -> Option<Arc<ResultDigest>> {
+        let log = &mut self.transaction.as_mut()?.replay_log;
+        log.take_if(|log| log.steps.len() >= STEPS_MAX);
+        let log = log.as_mut()?;
+        let result_digest = Arc::new(ResultDigest::default());
+        log.statements += 1;
+        log.steps.push(Step::Statement(ReplayStatement {
+            what: match prepared {
+                Some(prepared) => ReplaySource::Prepared(Arc::clone(prepared)),
+                None => ReplaySource::Text(Arc::clone(&self.text)),
+            },
+            params,
+            settings: Arc::clone(values),
+            time: self.statement_time,
+            result_digest: Arc::clone(&result_digest),
+        }));
+        Some(result_digest)
     }
 
     /// Replays the open transaction in a new KV transaction after a conflict.
@@ -348,11 +369,20 @@ impl Session {
                 let [one] = parsed.as_slice() else {
                     return Ok(false);
                 };
-                if !is_query_or_dml(&one.statement) {
-                    return Ok(false);
+                match &one.statement {
+                    parse::Statement::Ddl(change) => {
+                        // The statement that has met the conflict may read the past.
+                        let as_of = self.source_as_of.take();
+                        let tag = self.try_ddl(change, false).boxed().await;
+                        self.source_as_of = as_of;
+                        Outcome::Done(tag?)
+                    }
+                    statement if is_query_or_dml(statement) => {
+                        let work = StatementToRun::Unprepared(statement);
+                        self.run_with_retries(&work, params, false).await?
+                    }
+                    _ => return Ok(false),
                 }
-                let work = StatementToRun::Unprepared(&one.statement);
-                self.run_with_retries(&work, params, false).await?
             }
         };
         Ok(Digest::of(outcome, result_digest.is_ordered).await? == result_digest)

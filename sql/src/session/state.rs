@@ -560,7 +560,7 @@ impl Session {
         })
     }
 
-    /// Runs a schema change.
+    /// Runs a schema change, with a restart or replay after a conflict.
     pub(crate) async fn run_ddl(
         &mut self,
         statement: &SchemaChange,
@@ -574,13 +574,13 @@ impl Session {
                     self.prepare_retry(&error);
                     self.back_off(attempt).await?;
                 }
-                Err(error) => return Err(error),
+                Err(error) => self.replay(error, attempt).await?,
             }
             attempt += 1;
         }
     }
 
-    async fn try_ddl(
+    pub(super) async fn try_ddl(
         &mut self,
         statement: &SchemaChange,
         is_whole_txn: bool,
@@ -592,6 +592,8 @@ impl Session {
         if interrupts.run(locking.boxed()).await? {
             (_, catalog) = self.begin_kv_statement().await?;
         }
+        let is_repeatable = runner.source_as_of.is_none()
+            && ddl::is_repeatable(statement, &catalog, &runner.values.search_path);
         let done = interrupts
             .run(Box::pin(ddl::execute(
                 statement,
@@ -608,6 +610,8 @@ impl Session {
         }
         if is_whole_txn {
             self.commit_sole_statement().await?;
+        } else if is_repeatable {
+            self.record_change_for_replay(&runner.values, &done.tag);
         }
         for notice in done.notices {
             self.shared.notice(notice);
