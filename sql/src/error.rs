@@ -249,6 +249,10 @@ impl std::ops::Deref for SqlError {
     }
 }
 
+/// The `routine` of the error for a prepared statement whose result type has changed. By this name asyncpg, pgJDBC
+/// and others know to prepare it again.
+pub const STALE_STATEMENT_ROUTINE: &str = "RevalidateCachedQuery";
+
 impl SqlError {
     /// An error with a state and a message.
     pub fn new(state: SqlState, message: impl Into<Cow<'static, str>>) -> Self {

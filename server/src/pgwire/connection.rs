@@ -21,7 +21,7 @@ use pontoon_sql::{SqlError, SqlState, scheduling};
 
 use super::admission::SessionSlot;
 use super::frames::{self, Frame, Frontend};
-use super::io::{Io, Stream, WaitOutcome};
+use super::io::{Io, OutputMark, Stream, WaitOutcome};
 use super::{out, transcode};
 use crate::metrics::Metrics;
 
@@ -66,6 +66,8 @@ pub(crate) struct Connection<S> {
     /// The unnamed portal, kept out of `portals` because it is by far the most used.
     pub(crate) unnamed: Option<Portal>,
     pub(crate) portals: HashMap<String, Portal>,
+    /// The portal of the last Bind and the start of its answer, while only Describe has followed.
+    pub(crate) last_bind: Option<(String, OutputMark)>,
     /// When the idle timeout of the current wait expires. Notifications do not renew it.
     idle_until: Option<Instant>,
     /// Frames are dropped up to the next Sync.
@@ -101,6 +103,7 @@ impl<S: Stream> Connection<S> {
             slot: Arc::new(slot),
             unnamed: None,
             portals: HashMap::new(),
+            last_bind: None,
             idle_until: None,
             skipping: false,
             ending: false,
@@ -288,10 +291,15 @@ impl<S: Stream> Connection<S> {
             // As PostgreSQL: COPY frames outside COPY are dropped, whatever they hold.
             Err(_) if matches!(frame.kind, b'd' | b'c' | b'f') => return Next::Continue,
             Err(e) => {
-                self.fail_batch(e);
+                // PostgreSQL looks the statement of a Bind up before it reads the rest.
+                let unknown = frame
+                    .bound_statement()
+                    .and_then(|name| self.session.describe_statement(name).err());
+                self.fail_batch(unknown.unwrap_or(e));
                 return Next::Continue;
             }
         };
+        let last_bind = self.last_bind.take();
         let done = match message {
             Frontend::Query(sql) => {
                 Box::pin(self.query(sql)).await;
@@ -305,8 +313,14 @@ impl<S: Stream> Connection<S> {
                 parameters,
                 formats,
             } => self.bind(portal, statement, parameters, formats).await,
-            Frontend::Describe(target, name) => self.describe(target, name),
-            Frontend::Execute { portal, rows_max } => self.execute(portal, rows_max).await,
+            Frontend::Describe(target, name) => {
+                self.last_bind = last_bind;
+                self.describe(target, name)
+            }
+            Frontend::Execute { portal, rows_max } => {
+                let done = self.execute(portal, rows_max).await;
+                done.inspect_err(|error| self.retract_stale_bind(last_bind, portal, error))
+            }
             Frontend::Close(target, name) => {
                 self.close(target, name);
                 Ok(())

@@ -5,13 +5,14 @@
 
 use std::time::Instant;
 
+use pontoon_sql::error::STALE_STATEMENT_ROUTINE;
 use pontoon_sql::result::{Format, Outcome, ResultStream, RowsTag, WireValue};
 use pontoon_sql::types::Oid;
 use pontoon_sql::{SqlError, SqlState};
 
 use super::connection::{Connection, Portal};
 use super::frames::{self, Frontend, Target};
-use super::io::Stream;
+use super::io::{OutputMark, Stream};
 use super::out;
 use super::rows::RowEncoder;
 use super::simple::{rows_in, rows_tag};
@@ -51,8 +52,24 @@ impl<S: Stream> Connection<S> {
         let bound = session.bind(portal, statement, parameters, &formats);
         io.run_cancellable(cancel, bound).await?;
         self.put_portal(portal, Portal::Bound(formats));
+        self.last_bind = Some((portal.to_owned(), self.io.mark()));
         self.io.out.extend_from_slice(out::BIND_COMPLETE);
         Ok(())
+    }
+
+    /// PostgreSQL finds at Bind that a statement's result type has changed, and some drivers prepare it again only
+    /// if they have not seen BindComplete. The session finds it at Execute, which reads the catalog anyway.
+    pub(crate) fn retract_stale_bind(
+        &mut self,
+        bind: Option<(String, OutputMark)>,
+        portal: &str,
+        error: &SqlError,
+    ) {
+        if let Some((_, mark)) = bind.filter(|(name, _)| name == portal)
+            && error.routine == Some(STALE_STATEMENT_ROUTINE)
+        {
+            self.io.retract(mark);
+        }
     }
 
     pub(crate) fn describe(&mut self, target: Target, name: &str) -> Result<(), SqlError> {

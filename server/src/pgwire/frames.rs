@@ -189,11 +189,16 @@ impl Frame {
             b'f' => Frontend::CopyFail(r.text()?),
             _ => return Ok(Frontend::FunctionCall),
         };
-        if r.rest.is_empty() {
-            Ok(message)
-        } else {
-            Err(violation("invalid message format"))
-        }
+        r.end().map(|()| message)
+    }
+
+    /// The name of the statement, if the frame is a Bind that has one.
+    pub(crate) fn bound_statement(&self) -> Option<&str> {
+        let mut r = Reader {
+            frame: &self.body,
+            rest: &self.body,
+        };
+        (self.kind == b'B').then(|| r.text().and_then(|_| r.text()).ok())?
     }
 }
 
@@ -202,7 +207,27 @@ struct Reader<'a> {
     rest: &'a [u8],
 }
 
+/// Decodes a list of format codes.
+fn formats(codes: &[[u8; 2]]) -> Result<Vec<Format>, SqlError> {
+    let format = |code: &[u8; 2]| match i16::from_be_bytes(*code) {
+        0 => Ok(Format::Text),
+        1 => Ok(Format::Binary),
+        other => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("unsupported format code: {other}"),
+        )),
+    };
+    codes.iter().map(format).collect()
+}
+
 impl<'a> Reader<'a> {
+    fn end(&self) -> Result<(), SqlError> {
+        match self.rest.is_empty() {
+            true => Ok(()),
+            false => Err(violation("invalid message format")),
+        }
+    }
+
     fn bytes(&mut self, n: usize) -> Result<&'a [u8], SqlError> {
         let (head, rest) = self
             .rest
@@ -259,47 +284,40 @@ impl<'a> Reader<'a> {
         Ok(Frontend::Parse { name, sql, types })
     }
 
-    fn formats(&mut self) -> Result<Vec<Format>, SqlError> {
+    fn format_codes(&mut self) -> Result<&'a [[u8; 2]], SqlError> {
         let n = usize::from(self.u16()?);
-        self.bytes(n * 2)?
-            .chunks_exact(2)
-            .map(
-                |c| match i16::from_be_bytes(c.try_into().unwrap_or_default()) {
-                    0 => Ok(Format::Text),
-                    1 => Ok(Format::Binary),
-                    other => Err(SqlError::new(
-                        SqlState::INVALID_PARAMETER_VALUE,
-                        format!("unsupported format code: {other}"),
-                    )),
-                },
-            )
-            .collect()
+        Ok(self.bytes(n * 2)?.as_chunks().0)
     }
 
+    /// A wrong length is reported before a wrong format code.
     fn bind(&mut self) -> Result<Frontend<'a>, SqlError> {
         let (portal, statement) = (self.text()?, self.text()?);
-        let formats = self.formats()?;
+        let codes = self.format_codes()?;
         let n = usize::from(self.u16()?);
-        if formats.len() > 1 && formats.len() != n {
+        if codes.len() > 1 && codes.len() != n {
             return Err(violation(format!(
                 "bind message has {} parameter formats but {n} parameters",
-                formats.len()
+                codes.len()
             )));
         }
         let mut parameters = Vec::with_capacity(n.min(self.rest.len() / 4));
-        for i in 0..n {
-            let format = match formats.as_slice() {
-                [] => Format::Text,
-                [one] => *one,
-                many => many.get(i).copied().unwrap_or(Format::Text),
-            };
+        for _ in 0..n {
             let bytes = match usize::try_from(self.i32()?) {
                 Ok(length) => Some(self.frame.slice_ref(self.bytes(length)?)),
                 Err(_) => None,
             };
-            parameters.push(WireValue { bytes, format });
+            parameters.push(WireValue {
+                bytes,
+                format: Format::Text,
+            });
         }
-        let formats = self.formats()?;
+        let result_codes = self.format_codes()?;
+        self.end()?;
+        // A single code applies to all parameters.
+        for (parameter, format) in parameters.iter_mut().zip(formats(codes)?.iter().cycle()) {
+            parameter.format = *format;
+        }
+        let formats = formats(result_codes)?;
         Ok(Frontend::Bind {
             portal,
             statement,

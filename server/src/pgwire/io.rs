@@ -43,6 +43,13 @@ pub(crate) enum WaitOutcome {
     Shutdown,
 }
 
+/// A position in the output buffer.
+#[derive(Clone, Copy)]
+pub(crate) struct OutputMark {
+    generation: u64,
+    length: usize,
+}
+
 /// Socket and buffers.
 pub(crate) struct Io<S> {
     socket: S,
@@ -54,6 +61,8 @@ pub(crate) struct Io<S> {
     encoding: Option<Encoding>,
     /// The length of the start of `out` that is already in the client's encoding.
     converted: usize,
+    /// Counts the conversions and flushes of `out`, which void an [`OutputMark`].
+    generation: u64,
     shutdown: Shutdown,
     /// Signals that another session has terminated this one.
     pub(crate) termination: Termination,
@@ -70,6 +79,7 @@ impl<S: Stream> Io<S> {
             out: Vec::new(),
             encoding: None,
             converted: 0,
+            generation: 0,
             shutdown: Shutdown::new(shutdown),
             termination: Termination::default(),
             closed: false,
@@ -121,6 +131,22 @@ impl<S: Stream> Io<S> {
             super::transcode::outgoing(&frames, earlier, &mut self.out);
         }
         self.converted = self.out.len();
+        self.generation += 1;
+    }
+
+    /// The current end of the output.
+    pub(crate) fn mark(&self) -> OutputMark {
+        OutputMark {
+            generation: self.generation,
+            length: self.out.len(),
+        }
+    }
+
+    /// Discards the output after `mark`, unless it has been converted or sent.
+    pub(crate) fn retract(&mut self, mark: OutputMark) {
+        if mark.generation == self.generation {
+            self.out.truncate(mark.length);
+        }
     }
 
     /// Writes all output.

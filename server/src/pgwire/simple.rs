@@ -42,6 +42,7 @@ impl<S: Stream> Connection<S> {
 
     async fn query_inner(&mut self, sql: &str) -> Result<(), SqlError> {
         self.unnamed = None;
+        self.session.close_statement("");
         let statements = self.session.split(sql)?;
         if statements.is_empty() {
             self.session.finish().await?;

@@ -12,7 +12,7 @@ use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::engine::context::now_micros;
 use crate::engine::run::{BoundExecutable, Runner, output_of};
-use crate::error::{SqlError, SqlState};
+use crate::error::{STALE_STATEMENT_ROUTINE, SqlError, SqlState};
 use crate::parse::statement::StatementClass;
 use crate::parse::{Parsed, Statement};
 use crate::types::Oid;
@@ -149,8 +149,7 @@ impl Prepared {
         if !same {
             let message = "cached plan must not change result type";
             let mut error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-            // By this name asyncpg, pgJDBC and others know to prepare the statement again.
-            error.0.routine = Some("RevalidateCachedQuery");
+            error.0.routine = Some(STALE_STATEMENT_ROUTINE);
             return Err(error);
         }
         *cache = Some(Cached {
@@ -183,8 +182,9 @@ impl Session {
     }
 
     pub(super) fn remove_statement(&mut self, name: &str) -> Option<Arc<Prepared>> {
+        let removed = self.statements.remove(name)?;
         self.shared.listed_statements.lock().remove(name);
-        self.statements.remove(name)
+        Some(removed)
     }
 
     pub(super) fn clear_statements(&mut self) {
