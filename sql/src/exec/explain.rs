@@ -12,7 +12,7 @@ use crate::error::SqlError;
 use crate::exec::point::PointPlan;
 use crate::parse::depth::with_ample_stack;
 use crate::plan::build;
-use crate::plan::node::{Access, InvertedAccess, JoinType, KeyAccess, Op, Plan};
+use crate::plan::node::{Access, InvertedAccess, KeyAccess, Op, Plan};
 use crate::plan::prune::children;
 use crate::result::Outcome;
 use crate::types::registry::registry;
@@ -31,7 +31,7 @@ use super::vector::explain_fragments::assign_fragments;
 pub struct ExplainOptions {
     /// Run the statement and measure.
     pub analyze: bool,
-    /// VERBOSE: accepted, but without effect.
+    /// Show the columns that each operator outputs.
     pub verbose: bool,
     /// Omit row estimates.
     pub no_costs: bool,
@@ -67,6 +67,8 @@ pub async fn explain(
         cx: &cx,
         options,
         names: HashMap::new(),
+        outputs: HashMap::new(),
+        scans: HashMap::new(),
         report: ExplainReport::default(),
     };
     let (statement, started) = (&executable.statement, Instant::now());
@@ -142,6 +144,10 @@ struct Printer<'a> {
     cx: &'a ExecContext,
     options: ExplainOptions,
     names: HashMap<ColId, String>,
+    /// How VERBOSE shows a column: with its table, or as the expression that computes it.
+    outputs: HashMap<ColId, String>,
+    /// The number of scans of each table so far. Later ones get a suffix, in place of an alias.
+    scans: HashMap<String, usize>,
     report: ExplainReport,
 }
 
@@ -325,8 +331,57 @@ impl Printer<'_> {
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
     fn plan(&mut self, plan: &Plan, depth: usize) {
+        let first = self.report.plan.len();
+        self.operators(plan, depth);
+        if self.options.verbose {
+            let texts = self.output_texts(plan);
+            let ids = plan.columns.iter().map(|column| column.id);
+            self.outputs.extend(ids.zip(texts.iter().cloned()));
+            // A projection has no line of its own, and replaces the output of its input.
+            if let Some(PlanLine::Operator(operator)) = self.report.plan.get_mut(first) {
+                operator.output = texts;
+            }
+        }
+    }
+
+    /// The columns of an operator whose inputs have been printed.
+    fn output_texts(&mut self, plan: &Plan) -> Vec<String> {
+        let table = match &plan.op {
+            Op::Scan(scan) => Some(scan.table.name.as_str()),
+            Op::Virtual { table, .. } => Some(table.name),
+            _ => None,
+        };
+        if let Some(table) = table {
+            let earlier = self.scans.entry(table.to_owned()).or_default();
+            let suffix = if *earlier == 0 {
+                String::new()
+            } else {
+                format!("_{earlier}")
+            };
+            *earlier += 1;
+            return Vec::from_iter(
+                plan.columns
+                    .iter()
+                    .map(|column| format!("{table}{suffix}.{}", column.name)),
+            );
+        }
+        let text = |expr: &Expr| match expr {
+            Expr::Column(id, _) if let Some(known) = self.outputs.get(id) => known.clone(),
+            other => self.expr(other),
+        };
+        match &plan.op {
+            Op::Project { exprs, .. } => exprs.iter().map(text).collect(),
+            _ => Vec::from_iter(
+                plan.columns
+                    .iter()
+                    .map(|column| text(&Expr::Column(column.id, column.ty))),
+            ),
+        }
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each operator")]
+    fn operators(&mut self, plan: &Plan, depth: usize) {
         let rows = Some(plan.rows);
         match &plan.op {
             Op::Project { input, .. } => return self.plan(input, depth),
@@ -394,14 +449,13 @@ impl Printer<'_> {
                 let method = if *lateral || keys.is_empty() {
                     "Nested Loop"
                 } else {
-                    "Hash"
+                    "Hash Join"
                 };
-                let name = match (kind, method) {
-                    (JoinType::Inner, "Hash") => "Hash Join".to_owned(),
-                    (JoinType::Inner, other) => other.to_owned(),
-                    (kind, other) => format!("{other} {kind:?} Join"),
+                let operator = ShownOperator {
+                    join_type: Some(*kind),
+                    ..self.operator(depth, method, rows)
                 };
-                self.line(depth, &name, rows);
+                self.report.plan.push(PlanLine::Operator(operator));
                 if !keys.is_empty() {
                     let parts: Vec<String> = keys
                         .iter()

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value, json};
 
+use crate::plan::node::JoinType;
+
 /// An operator of the plan.
 #[derive(Default)]
 pub(super) struct ShownOperator {
@@ -13,6 +15,10 @@ pub(super) struct ShownOperator {
     pub(super) kind: String,
     /// It is the write itself, and `kind` is its command.
     pub(super) is_write: bool,
+    /// Set for a join, whose `kind` is its method.
+    pub(super) join_type: Option<JoinType>,
+    /// Its columns, with VERBOSE.
+    pub(super) output: Vec<String>,
     pub(super) index: Option<String>,
     /// What it reads or writes, with the key of that in JSON.
     pub(super) object: Option<(&'static str, String)>,
@@ -50,15 +56,21 @@ pub(super) struct ExplainReport {
 
 type Object = Map<String, Value>;
 
+const JOIN_TYPE: &str = "Join Type";
+
 fn milliseconds(ms: f64) -> Value {
     json!((ms * 1_000.0).round() / 1_000.0)
 }
 
 impl ShownOperator {
     fn text(&self) -> String {
+        let kind = match self.join_type {
+            None | Some(JoinType::Inner) => self.kind.clone(),
+            Some(other) => format!("{} {other:?} Join", self.kind.trim_end_matches(" Join")),
+        };
         let mut line = match self.depth {
-            0 => self.kind.clone(),
-            depth => format!("{}->  {}", " ".repeat(depth * 6 - 4), self.kind),
+            0 => kind,
+            depth => format!("{}->  {kind}", " ".repeat(depth * 6 - 4)),
         };
         line.extend(self.index.iter().map(|index| format!(" using {index}")));
         line.extend(self.object.iter().map(|(_, name)| format!(" on {name}")));
@@ -85,6 +97,11 @@ impl ShownOperator {
                 .flatten()
                 .map(|(key, text)| (key.to_owned(), json!(text))),
         );
+        node.extend(
+            self.join_type
+                .map(|kind| (JOIN_TYPE.to_owned(), json!(format!("{kind:?}")))),
+        );
+        node.extend((!self.output.is_empty()).then(|| ("Output".to_owned(), json!(self.output))));
         let rows = self.rows.and_then(|rows| format!("{rows:.0}").parse().ok());
         node.extend(rows.map(|rows| ("Plan Rows".to_owned(), Value::Number(rows))));
         node
@@ -94,12 +111,15 @@ impl ShownOperator {
 /// Ends the operators of `path`, which leads down from a root, until `depth` of them are left.
 fn close_below(path: &mut Vec<Object>, depth: usize, roots: &mut Vec<Object>) {
     while path.len() > depth
-        && let Some(node) = path.pop()
+        && let Some(mut node) = path.pop()
     {
         let Some(parent) = path.last_mut() else {
             return roots.push(node);
         };
+        let is_join = parent.contains_key(JOIN_TYPE);
         if let Value::Array(children) = parent.entry("Plans").or_insert_with(|| json!([])) {
+            let side = ["Outer", "Inner"].get(children.len()).filter(|_| is_join);
+            node.extend(side.map(|side| ("Parent Relationship".to_owned(), json!(side))));
             children.push(Value::Object(node));
         }
     }
@@ -109,11 +129,25 @@ impl ExplainReport {
     /// The lines of the format TEXT.
     pub(super) fn text(&self) -> Vec<String> {
         let indent = |depth: &usize| " ".repeat(depth * 6 + 2);
-        let mut lines = Vec::from_iter(self.plan.iter().map(|line| match line {
-            PlanLine::Operator(operator) => operator.text(),
-            PlanLine::Detail(depth, name, value) => format!("{}{name}: {value}", indent(depth)),
-            PlanLine::Cte(depth, cte) => format!("{}CTE {cte}", indent(depth)),
-        }));
+        let mut lines = Vec::new();
+        for line in &self.plan {
+            match line {
+                PlanLine::Operator(operator) => {
+                    lines.push(operator.text());
+                    if !operator.output.is_empty() {
+                        lines.push(format!(
+                            "{}Output: {}",
+                            indent(&operator.depth),
+                            operator.output.join(", ")
+                        ));
+                    }
+                }
+                PlanLine::Detail(depth, name, value) => {
+                    lines.push(format!("{}{name}: {value}", indent(depth)))
+                }
+                PlanLine::Cte(depth, cte) => lines.push(format!("{}CTE {cte}", indent(depth))),
+            }
+        }
         if let (Some(first), Some(Measured { rows, time_ms })) = (lines.first_mut(), &self.measured)
         {
             let time = time_ms
