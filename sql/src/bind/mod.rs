@@ -17,6 +17,7 @@
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
+//! * `suggestion`: the hint for a misspelled column.
 //! * `view_rename`: rewrites that text after a relation or column is renamed. `view_write`: writes through
 //!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
 //! * `system_column`: `ctid`, `xmin` and `xmax`. `current_of`: WHERE CURRENT OF a cursor.
@@ -70,6 +71,7 @@ pub mod steps;
 pub(crate) mod stored;
 mod subquery;
 mod subscript;
+mod suggestion;
 mod system_column;
 mod table_function;
 mod table_oid;

@@ -9,6 +9,7 @@ use sqlparser::ast::{Ident, NamedWindowDefinition};
 use super::access::ColumnWatch;
 use super::lock::TableKey;
 use super::match_marker::MatchMarker;
+use super::suggestion::suggest_column;
 use super::system_column::{RowVersion, is_system};
 use super::table_oid::{TABLEOID, TableOid};
 use super::tree::{AggCall, ColId, Column, Expr, WindowCall};
@@ -504,38 +505,10 @@ impl<'p> Level<'p> {
             None => format!("column \"{name}\" does not exist"),
         };
         let e = SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position);
-        match self.nearest(table, name) {
+        match suggest_column(self.visible_tables(), table, name) {
             Some(hint) => e.with_hint(hint),
             None => e,
         }
-    }
-
-    /// Suggests the closest column name for an error hint, as PostgreSQL does.
-    fn nearest(&self, table: Option<&str>, name: &str) -> Option<String> {
-        let mut best: Option<(usize, String)> = None;
-        let mut tied = false;
-        for t in &self.ns.tables {
-            for c in &t.columns {
-                let mut distance = edit_distance(name, &c.name);
-                if let Some(q) = table {
-                    distance += edit_distance(q, &t.alias);
-                }
-                if distance > 3 || distance > name.len() / 2 {
-                    continue;
-                }
-                let text = format!("{}.{}", t.alias, c.name);
-                match &best {
-                    Some((d, _)) if *d < distance => {}
-                    Some((d, _)) if *d == distance => tied = true,
-                    _ => {
-                        tied = false;
-                        best = Some((distance, text));
-                    }
-                }
-            }
-        }
-        best.filter(|_| !tied)
-            .map(|(_, text)| format!("Perhaps you meant to reference the column \"{text}\"."))
     }
 }
 
@@ -545,23 +518,4 @@ fn ambiguous(name: &str, position: usize) -> SqlError {
         format!("column reference \"{name}\" is ambiguous"),
     )
     .at(position)
-}
-
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        if let Some(first) = row.first_mut() {
-            *first = left;
-        }
-        for (cell, cb) in row.iter_mut().skip(1).zip(&b) {
-            let substituted = diagonal + usize::from(ca != *cb);
-            diagonal = *cell;
-            left = substituted.min(left + 1).min(diagonal + 1);
-            *cell = left;
-        }
-    }
-    row.last().copied().unwrap_or(0)
 }
