@@ -397,6 +397,69 @@ def notifications_do_not_renew_the_idle_timeout(connection: psycopg.Connection) 
     raise AssertionError("the session has outlived its timeout")
 
 
+def list_tables(connection: psycopg.Connection, pattern: str) -> None:
+    connection.execute("SELECT relname FROM pg_class WHERE relname LIKE %s", (pattern,)).fetchall()
+
+
+@check
+def schema_changes_of_others_fail_only_those_who_saw_them(connection: psycopg.Connection) -> None:
+    with psycopg.connect() as builder:
+        list_tables(builder, "py\\_t")
+        connection.execute("CREATE TABLE py_b (n int)")
+        builder.execute("CREATE TABLE py_t (n int)")
+        builder.commit()
+
+        builder.execute("CREATE TEMP TABLE staged (n serial, note text)")
+        builder.execute("INSERT INTO staged (note) VALUES ('a'), ('b')")
+        list_tables(builder, "py\\_t")
+        builder.execute("INSERT INTO py_t SELECT n FROM staged")
+        connection.execute("DROP TABLE py_b")
+        builder.commit()
+        assert builder.execute("INSERT INTO staged DEFAULT VALUES RETURNING n").fetchone() == (3,)
+        assert builder.execute("SELECT count(*), sum(n) FROM py_t").fetchone() == (2, 3)
+        builder.commit()
+
+        list_tables(builder, "py\\_b")
+        connection.execute("CREATE TABLE py_b (n int)")
+        is_postgres = connection.execute("SELECT to_regnamespace('pontoon_internal') IS NULL").fetchone() == (True,)
+        if not is_postgres:
+            fails_with(errors.SerializationFailure, builder, "DROP TABLE py_t")
+            builder.rollback()
+
+
+@check
+def explain_shows_which_columns_an_outer_join_pads(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE py_t (id int PRIMARY KEY, parent int)")
+    query = "SELECT b.id, a.id FROM py_t a LEFT JOIN py_t b ON b.id = a.parent"
+    (((explained,),),) = connection.execute(f"EXPLAIN (VERBOSE, FORMAT JSON) {query}").fetchall()
+    plan = explained["Plan"]
+    inner = next(child for child in plan["Plans"] if child["Parent Relationship"] == "Inner")
+    assert plan["Join Type"] == "Left", plan
+    assert [column in inner["Output"] for column in plan["Output"]] == [True, False], plan
+
+
+@check
+def hints_name_the_nearest_columns(connection: psycopg.Connection) -> None:
+    connection.execute("CREATE TABLE py_t (total int, note text)")
+    for query, meant in (
+        ("SELECT (SELECT nota) FROM py_t", 'the column "py_t.note"'),
+        ("SELECT totl FROM py_t a, py_t b", 'the column "a.total" or the column "b.total"'),
+        ("SELECT totl FROM py_t a, py_t b, py_t c", None),
+    ):
+        try:
+            connection.execute(query)
+            raise AssertionError(f"{query} has succeeded")
+        except errors.UndefinedColumn as error:
+            assert error.diag.message_hint == (meant and f"Perhaps you meant to reference {meant}."), query
+
+
+@check
+def a_simple_query_drops_the_unnamed_statement(connection: psycopg.Connection) -> None:
+    connection.pgconn.prepare(b"", b"SELECT 1")
+    connection.pgconn.exec_(b"SELECT 2")
+    assert connection.pgconn.exec_prepared(b"", []).error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"26000"
+
+
 def clean(connection):
     for letter in "bmptrec":
         connection.execute(f"DROP TABLE IF EXISTS py_{letter}")

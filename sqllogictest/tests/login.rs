@@ -18,10 +18,14 @@ use pontoon_sqllogictest::wire::{
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Runs psql with further connection options; returns the role of its session, or else its error.
-fn log_in_by(mut psql: Command, options: &str) -> String {
+fn log_in_by(psql: Command, options: &str) -> String {
+    answer(psql, options, "SELECT current_user")
+}
+
+fn answer(mut psql: Command, options: &str, query: &str) -> String {
     let options = format!("host=127.0.0.1 dbname=postgres {options}");
     let exit = psql
-        .args(["-XAtw", "-c", "SELECT current_user", &options])
+        .args(["-XAtw", "-c", query, &options])
         .output()
         .unwrap();
     String::from_utf8_lossy(&[exit.stdout, exit.stderr].concat())
@@ -270,6 +274,23 @@ fn host_rules_demand_certificates_and_a_flag_overrides_them() {
     );
     let with = |options: &str, user: &str| log_in(port, &format!("{options} user={user}"));
     assert_eq!(with(&signed, "ann"), "ann");
+    let own_tls = |options: &str| {
+        let query = "SELECT ssl, version, client_dn, issuer_dn, client_serial > 0 FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+        answer(
+            Command::new(postgres_program("psql")),
+            &format!("port={port} {options}"),
+            query,
+        )
+    };
+    assert_eq!(
+        own_tls(&format!("{signed} user=ann")),
+        "t|TLSv1.3|/CN=ann|/CN=authority|t"
+    );
+    assert_eq!(
+        own_tls("user=postgres sslmode=require ssl_max_protocol_version=TLSv1.2"),
+        "t|TLSv1.2|||"
+    );
+    assert_eq!(own_tls("user=postgres sslmode=disable"), "f||||");
     assert_eq!(
         with(&signed, "cid password=p channel_binding=require"),
         "cid"

@@ -67,6 +67,7 @@ pub(crate) async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
             settings: vec![("application_name".to_owned(), "pontoon demo".to_owned())],
             pid: 0,
             client: None,
+            encryption: None,
         };
         let mut session = engine.session(start).await?;
         match run(&mut session, script).await {

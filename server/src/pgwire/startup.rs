@@ -320,6 +320,7 @@ async fn open<S: Stream>(
         settings,
         pid,
         client: Some(client.peer),
+        encryption: channel.map(|channel| channel.encryption.clone()),
     };
     let session = engine.open_session(login, start).await?;
     let answer = &mut io.out;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use pontoon_sql::types::backend::{ClientCertificate, Encryption};
 use ring::digest;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring::default_provider};
@@ -10,7 +11,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, ServerConnection};
+use tokio_rustls::rustls::{ProtocolVersion, RootCertStore, ServerConfig, ServerConnection};
+use x509_certificate::rfc3280::Name;
 use x509_certificate::{DigestAlgorithm, X509Certificate};
 
 /// PostgreSQL's ALPN identifier.
@@ -24,7 +26,7 @@ pub(crate) struct Tls {
     checks_clients: bool,
 }
 
-/// What authentication needs to know of an encrypted connection.
+/// What authentication and monitoring need to know of an encrypted connection.
 pub(super) struct Channel {
     /// The hash of the server's certificate, to which SCRAM binds the exchange.
     pub(super) binding: Option<Arc<[u8]>>,
@@ -32,6 +34,7 @@ pub(super) struct Channel {
     pub(super) checks_clients: bool,
     /// The common name in the client's verified certificate, empty if it has none; `None` without a certificate.
     pub(super) client_name: Option<String>,
+    pub(super) encryption: Encryption,
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -75,6 +78,51 @@ fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
     Some(digest::digest(algorithm, certificate).as_ref().into())
 }
 
+/// A distinguished name as OpenSSL prints it on one line.
+fn one_line(name: &Name) -> String {
+    let parts = name.iter_attributes().map(|attribute| {
+        let oid = attribute.typ.to_string();
+        let label = match oid.as_str() {
+            "2.5.4.3" => "CN",
+            "2.5.4.6" => "C",
+            "2.5.4.7" => "L",
+            "2.5.4.8" => "ST",
+            "2.5.4.10" => "O",
+            "2.5.4.11" => "OU",
+            "0.9.2342.19200300.100.1.25" => "DC",
+            "1.2.840.113549.1.9.1" => "emailAddress",
+            other => other,
+        };
+        format!("/{label}={}", attribute.to_string().unwrap_or_default())
+    });
+    parts.collect()
+}
+
+fn encryption(
+    connection: &ServerConnection,
+    certificate: Option<&CertificateDer<'_>>,
+) -> Encryption {
+    let suite = connection
+        .negotiated_cipher_suite()
+        .and_then(|suite| suite.suite().as_str());
+    let cipher = suite.unwrap_or_default().replace("TLS13_", "TLS_");
+    let version = match connection.protocol_version() {
+        Some(ProtocolVersion::TLSv1_2) => "TLSv1.2",
+        _ => "TLSv1.3",
+    };
+    let certificate = certificate.and_then(|der| X509Certificate::from_der(der).ok());
+    Encryption {
+        version: version.to_owned(),
+        bits: if cipher.contains("AES_128") { 128 } else { 256 },
+        cipher,
+        certificate: certificate.map(|certificate| ClientCertificate {
+            subject: one_line(certificate.subject_name()),
+            serial: certificate.serial_number_asn1().as_slice().to_vec(),
+            issuer: one_line(certificate.issuer_name()),
+        }),
+    }
+}
+
 impl Tls {
     /// Reads the certificate chain, its key and the authorities of clients. The error says which file is wrong.
     pub(crate) fn read(
@@ -112,6 +160,7 @@ impl Tls {
             binding: self.binding.clone(),
             checks_clients: self.checks_clients,
             client_name: certificate.map(|der| name(der).unwrap_or_default()),
+            encryption: encryption(connection, certificate),
         }
     }
 }

@@ -158,7 +158,7 @@ fn trimming_cast(kind: CastKind) -> CastKind {
 }
 
 fn has_text_io(oid: Oid) -> bool {
-    matches!(oid, Oid::RECORD | Oid::VOID)
+    matches!(oid, Oid::RECORD | Oid::RECORD_ARRAY | Oid::VOID)
         || registry().type_info(oid).is_some_and(|t| t.kind != 'p')
 }
 

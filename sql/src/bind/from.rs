@@ -553,6 +553,9 @@ impl Binder<'_> {
                 )?;
                 if v.kind == 'r' {
                     self.reserve_table_oid(&mut ns, v.oid, &columns);
+                    if let Some(table) = ns.tables.first_mut() {
+                        table.row_version = Some(RowVersion::Computed(self.cx.catalog.version));
+                    }
                 }
                 Ok((Rel::Virtual { table: v, columns }, ns))
             }

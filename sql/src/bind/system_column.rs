@@ -14,6 +14,9 @@ use crate::error::SqlError;
 use crate::types::registry::{Comparison, registry};
 use crate::types::{Datum, Oid, PgType};
 
+/// Lower transaction ids have special meanings.
+const FIRST_XID: u32 = 3;
+
 /// Which version of its rows a table in a scope stands for.
 #[derive(Clone, Debug)]
 pub(crate) enum RowVersion {
@@ -23,6 +26,8 @@ pub(crate) enum RowVersion {
     Written,
     /// Likewise with ON CONFLICT DO UPDATE. The column is true if the row existed before.
     Upserted(Column),
+    /// A row of a catalog table, which is computed from this version of the catalog.
+    Computed(u64),
 }
 
 /// Whether a name is that of one of PostgreSQL's system columns, other than `tableoid`.
@@ -143,8 +148,27 @@ impl NamedTable {
         self.row_version.is_some() || self.table_oid.is_some()
     }
 
+    /// Tools compare the `xmin` of a catalog row to learn whether its object has changed, so that of all rows changes
+    /// with the catalog's version.
+    fn catalog_xmin(&self, version: u64) -> NamedColumn {
+        let xid = u32::try_from(version % u64::from(u32::MAX - FIRST_XID)).unwrap_or_default();
+        let xid = Expr::Const(Datum::Oid(Oid(FIRST_XID + xid)), PgType::new(Oid::XID));
+        NamedColumn {
+            name: Arc::from("xmin"),
+            expr: match &self.match_marker {
+                Some(marker) => marker.guard(xid),
+                None => xid,
+            },
+            origin: None,
+            watch: None,
+        }
+    }
+
     /// A column for which [`is_system`] holds.
     pub(super) fn system_column(&self, name: &str) -> Result<NamedColumn, SqlError> {
+        if let (Some(RowVersion::Computed(version)), "xmin") = (&self.row_version, name) {
+            return Ok(self.catalog_xmin(*version));
+        }
         let (Some(table), Some(version)) = (&self.table, &self.row_version) else {
             return Err(unsupported(name));
         };

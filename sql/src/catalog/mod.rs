@@ -10,7 +10,7 @@
 //! * `collation`: finds collations by OID, by name and in stored SQL.
 //! * `role`: roles. `verifier`: their stored passwords. `host_rules`: which clients may log in.
 //! * `securable`: objects with an owner and grants. `rights`: what a role may do with them.
-//! * `policy`: row-level security.
+//! * `policy`: row-level security. `role_use`: what depends on a role.
 //! * `advisory`: encodes the key of an advisory lock as bytes.
 //! * `names`: resolves relation names, and generates default ones. `oids`: allocates OIDs.
 //! * `virtual_tables`: tables that are computed when they are read, such as those of pg_catalog.
@@ -45,6 +45,7 @@ pub(crate) mod pretty;
 pub(crate) mod recent;
 pub(crate) mod rights;
 pub mod role;
+pub(crate) mod role_use;
 mod row_type;
 pub(crate) mod rows;
 pub mod securable;

@@ -9,6 +9,7 @@ use super::execute::Ddl;
 use crate::catalog::desc::{CatalogSnapshot, FIRST_USER_OID, Relation, TableDesc};
 use crate::catalog::rights::denied;
 use crate::catalog::role::RoleDesc;
+use crate::catalog::role_use::{Dependent, RoleUse};
 use crate::catalog::securable::{DefaultAclDesc, Securable};
 use crate::error::{Severity, SqlError, SqlState};
 use crate::parse::access::RoleName;
@@ -232,87 +233,48 @@ impl Ddl {
         Ok(())
     }
 
-    /// A line for each dependency of `objects` on a role, in the order of their OIDs.
-    fn uses_of_role(
-        &self,
-        role: Oid,
-        objects: impl Iterator<Item = Securable>,
-    ) -> Vec<(Oid, String)> {
-        let mut lines = Vec::new();
-        for object in objects {
+    /// What the error of DROP ROLE says of a dependency.
+    fn use_text(&self, used: &RoleUse<'_>) -> String {
+        let object_text = |object: &Securable| {
             let (kind, name) = object.kind_and_name();
-            let text = || match self.catalog().relation(object.oid()) {
+            match self.catalog().relation(object.oid()) {
                 Some(relation) => format!("{kind} {}", self.display_name(&relation)),
                 None => format!("{kind} {name}"),
-            };
-            let mut add = |line| lines.push((object.oid(), line));
-            match object.grants() {
-                _ if object.owner() == role => add(format!("owner of {}", text())),
-                Some((_, grants)) if grants.acl.iter().any(|acl| acl.mentions(role)) => {
-                    add(format!("privileges for {}", text()))
-                }
-                _ => {}
             }
-            if let (Securable::Relation(table), false) = (&object, object.owner() == role) {
-                let is_granted = |attnum| {
-                    table
-                        .grants
-                        .columns
-                        .get(attnum)
-                        .is_some_and(|acl| acl.mentions(role))
-                };
-                for (_, column) in table
-                    .live_columns()
-                    .filter(|(_, column)| is_granted(&column.attnum))
-                {
-                    add(format!(
-                        "privileges for column {} of {}",
-                        column.name,
-                        text()
-                    ));
-                }
-            }
-        }
-        lines
-    }
-
-    fn uses_in_database(&self, role: Oid, catalog: &CatalogSnapshot) -> Vec<(Oid, String)> {
-        let mut lines = self.uses_of_role(role, catalog.securables());
-        for table in catalog.tables.values() {
-            let policies = table
-                .row_security
-                .policies
-                .iter()
-                .filter(|policy| policy.roles.contains(&role));
-            lines.extend(policies.map(|policy| {
-                (
-                    policy.oid,
-                    format!("target of {}", self.policy_text(table, policy)),
+        };
+        let how = if used.is_owner {
+            "owner of"
+        } else {
+            "privileges for"
+        };
+        match &used.dependent {
+            Dependent::Object(object) => format!("{how} {}", object_text(object)),
+            Dependent::Column(table, attnum) => {
+                let column = table.columns.iter().find(|column| column.attnum == *attnum);
+                let relation = object_text(&Securable::Relation(Arc::clone(table)));
+                format!(
+                    "{how} column {} of {relation}",
+                    column.map_or("", |column| &column.name)
                 )
-            }));
+            }
+            Dependent::Policy(table, policy) => {
+                format!("target of {}", self.policy_text(table, policy))
+            }
+            Dependent::DefaultAcl(own) => {
+                format!("{how} {}", default_acl_text(self.catalog(), own))
+            }
         }
-        for own in catalog
-            .default_acls
-            .values()
-            .filter(|own| own.role == role || own.acl.mentions(role))
-        {
-            let how = if own.role == role {
-                "owner of"
-            } else {
-                "privileges for"
-            };
-            lines.push((own.oid, format!("{how} {}", default_acl_text(catalog, own))));
-        }
-        lines
     }
 
     /// Fails if an object in any database belongs to the role or grants it something.
     pub(super) async fn check_role_unused(&self, role: &RoleDesc) -> Result<(), SqlError> {
-        let mut uses = self.uses_of_role(role.oid, self.catalog().shared_securables());
-        uses.extend(self.uses_in_database(role.oid, self.catalog()));
-        uses.sort_by_key(|(oid, _)| *oid);
+        let mut uses = self.catalog().shared_role_uses();
+        uses.extend(self.catalog().role_uses());
+        uses.retain(|used| used.role == role.oid);
+        uses.sort_by_key(|used| used.dependent.oid());
         let unlisted = uses.len().saturating_sub(LISTED_MAX);
-        let mut lines = Vec::from_iter(uses.into_iter().take(LISTED_MAX).map(|(_, line)| line));
+        let mut lines =
+            Vec::from_iter(uses.iter().take(LISTED_MAX).map(|used| self.use_text(used)));
         lines.extend((unlisted > 0).then(|| format!("and {unlisted} other objects")));
         // This transaction may have changed the catalog, which other sessions must not see. It holds the catalog's
         // lock, so the committed state of the other databases stays as it is.
@@ -329,7 +291,12 @@ impl Ddl {
                 .of(database.oid)
                 .load(&committed)
                 .await?;
-            match self.uses_in_database(role.oid, &objects).len() {
+            match objects
+                .role_uses()
+                .iter()
+                .filter(|used| used.role == role.oid)
+                .count()
+            {
                 0 => {}
                 1 => lines.push(format!("1 object in database {}", database.name)),
                 count => lines.push(format!("{count} objects in database {}", database.name)),

@@ -43,7 +43,7 @@ use crate::types::UserTypes;
 use crate::types::acl::Privileges;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{
-    Activity, Backend, BackendState, ListedCursor, ListedStatement, Progress, Signal,
+    Activity, Backend, BackendState, Encryption, ListedCursor, ListedStatement, Progress, Signal,
 };
 use crate::types::datetime::{DateStyle, IntervalStyle, Zone};
 use crate::types::encoding::Encoding;
@@ -60,6 +60,7 @@ pub(crate) struct SharedSession {
     pub(crate) termination: Termination,
     /// Client address and connection time in microseconds since 1970; `None` for an internal session.
     pub(crate) connection: Option<(SocketAddr, i64)>,
+    pub(crate) encryption: Option<Encryption>,
     pub(crate) activity: Mutex<Activity>,
     /// The role that has logged in, and its name at that time.
     pub(crate) login_role: Oid,
@@ -129,6 +130,7 @@ impl SharedSession {
             channels: Channels::new(&engine.notifier, database),
             termination: Termination::default(),
             connection: None,
+            encryption: None,
             activity: Mutex::default(),
             engine,
             user,

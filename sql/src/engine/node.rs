@@ -54,6 +54,8 @@ pub struct SessionStart {
     pub pid: i32,
     /// Client address; `None` for an internal session.
     pub client: Option<SocketAddr>,
+    /// `None` without TLS.
+    pub encryption: Option<crate::types::backend::Encryption>,
 }
 
 /// The SQL layer of a node.

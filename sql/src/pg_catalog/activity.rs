@@ -1,14 +1,15 @@
-//! pg_stat_activity: the sessions of all nodes.
+//! pg_stat_activity and pg_stat_ssl: the sessions of all nodes.
 
+use num_bigint::BigInt;
 use pontoon_kv::concurrency::LockInfo;
 
 use super::row::*;
 use crate::catalog::advisory::decode_key;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::error::SqlError;
-use crate::types::Datum;
 use crate::types::backend::{Backend, BackendState};
 use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid, PgType, io};
 
 /// What stands for the statement of another role.
 pub(super) const HIDDEN_QUERY: &str = "<insufficient privilege>";
@@ -35,7 +36,7 @@ pub(super) fn pg_stat_activity(
             Datum::Oid(role),
             text_or_null(rights.roles().get(role).map(|role| role.name.as_str())),
             Datum::text(backend.application),
-            Datum::text(address),
+            io::input(&address, PgType::new(Oid::INET), cx).unwrap_or(NULL),
             NULL,
             Datum::Int4(i32::from(port)),
             time(Some(backend.started)),
@@ -60,6 +61,46 @@ pub(super) fn pg_stat_activity(
         row
     };
     Ok(cx.backends()?.into_iter().map(row).collect())
+}
+
+/// The columns of pg_stat_ssl.
+const SSL_COLUMNS: usize = 8;
+
+/// The sessions that the current role may watch.
+pub(super) fn pg_stat_ssl(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let rights = catalog.rights(cx.current_role());
+    let row = |backend: Backend| {
+        let mut row = vec![
+            Datum::Int4(backend.pid),
+            Datum::Bool(backend.encryption.is_some()),
+        ];
+        if let Some(tls) = backend.encryption {
+            row.extend([
+                Datum::text(tls.version),
+                Datum::text(tls.cipher),
+                Datum::Int4(tls.bits),
+            ]);
+            if let Some(certificate) = tls.certificate {
+                let serial = BigInt::from_signed_bytes_be(&certificate.serial).to_string();
+                let serial = io::input(&serial, PgType::new(Oid::NUMERIC), cx)?;
+                row.extend([
+                    Datum::text(certificate.subject),
+                    serial,
+                    Datum::text(certificate.issuer),
+                ]);
+            }
+        }
+        row.resize(SSL_COLUMNS, NULL);
+        Ok(row)
+    };
+    let backends = cx.backends()?.into_iter();
+    backends
+        .filter(|backend| rights.may_watch(backend.role))
+        .map(row)
+        .collect()
 }
 
 /// The type and the name of a wait event.

@@ -162,7 +162,6 @@ pub fn describe(
             text_or_null(registry().function(oid(0)).map(function_arguments))
         }
         "pg_get_function_result" => text_or_null(registry().function(oid(0)).map(function_result)),
-        "pg_encoding_to_char" => Datum::text(if number(0) == 6 { "UTF8" } else { "" }),
         "pg_describe_object" => text_or_null(object_text(s, oid(0), oid(1))),
         "pg_tablespace_location" => Datum::text(""),
         "pg_relation_is_publishable" => Datum::Bool(table(s, oid(0)).is_some()),

@@ -13,9 +13,10 @@
 //! * `objects`: the rows of schemas, databases, comments and similar objects.
 //! * `key_text`, `NamedSpan`: keys and key spans of the key-value store, formatted for display.
 //! * `definitions`: prints views, indexes and constraints as SQL. `statements`: pg_stat_statements.
-//! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity.
+//! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity and pg_stat_ssl.
 //! * `roles`, `grants`, `policies`: the rows of these. `inquiry`: `has_table_privilege` and its kin.
-//! * `row`: builds catalog rows.
+//! * `counters`: pg_stat_user_tables and its kin.
+//! * `role_uses`: pg_shdepend. `row`: builds catalog rows.
 //! * `session_views`: pg_settings, pg_cursors and the like. `lock_mode`: `pg_locks.mode`.
 
 mod access_methods;
@@ -23,6 +24,7 @@ mod activity;
 mod cluster;
 mod collations;
 mod constraints;
+mod counters;
 mod definitions;
 mod describe;
 mod domains;
@@ -38,6 +40,7 @@ mod policies;
 mod progress;
 mod registered;
 mod relations;
+mod role_uses;
 mod roles;
 mod row;
 mod session_views;

@@ -1,5 +1,5 @@
-//! The catalog rows of schemas, databases and comments, and of the built-in languages and
-//! tablespaces. Literal OIDs are PostgreSQL's: 10 is the role `postgres`.
+//! The catalog rows of schemas, databases and comments, and of the built-in languages, tablespaces and text
+//! search configurations. Literal OIDs are PostgreSQL's: 10 is the role `postgres`.
 
 use super::access_methods::{ACCESS_METHODS, PG_AM};
 use super::collations::PG_COLLATION;
@@ -17,10 +17,14 @@ use crate::catalog::listing::Listing;
 use crate::error::SqlError;
 use crate::types::acl::{Acl, AclClass, POSTGRES_ROLE, PUBLIC_ROLE, Privileges};
 use crate::types::registry::EvalContext;
+use crate::types::search::Configuration;
 use crate::types::{Datum, Oid};
 
 /// Oid of pg_database.
 pub(super) const PG_DATABASE: u32 = 1262;
+
+/// The only parser of text search.
+const DEFAULT_PARSER: Oid = Oid(3722);
 
 type Rows = Result<Vec<Row>, SqlError>;
 
@@ -36,6 +40,15 @@ pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
         fixed_oid(2246),
         NULL,
     ]])
+}
+
+pub(super) fn pg_ts_config(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let row = |own: &Configuration| {
+        let [oid, schema, owner, parser] =
+            [own.oid, PG_CATALOG, POSTGRES_ROLE, DEFAULT_PARSER].map(Datum::Oid);
+        vec![oid, Datum::text(own.name), schema, owner, parser]
+    };
+    Ok(Configuration::all().iter().map(row).collect())
 }
 
 pub(super) fn pg_tablespace(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

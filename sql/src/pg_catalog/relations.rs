@@ -10,8 +10,8 @@ use super::registered::{storage_of, type_facts};
 use super::row::*;
 use super::tables::TABLES;
 use crate::catalog::desc::{
-    CatalogSnapshot, ColumnDesc, FIRST_USER_OID, Identity, IndexDesc, IndexKind, RelationKind,
-    SequenceDesc, TableDesc,
+    CatalogSnapshot, ColumnDesc, Identity, IndexDesc, IndexKind, RelationKind, SequenceDesc,
+    TableDesc,
 };
 use crate::catalog::listing::Listing;
 use crate::catalog::temporary::TEMPORARY;
@@ -564,7 +564,7 @@ fn views(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
 }
 
 /// The relations that store rows: tables and materialized views.
-fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
+pub(super) fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
     s.tables
         .values()
         .map(AsRef::as_ref)
@@ -703,40 +703,4 @@ pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         ])
     };
     s.sequences.values().map(|q| row(q)).collect()
-}
-
-/// The counters are not tracked, so they are NULL rather than zero.
-pub(super) fn pg_stat_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |x: &TableDesc| {
-        let mut row = vec![
-            Datum::Oid(x.oid),
-            Datum::text(x.schema_name.as_str()),
-            Datum::text(x.name.as_str()),
-        ];
-        row.resize(23, NULL);
-        row
-    };
-    Ok(stored(s)
-        .filter(|x| x.oid.0 >= FIRST_USER_OID)
-        .map(row)
-        .collect())
-}
-
-pub(super) fn pg_stat_indexes(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let mut rows = Vec::new();
-    for table in stored(s) {
-        for index in &table.indexes {
-            rows.push(vec![
-                Datum::Oid(table.oid),
-                Datum::Oid(index.oid),
-                Datum::text(table.schema_name.as_str()),
-                Datum::text(table.name.as_str()),
-                Datum::text(index.name.as_str()),
-                NULL,
-                NULL,
-                NULL,
-            ]);
-        }
-    }
-    Ok(rows)
 }

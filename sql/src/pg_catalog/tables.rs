@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use super::row::Row;
 use super::{
-    access_methods, activity, cluster, constraints, extension, information_schema, locks, objects,
-    partitions, registered, relations, roles, session_views, sizes, statements,
+    access_methods, activity, cluster, constraints, counters, extension, information_schema, locks,
+    objects, partitions, registered, relations, roles, session_views, sizes, statements,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::listing::KeyKind;
@@ -79,7 +79,7 @@ fn parse(line: &'static str) -> Option<VirtualTable> {
     })
 }
 
-/// The type of that name; any type not listed here, such as inet, maps to text.
+/// The type of that name; any type not listed here, such as anyarray, maps to text.
 fn column_type(name: &str) -> Oid {
     match name {
         "bool" => Oid::BOOL,
@@ -99,6 +99,7 @@ fn column_type(name: &str) -> Oid {
         "float8" => Oid::FLOAT8,
         "varchar" => Oid::VARCHAR,
         "timestamptz" => Oid::TIMESTAMPTZ,
+        "inet" => Oid::INET,
         "interval" => Oid::INTERVAL,
         "numeric" => Oid::NUMERIC,
         "regtype" => Oid::REGTYPE,
@@ -170,8 +171,17 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_sequences" => relations::pg_sequences,
         "pg_stat_progress_copy" => super::progress::copy,
         "pg_stat_progress_create_index" => super::progress::create_index,
-        "pg_stat_user_tables" | "pg_stat_all_tables" => relations::pg_stat_tables,
-        "pg_stat_user_indexes" | "pg_stat_all_indexes" => relations::pg_stat_indexes,
+        "pg_stat_user_tables" | "pg_stat_all_tables" => counters::of_tables::<23>,
+        "pg_stat_xact_user_tables"
+        | "pg_stat_xact_all_tables"
+        | "pg_statio_user_tables"
+        | "pg_statio_all_tables" => counters::of_tables::<11>,
+        "pg_stat_user_indexes" | "pg_stat_all_indexes" => counters::of_indexes::<8>,
+        "pg_statio_user_indexes" | "pg_statio_all_indexes" => counters::of_indexes::<7>,
+        "pg_statio_user_sequences" | "pg_statio_all_sequences" => counters::of_sequences::<5>,
+        "pg_stat_ssl" => activity::pg_stat_ssl,
+        "pg_shdepend" => super::role_uses::pg_shdepend,
+        "pg_ts_config" => objects::pg_ts_config,
         "pg_depend" => constraints::pg_depend,
         "pg_shdescription" => objects::pg_shdescription,
         "pg_namespace" => objects::pg_namespace,

@@ -32,6 +32,7 @@ impl SharedSession {
             pid: self.pid,
             database: self.catalog.database,
             role: self.login_role,
+            encryption: self.encryption.clone(),
             user: self.user.clone(),
             application: self.values().show("application_name").unwrap_or_default(),
             client: (client.ip().to_canonical().to_string(), client.port()),

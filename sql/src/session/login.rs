@@ -205,6 +205,7 @@ impl Engine {
         check_connectable(&catalog, role, &database)?;
         let mut shared = self.shared_session(&catalog, role, &database, &start)?;
         shared.connection = start.client.map(|client| (client, now_micros()));
+        shared.encryption.clone_from(&start.encryption);
         let session = Session::new(shared);
         session
             .shared

@@ -43,6 +43,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
         settings: Vec::new(),
         pid: NEXT_PID.fetch_add(1, Ordering::Relaxed),
         client: Some(([127, 0, 0, 1], 1).into()),
+        encryption: None,
     };
     Client(crate::engine::cancel::wait_blocking(engine.session(start)).unwrap())
 }

@@ -249,12 +249,6 @@ impl Acl {
         items.fold(HeldPrivileges::default(), |sum, item| sum | item.held)
     }
 
-    pub(crate) fn mentions(&self, role: Oid) -> bool {
-        self.0
-            .iter()
-            .any(|item| item.grantee == role || item.grantor == role)
-    }
-
     fn item_mut(&mut self, like: &AclItem) -> Option<&mut AclItem> {
         let mut items = self.0.iter_mut();
         items.find(|item| (item.grantee, item.grantor) == (like.grantee, like.grantor))

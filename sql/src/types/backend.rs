@@ -31,9 +31,12 @@ pub struct Backend {
     pub pid: i32,
     /// Its database.
     pub database: Oid,
-    /// The role that has logged in. Other nodes get it beside this struct.
+    /// The role that has logged in. Other nodes get it and `encryption` beside this struct.
     #[serde(skip)]
     pub role: Oid,
+    /// `None` without TLS.
+    #[serde(skip)]
+    pub encryption: Option<Encryption>,
     /// The name of that role at the login.
     pub user: String,
     /// `application_name`.
@@ -44,6 +47,30 @@ pub struct Backend {
     pub started: i64,
     /// Its current activity.
     pub activity: Activity,
+}
+
+/// The TLS of a session, as `pg_stat_ssl` shows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Encryption {
+    /// Such as `TLSv1.3`.
+    pub version: String,
+    /// The cipher suite.
+    pub cipher: String,
+    /// The length of the cipher's key.
+    pub bits: i32,
+    /// The client's certificate.
+    pub certificate: Option<ClientCertificate>,
+}
+
+/// What identifies a certificate.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClientCertificate {
+    /// Such as `/O=shop/CN=ann`.
+    pub subject: String,
+    /// Big-endian, in two's complement.
+    pub serial: Vec<u8>,
+    /// In the form of `subject`.
+    pub issuer: String,
 }
 
 /// The per-statement state of a session.

@@ -58,6 +58,38 @@ const UNSUPPORTED: [&str; 5] = [
     "MULEINTERNAL",
 ];
 
+/// The name of each encoding of PostgreSQL and its most bytes in a character. The position is its number.
+#[rustfmt::skip]
+const NUMBERED: [(&str, i32); 42] = [
+    ("SQL_ASCII", 1), ("EUC_JP", 3), ("EUC_CN", 3), ("EUC_KR", 3), ("EUC_TW", 4), ("EUC_JIS_2004", 3), ("UTF8", 4),
+    ("MULE_INTERNAL", 4), ("LATIN1", 1), ("LATIN2", 1), ("LATIN3", 1), ("LATIN4", 1), ("LATIN5", 1), ("LATIN6", 1),
+    ("LATIN7", 1), ("LATIN8", 1), ("LATIN9", 1), ("LATIN10", 1), ("WIN1256", 1), ("WIN1258", 1), ("WIN866", 1),
+    ("WIN874", 1), ("KOI8R", 1), ("WIN1251", 1), ("WIN1252", 1), ("ISO_8859_5", 1), ("ISO_8859_6", 1),
+    ("ISO_8859_7", 1), ("ISO_8859_8", 1), ("WIN1250", 1), ("WIN1253", 1), ("WIN1254", 1), ("WIN1255", 1),
+    ("WIN1257", 1), ("KOI8U", 1), ("SJIS", 2), ("BIG5", 2), ("GBK", 2), ("UHC", 2), ("GB18030", 4), ("JOHAB", 3),
+    ("SHIFT_JIS_2004", 2),
+];
+
+/// The name and the most bytes in a character of the encoding with that number.
+pub(crate) fn numbered(number: i64) -> Option<(&'static str, i32)> {
+    NUMBERED.get(usize::try_from(number).ok()?).copied()
+}
+
+/// The number of the encoding with any of its names.
+pub(crate) fn number_of(name: &str) -> Option<usize> {
+    let wanted = match Encoding::named(name, String::new) {
+        Ok(Some(encoding)) => folded(encoding.name),
+        _ => folded(name).replace("UNICODE", "UTF8"),
+    };
+    NUMBERED.iter().position(|(own, _)| folded(own) == wanted)
+}
+
+/// A name in upper case and without punctuation.
+fn folded(name: &str) -> String {
+    name.to_ascii_uppercase()
+        .replace(|c: char| !c.is_ascii_alphanumeric(), "")
+}
+
 /// An encoding other than UTF-8.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoding {
@@ -76,9 +108,7 @@ impl Encoding {
         name: &str,
         invalid: impl FnOnce() -> String,
     ) -> Result<Option<Self>, SqlError> {
-        let folded = name
-            .to_ascii_uppercase()
-            .replace(|c: char| !c.is_ascii_alphanumeric(), "");
+        let folded = folded(name);
         let is_it = |own: &str, others: &str| {
             own == folded || others.split_whitespace().any(|other| other == folded)
         };

@@ -85,7 +85,7 @@ pub mod record;
 mod regclass;
 pub mod registry;
 mod representation;
-mod search;
+pub(crate) mod search;
 pub mod serialize;
 pub mod sort_key;
 pub mod statistics;

@@ -89,23 +89,7 @@ pub(super) fn type_oid(text: &str, cx: &dyn EvalContext) -> Option<Oid> {
         }
         None => name.to_owned(),
     };
-    let bare = without_modifier
-        .strip_prefix("pg_catalog.")
-        .unwrap_or(&without_modifier);
-    let bare = bare
-        .strip_prefix('"')
-        .and_then(|b| b.strip_suffix('"'))
-        .map_or_else(
-            || bare.to_ascii_lowercase(),
-            |quoted| {
-                if quoted == "char" {
-                    "\"char\"".to_owned()
-                } else {
-                    quoted.to_owned()
-                }
-            },
-        );
-    let oid = registry().type_named(&bare).or_else(|| {
+    let oid = built_in_type(&without_modifier).or_else(|| {
         let mut parts = split_name(name).ok()?;
         let (name, schema) = (parts.pop()?, parts.pop());
         cx.types().user_type_named(schema.as_deref(), &name)
@@ -114,6 +98,21 @@ pub(super) fn type_oid(text: &str, cx: &dyn EvalContext) -> Option<Oid> {
         registry().array_of(oid)
     } else {
         Some(oid)
+    }
+}
+
+/// The built-in type of a name that may be quoted and qualified by pg_catalog.
+fn built_in_type(text: &str) -> Option<Oid> {
+    let parts = split_name(text).ok()?;
+    let (name, may_be_keyword) = match parts.as_slice() {
+        [name] => (name, !text.starts_with('"')),
+        [schema, name] if schema == "pg_catalog" => (name, false),
+        _ => return None,
+    };
+    match name.as_str() {
+        // The keyword means bpchar.
+        "char" if !may_be_keyword => Some(Oid::CHAR),
+        name => registry().type_named(name),
     }
 }
 

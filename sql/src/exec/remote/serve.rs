@@ -71,8 +71,8 @@ pub(super) enum PeerRequest {
     ContendedTables(ContendedTablesRequest),
     /// Asks for the progress of long statements.
     Progress,
-    /// Like `Backends`, with the OID of each session's role.
-    BackendsWithRoles(BackendsRequest),
+    /// Like `Backends`, with each session's TLS and the OID of its role.
+    BackendsWithLogins(BackendsRequest),
 }
 
 /// Cluster-wide id of a running fragment: a random id of the gateway's process, and a counter.
@@ -173,9 +173,12 @@ impl Cursors {
                 sessions.mark_contended(request).await;
                 Reply::Page(Page::default())
             }
-            PeerRequest::BackendsWithRoles(request) => {
+            PeerRequest::BackendsWithLogins(request) => {
                 let all = sessions.backends(request).into_iter();
-                Reply::BackendsWithRoles(all.map(|one| (one.role, one)).collect())
+                Reply::BackendsWithLogins(
+                    all.map(|one| (one.role, one.encryption.clone(), one))
+                        .collect(),
+                )
             }
             PeerRequest::Progress => {
                 let all = sessions.backends(BackendsRequest::default()).into_iter();

@@ -59,11 +59,15 @@ pub(crate) struct BackendsRequest {
 impl BackendsRequest {
     /// Sends the request; `None` without a valid response.
     pub(crate) async fn ask(self, sql_peers: &SqlPeers, node: NodeId) -> Option<Vec<Backend>> {
-        let request = PeerRequest::BackendsWithRoles(self);
-        if let Some(Reply::BackendsWithRoles(all)) = send(sql_peers, node, request).await {
+        let request = PeerRequest::BackendsWithLogins(self);
+        if let Some(Reply::BackendsWithLogins(all)) = send(sql_peers, node, request).await {
             return Some(
                 all.into_iter()
-                    .map(|(role, one)| Backend { role, ..one })
+                    .map(|(role, encryption, one)| Backend {
+                        role,
+                        encryption,
+                        ..one
+                    })
                     .collect(),
             );
         }

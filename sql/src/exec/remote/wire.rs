@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{Fields, Recovery, Severity, SqlError, SqlState};
 use crate::exec::error::from_arrow;
 use crate::types::Oid;
-use crate::types::backend::{Backend, Progress};
+use crate::types::backend::{Backend, Encryption, Progress};
 use crate::types::statistics::StatementStatistics;
 
 /// A reply.
@@ -42,8 +42,8 @@ pub(super) enum Reply {
     Statistics(Vec<StatementStatistics>),
     /// The pid and the progress of each session that runs a long statement.
     Progress(Vec<(i32, Progress)>),
-    /// Sessions, each with its role.
-    BackendsWithRoles(Vec<(Oid, Backend)>),
+    /// Sessions, each with its role and its TLS.
+    BackendsWithLogins(Vec<(Oid, Option<Encryption>, Backend)>),
 }
 
 /// Final statistics of a shuffle producer.

@@ -175,6 +175,7 @@ async fn another_session_sees_the_progress() {
         settings: Vec::new(),
         pid: 2,
         client: Some(([127, 0, 0, 1], 1).into()),
+        encryption: None,
     };
     let mut loader = engine.session(start).await.unwrap();
     let parsed = loader.split("COPY t FROM STDIN WHERE id > 1").unwrap();

@@ -7,6 +7,7 @@ use crate::error::{SqlError, SqlState};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
+use crate::types::encoding;
 use crate::types::encoding::Encoding;
 use crate::types::errors::invalid_parameter;
 use crate::types::io;
@@ -218,31 +219,17 @@ fn num_nonnulls(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 
 fn encoding_name(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(Datum::text(match a.int(0)? {
-        0 => "SQL_ASCII",
-        6 => "UTF8",
-        8 => "LATIN1",
-        _ => "",
-    }))
+    Ok(Datum::text(
+        encoding::numbered(a.int(0)?).map_or("", |(name, _)| name),
+    ))
 }
 fn encoding_number(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(
-        match a
-            .text(0)?
-            .to_ascii_uppercase()
-            .replace(['-', '_'], "")
-            .as_str()
-        {
-            "UTF8" | "UNICODE" => 6,
-            "SQLASCII" => 0,
-            "LATIN1" | "ISO88591" => 8,
-            _ => -1,
-        },
+        encoding::number_of(a.text(0)?).map_or(-1, |number| number as i32),
     ))
 }
-/// The maximum bytes per character; encoding 6 is UTF8.
 fn encoding_length(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
-    Ok(Datum::Int4(if a.int(0)? == 6 { 4 } else { 1 }))
+    Ok(encoding::numbered(a.int(0)?).map_or(Datum::Null, |(_, bytes)| Datum::Int4(bytes)))
 }
 fn utf8(_: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::text("UTF8"))

@@ -82,7 +82,9 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         other if let Some(ops) = TypeOps::of(other) => (ops.input)(text)?,
         other if let Some(types) = RangeType::of(other) => types.input(text, other, cx)?,
         other => match registry().type_info(other) {
-            Some(info) if info.category == 'A' => array_io::parse(text, &info, ty.typmod, cx)?,
+            Some(info) if info.category == 'A' || other == Oid::RECORD_ARRAY => {
+                array_io::parse(text, &info, ty.typmod, cx)?
+            }
             Some(info) if info.kind == 'p' => {
                 return Err(SqlError::new(
                     crate::error::SqlState::FEATURE_NOT_SUPPORTED,

@@ -75,6 +75,10 @@ pub(crate) struct Configuration {
 }
 
 impl Configuration {
+    pub(crate) fn all() -> &'static [Self] {
+        &CONFIGURATIONS
+    }
+
     /// The configuration of that name, with or without its schema.
     pub(crate) fn named(name: &str) -> Result<&'static Self, SqlError> {
         let name = name.trim_start_matches("pg_catalog.");

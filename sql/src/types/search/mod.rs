@@ -25,7 +25,7 @@ mod vector;
 mod vector_functions;
 mod web;
 
-pub(super) use configuration::Configuration;
+pub(crate) use configuration::Configuration;
 pub(super) use functions::{parse_query, receive, scalars, send};
 pub(super) use matching::term_query;
 pub(super) use order::{append_key, has_key};

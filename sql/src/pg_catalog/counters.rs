@@ -1,0 +1,46 @@
+//! The views pg_stat_* and pg_statio_* of tables, indexes and sequences. Tools also use them to list these objects.
+//! Their counters are not tracked, so they are NULL rather than zero. `WIDTH` is the number of a view's columns.
+
+use super::relations::stored;
+use super::row::*;
+use crate::catalog::desc::CatalogSnapshot;
+use crate::error::SqlError;
+use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid};
+
+type Rows = Result<Vec<Row>, SqlError>;
+
+fn row(oids: &[Oid], names: &[&str], width: usize) -> Row {
+    let mut row = Vec::from_iter(oids.iter().copied().map(Datum::Oid));
+    row.extend(names.iter().copied().map(Datum::text));
+    row.resize(width, NULL);
+    row
+}
+
+pub(super) fn of_tables<const WIDTH: usize>(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    Ok(stored(s)
+        .map(|table| row(&[table.oid], &[&table.schema_name, &table.name], WIDTH))
+        .collect())
+}
+
+pub(super) fn of_indexes<const WIDTH: usize>(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = stored(s).flat_map(|table| {
+        let indexes = table.indexes.iter();
+        indexes.map(|index| {
+            row(
+                &[table.oid, index.oid],
+                &[&table.schema_name, &table.name, &index.name],
+                WIDTH,
+            )
+        })
+    });
+    Ok(rows.collect())
+}
+
+pub(super) fn of_sequences<const WIDTH: usize>(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let rows = s.sequences.values().filter_map(|sequence| {
+        let schema = s.schemas.get(&sequence.schema)?;
+        Some(row(&[sequence.oid], &[&schema.name, &sequence.name], WIDTH))
+    });
+    Ok(rows.collect())
+}
