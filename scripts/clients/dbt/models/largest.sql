@@ -1,0 +1,2 @@
+{{ config(materialized='materialized_view') }}
+SELECT max(total) FROM {{ ref('orders') }}

@@ -1,0 +1,4 @@
+snapshots:
+  - name: changes
+    relation: ref('orders')
+    config: { unique_key: id, strategy: check, check_cols: all }
