@@ -9,7 +9,7 @@ use std::sync::Arc;
 use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr as Ast, ObjectName, ValueWithSpan};
 use sqlparser::tokenizer::Span;
 
-use super::coerce::{Context, category, element_of};
+use super::coerce::{Context, category, element_of, is_polymorphic};
 use super::context::Binder;
 use super::names::Level;
 use super::position_of;
@@ -75,6 +75,13 @@ impl Binder<'_> {
                 let value = catalog_text::parse_value(&text, target, self.cx.eval)?;
                 catalog_text::check_value(&value, target.oid, self.cx.eval)?;
                 Ok(Expr::Const(value, target))
+            }
+            inner
+                if is_polymorphic(target.oid)
+                    && inner.ty().oid != Oid::UNKNOWN
+                    && self.can_coerce(inner.ty().oid, target.oid, Context::Explicit) =>
+            {
+                Ok(inner)
             }
             inner => self.coerce(inner, target, Context::Explicit, position_of(expr)),
         }

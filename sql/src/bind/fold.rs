@@ -8,9 +8,10 @@
 
 use super::tree::{BoundStatement, ColId, Expr, Rel, Returning};
 use super::walk::{children_mut, parts_mut};
+use crate::error::SqlError;
 use crate::parse::depth::with_stack;
-use crate::types::registry::FunctionBody;
-use crate::types::{Datum, Oid, PgType};
+use crate::types::registry::{EvalContext, FunctionBody, Volatility};
+use crate::types::{Datum, Oid, PgType, call};
 
 /// Folds a statement.
 pub(crate) fn statement(bound: &mut BoundStatement) {
@@ -48,6 +49,45 @@ fn returning(returning: Option<&mut Returning>) {
     if let Some(returning) = returning {
         returning.exprs.iter_mut().for_each(expr);
     }
+}
+
+/// The error of a call on constants in the outermost WHERE of a folded query. PostgreSQL raises it while it plans,
+/// and so also if there is no row.
+pub(crate) fn constant_error(mut tree: &Rel, cx: &dyn EvalContext) -> Option<SqlError> {
+    loop {
+        tree = match tree {
+            Rel::Filter { predicate, .. } => return failed_call(predicate, cx),
+            Rel::Project { input, .. }
+            | Rel::Aggregate { input, .. }
+            | Rel::Distinct { input, .. }
+            | Rel::Sort { input, .. }
+            | Rel::Limit { input, .. } => input,
+            _ => return None,
+        };
+    }
+}
+
+fn failed_call(e: &Expr, cx: &dyn EvalContext) -> Option<SqlError> {
+    let constant = |arg: &Expr| match arg {
+        Expr::Const(value, _) => Some(value.clone()),
+        _ => None,
+    };
+    with_stack(|| match e {
+        Expr::Call { function, args, .. }
+            if let Some(values) = args.iter().map(constant).collect::<Option<Vec<_>>>() =>
+        {
+            let is_foldable = function.volatility == Volatility::Immutable && !function.is_long;
+            is_foldable
+                .then(|| call(function, &values, cx))?
+                .err()
+                .filter(SqlError::is_data_error)
+        }
+        Expr::Call { args, .. } | Expr::And(args) => {
+            args.iter().find_map(|arg| failed_call(arg, cx))
+        }
+        Expr::Cast { arg, .. } | Expr::Not(arg) => failed_call(arg, cx),
+        _ => None,
+    })
 }
 
 /// Folds all expressions of a tree.

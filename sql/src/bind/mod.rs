@@ -90,6 +90,7 @@ mod write;
 pub use coerce::Assignee;
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
+pub(crate) use fold::constant_error;
 pub(crate) use merge::MERGE;
 pub use split_points::KeyColumn;
 pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};

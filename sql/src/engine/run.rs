@@ -270,6 +270,10 @@ impl BoundExecutable {
         let (named, catalog) = (binder.referenced_tables.take(), binder.cx.catalog);
         let mut executable = Executable::from(bound);
         executable.requirements = binder.take_requirements();
+        executable.constant_error = executable
+            .statement
+            .source_mut()
+            .and_then(|source| crate::bind::constant_error(source, binder.cx.eval));
         Ok(Self {
             is_long: binder.has_long_call.get(),
             params: binder.parameter_types()?,

@@ -58,7 +58,7 @@ pub async fn explain(
     options: ExplainOptions,
     settings: Option<String>,
 ) -> Result<Vec<String>, SqlError> {
-    executable.check_rights(&cx)?;
+    executable.check_runnable(&cx)?;
     if options.dist {
         cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
         cx.txn.count_requests();

@@ -27,6 +27,8 @@ pub struct Executable {
     pub statement: BoundStatement,
     /// The privileges that it needs.
     pub(crate) requirements: Vec<Requirement>,
+    /// The error with which each execution fails; see [`crate::bind::constant_error`].
+    pub(crate) constant_error: Option<SqlError>,
     point: OnceLock<Option<PointPlan>>,
     plan: OnceLock<Arc<Plan>>,
     /// Whether the statement searches arrays built from parameters ([`is_parameter_array`]).
@@ -38,6 +40,7 @@ impl From<BoundStatement> for Executable {
         Self {
             statement,
             requirements: Vec::new(),
+            constant_error: None,
             point: OnceLock::new(),
             plan: OnceLock::new(),
             has_arrays: OnceLock::new(),
@@ -46,9 +49,10 @@ impl From<BoundStatement> for Executable {
 }
 
 impl Executable {
-    /// Fails unless the current role may run it.
-    pub(super) fn check_rights(&self, cx: &ExecContext) -> Result<(), SqlError> {
-        access::check(&self.requirements, &cx.catalog, cx.eval.current_role())
+    /// Fails unless the current role may run it, and its constants have values.
+    pub(super) fn check_runnable(&self, cx: &ExecContext) -> Result<(), SqlError> {
+        access::check(&self.requirements, &cx.catalog, cx.eval.current_role())?;
+        self.constant_error.clone().map_or(Ok(()), Err)
     }
 
     /// The table that it writes; `None` for a query.
