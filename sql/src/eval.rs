@@ -549,7 +549,7 @@ impl Interpreter<'_> {
     fn subquery(&self, query: &Subquery, found: &SubqueryRows) -> Result<Datum, SqlError> {
         match &query.kind {
             SubqueryKind::Exists => Ok(Datum::Bool(!found.rows.is_empty())),
-            SubqueryKind::Scalar | SubqueryKind::VolatileOperand => match found.rows.as_slice() {
+            SubqueryKind::Scalar | SubqueryKind::PerRow => match found.rows.as_slice() {
                 [] => Ok(Datum::Null),
                 [row] if query.columns.len() > 1 => {
                     let types = query.columns.iter().map(|c| c.ty.oid);

@@ -57,7 +57,8 @@ pub fn replay(
             continue;
         }
         let text = read(&folder.join(&file))?;
-        let mut client = Some(target.connect_to_empty()?);
+        // The answers were recorded in a new database.
+        let mut client = Some(target.fresh_database()?);
         let started = Instant::now();
         let mut result = FileResult {
             name: name.clone(),

@@ -90,10 +90,10 @@ impl Target {
     /// # Errors
     /// When there is no way to an empty database.
     pub fn connect_to_empty(&mut self) -> Result<Client, TargetFailure> {
-        self.files += 1;
         match self.engine {
             Engine::Postgres => self.fresh_database(),
             Engine::Pontoon => {
+                self.files += 1;
                 if self.files > 1 && self.alive() {
                     match drop_user_objects(&self.address) {
                         Ok(()) => return Ok(Client::connect(&self.address)?),
@@ -150,7 +150,8 @@ impl Target {
         Ok(())
     }
 
-    fn fresh_database(&mut self) -> Result<Client, TargetFailure> {
+    pub(crate) fn fresh_database(&mut self) -> Result<Client, TargetFailure> {
+        self.files += 1;
         let admin = Address {
             database: "postgres".to_owned(),
             ..self.address.clone()
@@ -171,7 +172,7 @@ impl Target {
     }
 }
 
-/// Drops every schema, relation, type and extension that a user made.
+/// Drops every schema, relation, type, extension, function and collation that a user made.
 fn drop_user_objects(address: &Address) -> Result<(), TargetFailure> {
     let mut client = Client::connect(address)?;
     let left = leftovers(&mut client)?;
@@ -221,7 +222,15 @@ fn leftovers(client: &mut Client) -> Result<Vec<(&'static str, String)>, WireErr
     let types = "SELECT oid::regtype FROM pg_catalog.pg_type \
                  WHERE typtype IN ('d', 'e') OR typrelid IN (SELECT oid FROM pg_catalog.pg_class WHERE relkind = 'c')";
     let extensions = "SELECT quote_ident(extname) FROM pg_catalog.pg_extension WHERE oid >= 16384";
-    for (kind, sql) in [("TYPE", types), ("EXTENSION", extensions)] {
+    let functions =
+        "SELECT oid::regprocedure FROM pg_catalog.pg_proc WHERE oid >= 16384 AND prolang = 14";
+    let collations = "SELECT oid::regcollation FROM pg_catalog.pg_collation WHERE oid >= 16384";
+    for (kind, sql) in [
+        ("TYPE", types),
+        ("EXTENSION", extensions),
+        ("FUNCTION", functions),
+        ("COLLATION", collations),
+    ] {
         let names = client.query(sql)?.rows.into_iter().flatten().flatten();
         found.extend(names.map(|name| (kind, name)));
     }

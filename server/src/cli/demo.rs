@@ -66,7 +66,7 @@ pub(crate) async fn load(engine: &Arc<Engine>) -> Result<(), SqlError> {
             database: "postgres".to_owned(),
             settings: vec![("application_name".to_owned(), "pontoon demo".to_owned())],
             pid: 0,
-            client: None,
+            endpoints: None,
             encryption: None,
         };
         let mut session = engine.session(start).await?;

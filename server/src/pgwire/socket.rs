@@ -5,13 +5,13 @@
 //! [`DisconnectProbe`] reads from any thread without a system call and without consuming input.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+use pontoon_sql::types::backend::Endpoints;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -47,9 +47,11 @@ impl Socket {
         self.reader.peek(bytes).await
     }
 
-    /// The address of the client.
-    pub(crate) fn peer(&self) -> io::Result<SocketAddr> {
-        self.reader.peer_addr()
+    pub(crate) fn endpoints(&self) -> io::Result<Endpoints> {
+        Ok(Endpoints {
+            client: self.reader.peer_addr()?,
+            server: self.reader.local_addr()?,
+        })
     }
 }
 

@@ -5,7 +5,6 @@
 //! newer connections. A start-up packet that is rejected gets a FATAL error, unless it is of protocol 2.
 
 use std::future::Future;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -14,6 +13,7 @@ use pontoon_sql::catalog::host_rules::LoginRequest;
 use pontoon_sql::engine::SessionStart;
 use pontoon_sql::error::Severity;
 use pontoon_sql::session::Session;
+use pontoon_sql::types::backend::Endpoints;
 use pontoon_sql::{SqlError, SqlState, scheduling};
 use rand::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,9 +42,11 @@ const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves a connection from its first byte to its last.
 pub(crate) async fn serve(mut socket: Socket, slot: StartupSlot, sql_listener: &SqlListener) {
-    let Ok(peer) = socket.peer() else { return };
+    let Ok(endpoints) = socket.endpoints() else {
+        return;
+    };
     let mut client = Client {
-        peer,
+        endpoints,
         channel: None,
         disconnect_probe: socket.disconnect_probe(),
     };
@@ -189,7 +191,7 @@ async fn packet<S: Stream>(socket: &mut S, input: &mut BytesMut) -> Option<Packe
 
 /// The other end of a connection.
 struct Client {
-    peer: SocketAddr,
+    endpoints: Endpoints,
     /// `None` without TLS.
     channel: Option<Channel>,
     disconnect_probe: DisconnectProbe,
@@ -288,7 +290,7 @@ async fn open<S: Stream>(
     let request = LoginRequest {
         user: &user,
         database: &database,
-        address: client.peer.ip(),
+        address: client.endpoints.client.ip(),
         is_encrypted: channel.is_some(),
     };
     let login = engine.login(&request, sql_listener.login_flags).await?;
@@ -310,7 +312,7 @@ async fn open<S: Stream>(
     };
     // psql ends its first connection when it is asked for a password.
     if let Some(error) = proved.as_ref().err().filter(|_| !io.closed) {
-        tracing::info!(client = %client.peer, "{}", error.message.replace(char::is_control, "?"));
+        tracing::info!(client = %client.endpoints.client, "{}", error.message.replace(char::is_control, "?"));
     }
     proved?;
     let slot = sql_listener.admission.session(login.is_superuser).await?;
@@ -319,7 +321,7 @@ async fn open<S: Stream>(
         database,
         settings,
         pid,
-        client: Some(client.peer),
+        endpoints: Some(client.endpoints),
         encryption: channel.map(|channel| channel.encryption.clone()),
     };
     let session = engine.open_session(login, start).await?;

@@ -19,10 +19,10 @@ use crate::catalog::role::READ_ALL_DATA;
 use crate::catalog::securable::Securable;
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::virtual_tables::VirtualTable;
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
 use crate::parse::statement::SetClause;
-use crate::types::Oid;
 use crate::types::acl::Privileges;
+use crate::types::{FunctionDesc, Oid};
 
 /// Stands for the system columns, which need the privilege on the whole table.
 const SYSTEM_ATTNUM: i16 = -1;
@@ -79,6 +79,8 @@ enum Protected {
     Schema(Oid),
     /// SELECT on a virtual table.
     Catalog(&'static VirtualTable),
+    /// EXECUTE on a user-defined function.
+    Function(Arc<FunctionDesc>),
     /// A privilege on a relation, or else on the columns with these attnums; on any column, if there are none.
     Relation(Oid, Privileges, Option<Vec<i16>>),
 }
@@ -128,6 +130,40 @@ impl Binder<'_> {
             Relation::Table(_) if self.is_in_stored_sql => {}
             Relation::Table(table) => self.require(None, Protected::Schema(table.schema), None),
         }
+    }
+
+    /// pg_dump forbids views, so that one that replaces a table cannot run functions with its rights.
+    pub(super) fn check_view_allowed(&self, view: &TableDesc) -> Result<(), SqlError> {
+        let kinds = self
+            .cx
+            .eval
+            .setting("restrict_nonsystem_relation_kind")
+            .unwrap_or_default();
+        let is_run = self.applies_policies && !self.cx.catalog.sequences.contains_key(&view.oid);
+        if is_run && kinds.to_ascii_lowercase().contains("view") {
+            let message = format!("access to non-system view \"{}\" is restricted", view.name);
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Requires what a call needs. Also within a view, the role that runs the statement needs it.
+    pub(super) fn require_call(&mut self, function: &Arc<FunctionDesc>) {
+        if !self.is_in_stored_sql {
+            self.require(None, Protected::Schema(function.schema), None);
+        }
+        self.require(None, Protected::Function(Arc::clone(function)), None);
+    }
+
+    /// Whether a requirement after the first `count` is on a stored relation.
+    pub(super) fn uses_relation_since(&self, count: usize) -> bool {
+        self.requirements
+            .iter()
+            .skip(count)
+            .any(|open| matches!(open.requirement.on, Protected::Relation(..)))
     }
 
     /// Requires SELECT on a relation that is scanned, or on the columns whose reads the result records.
@@ -205,6 +241,10 @@ pub(crate) fn check(
         match on {
             Protected::Schema(schema) => rights.check_schema(*schema, Privileges::USAGE)?,
             Protected::Catalog(table) => rights.check_catalog(table)?,
+            Protected::Function(seen) => {
+                let now = rights.catalog.functions.get(&seen.oid).unwrap_or(seen);
+                rights.check(&Securable::Function(Arc::clone(now)), Privileges::EXECUTE)?;
+            }
             Protected::Relation(oid, privilege, columns) => {
                 if let (Some(_), Some(table)) = (&catalog.present, catalog.tables.get(oid)) {
                     rights.check_past_policies(table)?;
@@ -228,7 +268,7 @@ pub(crate) fn check(
 pub(crate) fn check_lookups(all: &[Requirement], rights: &Rights<'_>) -> Result<(), SqlError> {
     all.iter().try_for_each(|requirement| match requirement.on {
         Protected::Schema(schema) => rights.check_schema(schema, Privileges::USAGE),
-        Protected::Catalog(_) | Protected::Relation(..) => Ok(()),
+        Protected::Catalog(_) | Protected::Function(_) | Protected::Relation(..) => Ok(()),
     })
 }
 

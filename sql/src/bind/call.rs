@@ -1,6 +1,8 @@
 //! Binds calls of scalar and set-returning functions, and forms that look like calls (COALESCE, NULLIF,
 //! CURRENT_DATE); dispatches aggregate and window calls.
 
+use std::sync::Arc;
+
 use sqlparser::ast::{
     Expr as Ast, Function as AstFunction, FunctionArg, FunctionArgExpr, FunctionArgOperator,
     FunctionArgumentClause, FunctionArgumentList, FunctionArguments, ObjectName, OrderByExpr,
@@ -17,7 +19,9 @@ use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::types::registry::FunctionBody;
-use crate::types::{Datum, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unordered};
+use crate::types::{
+    Datum, FunctionDesc, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unordered,
+};
 
 /// The syntax of a call, split into its name, arguments and clauses.
 pub(crate) struct CallParts<'q> {
@@ -168,6 +172,9 @@ impl Binder<'_> {
         if unqualified && let Some(done) = self.keyword_function(f, level)? {
             return Ok(done);
         }
+        if let FunctionArguments::List(list) = &f.args {
+            self.refuse_named_arguments(&f.name, &list.args)?;
+        }
         let parts = split(f)?;
         if unqualified {
             match parts.name.as_str() {
@@ -193,16 +200,6 @@ impl Binder<'_> {
         {
             return self.aggregate_call(&parts, level);
         }
-        let not_aggregate = |what: &str| {
-            SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!(
-                    "{what} specified, but {} is not an aggregate function",
-                    parts.name
-                ),
-            )
-            .at(parts.position)
-        };
         if functions
             .iter()
             .any(|f| matches!(f.body, FunctionBody::Window { .. }))
@@ -218,22 +215,24 @@ impl Binder<'_> {
             )
             .at(parts.position));
         }
-        if parts.star && !functions.is_empty() {
-            return Err(not_aggregate(&format!("{}(*)", parts.name)));
+        let overloads = self.user_functions(&f.name);
+        if !functions.is_empty() || !overloads.is_empty() {
+            refuse_aggregate_clauses(&parts)?;
         }
-        if parts.distinct && !functions.is_empty() {
-            return Err(not_aggregate("DISTINCT"));
-        }
-        if !parts.within_group.is_empty() && !functions.is_empty() {
-            return Err(not_aggregate("WITHIN GROUP"));
-        }
-        if !parts.order.is_empty() && !functions.is_empty() {
-            return Err(not_aggregate("ORDER BY"));
-        }
-        if parts.filter.is_some() && !functions.is_empty() {
-            return Err(not_aggregate("FILTER"));
-        }
-        let args = self.bind_arguments(&parts.name, &parts.args, level)?;
+        self.call_by_types(&f.name, &parts, &overloads, level)
+    }
+
+    /// Binds the arguments of a call, and chooses among the built-in functions and the user-defined `overloads`.
+    fn call_by_types(
+        &mut self,
+        written: &ObjectName,
+        parts: &CallParts<'_>,
+        overloads: &[&Arc<FunctionDesc>],
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
+        // As in PostgreSQL: JDBC passes the result of a CallableStatement as such a parameter.
+        args.retain(|arg| !matches!(arg, Expr::Param(_, ty) if ty.oid == Oid::VOID));
         if let ("pg_typeof", [one]) = (parts.name.as_str(), args.as_slice()) {
             return Ok(type_of(one, self.domain_of(one, level)));
         }
@@ -241,6 +240,12 @@ impl Binder<'_> {
             return self.collation_for(one);
         }
         let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
+        if let Some(function) = self
+            .user_overload(&parts.name, overloads, &args)
+            .map_err(|e| e.at(parts.position))?
+        {
+            return self.user_call(function, written, args.into_iter().zip(positions));
+        }
         let name = super::json_row::json_variant(&parts.name, &args);
         self.plain_call(
             name,
@@ -484,6 +489,26 @@ impl Binder<'_> {
             ty,
         })
     }
+}
+
+/// Fails if the call of a function that is no aggregate has a clause of one.
+fn refuse_aggregate_clauses(parts: &CallParts<'_>) -> Result<(), SqlError> {
+    let name = &parts.name;
+    let clause = match parts {
+        CallParts { star: true, .. } => &format!("{name}(*)"),
+        CallParts { distinct: true, .. } => "DISTINCT",
+        CallParts {
+            within_group: [_, ..],
+            ..
+        } => "WITHIN GROUP",
+        CallParts { order: [_, ..], .. } => "ORDER BY",
+        CallParts {
+            filter: Some(_), ..
+        } => "FILTER",
+        _ => return Ok(()),
+    };
+    let message = format!("{clause} specified, but {name} is not an aggregate function");
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(parts.position))
 }
 
 /// Expands a trailing array literal into separate arguments.

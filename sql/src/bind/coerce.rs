@@ -234,6 +234,29 @@ impl Binder<'_> {
         self.apply_typmod(typed, target, explicit)
     }
 
+    /// Trims the elements of an array that has kept their blanks in a written cast to `bpchar[]`, for comparison.
+    pub(super) fn trimmed_elements(&mut self, array: Expr) -> Expr {
+        match array {
+            _ if array.ty() != PgType::new(Oid::BPCHAR_ARRAY) => array,
+            Expr::Cast {
+                arg,
+                kind,
+                ty,
+                explicit,
+            } => Expr::Cast {
+                arg,
+                kind: trimming_cast(kind),
+                ty,
+                explicit,
+            },
+            Expr::Const(..) if self.fold => {
+                let kind = trimming_cast(CastKind::Array(Box::new(CastKind::Binary)));
+                self.cast(array, kind, Oid::BPCHAR_ARRAY, false)
+            }
+            _ => array,
+        }
+    }
+
     /// Casts an expression to the type of `target`. The result has a typmod only if the cast depends on it.
     fn cast_towards(&mut self, e: Expr, kind: CastKind, target: PgType, context: Context) -> Expr {
         let explicit = context == Context::Explicit;
@@ -530,6 +553,8 @@ fn same_variant(a: Oid, b: Oid) -> bool {
         | Oid::REGPROC
         | Oid::REGNAMESPACE
         | Oid::REGCONFIG
+        | Oid::REGDICTIONARY
+        | Oid::REGCOLLATION
         | Oid::REGROLE
         | Oid::REGPROCEDURE
         | Oid::REGOPER

@@ -234,7 +234,7 @@ impl Binder<'_> {
             } if domain.collation != Derivation::Default => domain.collation,
             Expr::Subquery(query) => {
                 Self::merge_all(query.columns.iter().map(|column| match query.kind {
-                    SubqueryKind::VolatileOperand => column.collation,
+                    SubqueryKind::PerRow => column.collation,
                     _ => of_column(column),
                 }))
             }

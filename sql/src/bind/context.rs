@@ -68,6 +68,8 @@ pub struct Binder<'a> {
     /// For CREATE VIEW, the edits that turn the written query into the text that the catalog stores. `None` in
     /// other statements, and within the views that the new view reads.
     pub(crate) view_edits: Option<Box<ViewEdits>>,
+    /// Set while the query of a view is bound in order to print it.
+    pub(super) view_layout: Option<Box<super::view_layout::ViewLayout>>,
     /// Checks for cancellation periodically during binding.
     pub(crate) steps: InterruptCounter,
     /// The statement has an unfolded call of a long-running function (`Function::is_long`).
@@ -112,6 +114,10 @@ pub struct Binder<'a> {
     pub(crate) member_uses: RefCell<Vec<MemberUse>>,
     /// The SQL that is being bound comes from the catalog: a view, a default or the like.
     pub(super) is_in_stored_sql: bool,
+    /// The calls of user-defined functions whose bodies are being bound, innermost last.
+    pub(super) calls: Vec<super::user_function::CallFrame>,
+    /// The statement writes rows.
+    pub(super) is_in_write: bool,
     /// The string literals of a view's query, with their positions.
     pub(crate) strings: Vec<(Arc<str>, Span)>,
 }
@@ -148,6 +154,8 @@ impl<'a> Binder<'a> {
             carried: Vec::new(),
             member_uses: RefCell::default(),
             is_in_stored_sql: false,
+            calls: Vec::new(),
+            is_in_write: false,
             params: cx.params.iter().map(known).collect(),
             ctes: Vec::new(),
             fold: true,
@@ -155,6 +163,7 @@ impl<'a> Binder<'a> {
             takes_locks: false,
             last_from_id: 0,
             view_edits: None,
+            view_layout: None,
             steps: InterruptCounter::default(),
             has_long_call: Cell::new(false),
             view_depth: 0,
@@ -174,7 +183,8 @@ impl<'a> Binder<'a> {
         self
     }
 
-    /// Disables row-level security, for SQL that is only analyzed, or that runs on behalf of a schema change.
+    /// Disables row-level security and the expansion of user-defined functions, for SQL that is only analyzed, or
+    /// that runs on behalf of a schema change.
     #[must_use]
     pub(crate) fn without_policies(mut self) -> Self {
         self.applies_policies = false;
@@ -189,6 +199,7 @@ impl<'a> Binder<'a> {
         if let Statement::CursorQuery(query) = statement {
             return self.cursor_query(query).map(BoundStatement::Query);
         }
+        self.is_in_write = true;
         crate::parse::depth::with_stack(|| {
             let mut bound = self.write_statement(statement)?;
             if self.fold {
@@ -351,6 +362,9 @@ impl<'a> Binder<'a> {
     /// Parameter `$n`.
     pub(crate) fn parameter(&mut self, text: &str, position: usize) -> Result<Expr, SqlError> {
         let number: usize = text.trim_start_matches('$').parse().unwrap_or(0);
+        if let Some(argument) = self.numbered_argument(number) {
+            return argument;
+        }
         if number == 0 || number > PARAMETERS_MAX {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_PARAMETER,

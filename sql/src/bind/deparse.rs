@@ -33,12 +33,23 @@ pub fn deparse(
     column: &dyn Fn(ColId) -> String,
     cx: &dyn EvalContext,
 ) -> Result<String, SqlError> {
-    crate::parse::depth::with_stack(|| Printer { column, cx }.print(e))
+    let special = |e: &Expr| match e {
+        Expr::Column(id, _) => Some(Ok(column(*id))),
+        _ => None,
+    };
+    Deparser {
+        special: &special,
+        cx,
+    }
+    .print(e)
 }
 
-struct Printer<'a> {
-    column: &'a dyn Fn(ColId) -> String,
-    cx: &'a dyn EvalContext,
+/// Gives the text of each column, and of any other expression that it chooses to.
+type SpecialText<'a> = &'a dyn Fn(&Expr) -> Option<Result<String, SqlError>>;
+
+pub(super) struct Deparser<'a> {
+    pub(super) special: SpecialText<'a>,
+    pub(super) cx: &'a dyn EvalContext,
 }
 
 /// The operator that a function implements.
@@ -56,7 +67,7 @@ fn operator_of(function: &Function, args: &[Expr]) -> Option<String> {
         })
 }
 
-impl Printer<'_> {
+impl Deparser<'_> {
     fn list(&self, items: &[Expr], separator: &str) -> Result<String, SqlError> {
         let parts = items
             .iter()
@@ -75,23 +86,29 @@ impl Printer<'_> {
     }
 
     /// Prints an expression including its implicit cast.
-    fn operand(&self, e: &Expr) -> Result<String, SqlError> {
+    pub(super) fn operand(&self, e: &Expr) -> Result<String, SqlError> {
         match e {
             Expr::Cast {
                 kind: CastKind::Collate(_),
                 ..
             } => self.print(e),
-            Expr::Cast { arg, kind, ty, .. } => self.cast(arg, kind, *ty, true),
+            Expr::Cast { arg, kind, ty, .. } => {
+                (self.special)(e).unwrap_or_else(|| self.cast(arg, kind, *ty, true))
+            }
             e => self.print(e),
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
     fn print(&self, e: &Expr) -> Result<String, SqlError> {
+        crate::parse::depth::with_stack(|| (self.special)(e).unwrap_or_else(|| self.print_node(e)))
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
+    fn print_node(&self, e: &Expr) -> Result<String, SqlError> {
         Ok(match e {
             Expr::Const(datum, ty) => self.constant(datum, *ty)?,
             Expr::Param(i, _) => format!("${}", i + 1),
-            Expr::Column(id, _) => (self.column)(*id),
+            Expr::Column(..) => return Err(SqlError::internal("a column without a name")),
             Expr::Call { function, args, .. } => self.call(function, args)?,
             Expr::Cast {
                 arg,
@@ -217,6 +234,11 @@ impl Printer<'_> {
     }
 
     fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
+        if let (super::user_function::UNEXPANDED, [Expr::Const(Datum::Text(name), _), args @ ..]) =
+            (function.name, args)
+        {
+            return Ok(format!("{name}({})", self.list(args, ", ")?));
+        }
         match super::collated::as_written(function, args) {
             Some((Some(name), value)) => return Ok(format!("{name}({})", self.operand(value)?)),
             Some((None, value)) => return self.operand(value),

@@ -22,6 +22,7 @@ impl Binder<'_> {
         self.steps.step()?;
         let bound = with_stack(|| self.expr_inner(e, level))?;
         self.count_expression()?;
+        self.record_expression(e, &bound, level);
         Ok(bound)
     }
 
@@ -146,7 +147,9 @@ impl Binder<'_> {
         name: &ast::Ident,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let bound = level.column(name)?;
+        let bound = level
+            .column(name)
+            .or_else(|error| self.named_argument(std::slice::from_ref(name), error))?;
         if let Some(edits) = &mut self.view_edits {
             edits.qualify_column(name, &bound, level);
         }
@@ -159,7 +162,9 @@ impl Binder<'_> {
         parts: &[ast::Ident],
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let bound = level.qualified(parts)?;
+        let bound = level
+            .qualified(parts)
+            .or_else(|error| self.named_argument(parts, error))?;
         self.note_reference(&bound, parts.last());
         Ok(bound)
     }

@@ -146,6 +146,7 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let TableWithJoins { relation, joins } = item;
         let (mut rel, mut ns) = self.factor(relation, outer)?;
+        self.record_from_item(relation, &ns);
         for join in joins {
             self.steps.steps(joins.len())?;
             let (kind, constraint) = match &join.join_operator {
@@ -161,6 +162,7 @@ impl Binder<'_> {
             lateral.forbidden = keeps_right.then_some(Forbidden::OuterJoin);
             lateral.clause.set(Clause::Plain("functions in FROM"));
             let (mut right, mut right_ns) = self.factor(&join.relation, &lateral)?;
+            self.record_from_item(&join.relation, &right_ns);
             let used = lateral.used.get();
             self.reserve_match_markers(kind, (&mut rel, &mut ns), (&mut right, &mut right_ns));
             if let (JoinConstraint::Natural, Some(edits)) = (constraint, &mut self.view_edits) {
@@ -649,6 +651,7 @@ impl Binder<'_> {
         view: &TableDesc,
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
+        self.check_view_allowed(view)?;
         self.in_other_text(role_within(view), |binder| binder.in_stored_sql(bind))
     }
 
@@ -660,13 +663,13 @@ impl Binder<'_> {
         bind: impl FnOnce(&mut Self) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let ctes = std::mem::take(&mut self.ctes);
-        let view_edits = self.view_edits.take();
+        let (view_edits, view_layout) = (self.view_edits.take(), self.view_layout.take());
         let outer_role = std::mem::replace(&mut self.view_role, role);
         self.view_depth += 1;
         let bound = bind(self);
         self.view_role = outer_role;
         self.view_depth -= 1;
-        (self.view_edits, self.ctes) = (view_edits, ctes);
+        (self.view_edits, self.view_layout, self.ctes) = (view_edits, view_layout, ctes);
         bound.map_err(|mut e| {
             e.0.position = None;
             e

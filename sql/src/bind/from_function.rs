@@ -111,6 +111,7 @@ impl Binder<'_> {
         let (_, ident) = name_parts(name)?;
         let label = ident.value.clone();
         let (function_name, position) = function_name(name)?;
+        self.refuse_named_arguments(name, args)?;
         let asts = arguments(&function_name, args, position)?;
         if record_function_input(&function_name).is_some() || is_table_function(&function_name) {
             if ordinality {

@@ -407,11 +407,14 @@ impl Binder<'_> {
         }
         let mut error = None;
         if let Expr::Subquery(s) = e {
+            // The arguments of a function are within its body, but belong to this level.
+            let is_written = !matches!(s.kind, super::tree::SubqueryKind::PerRow);
             every_expr_mut(&mut s.rel, &mut |inner| {
-                let own = matches!(inner, Expr::Column(id, _) if level.owns(*id));
+                let own = matches!(inner, Expr::Column(id, _) if level.owns(*id))
+                    || !is_written && grouping.key(inner).is_some() && !inner.columns().is_empty();
                 if own
                     && error.is_none()
-                    && let Err(e) = self.replace(inner, level, grouping, true)
+                    && let Err(e) = self.replace(inner, level, grouping, is_written)
                 {
                     error = Some(e);
                 }

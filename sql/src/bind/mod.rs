@@ -17,9 +17,10 @@
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
-//! * `suggestion`: the hint for a misspelled column.
-//! * `view_rename`: rewrites that text after a relation or column is renamed. `view_write`: writes through
+//! * `suggestion`: the hint for a misspelled column. `user_function`: expands the calls of user-defined functions.
+//! * `view_rename`: rewrites a view's text after a relation or column is renamed. `view_write`: writes through
 //!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
+//! * `view_layout`: prints a view's query as PostgreSQL does.
 //! * `system_column`: `ctid`, `xmin` and `xmax`. `current_of`: WHERE CURRENT OF a cursor.
 //! * `from_record`: functions in FROM with a column definition list. `sample`: TABLESAMPLE.
 //! * `table_function`: `crosstab` and `connectby`, whose arguments are SQL.
@@ -80,6 +81,8 @@ mod traversal;
 pub mod tree;
 mod type_name;
 mod update;
+pub(crate) mod user_function;
+mod view_layout;
 mod view_rename;
 mod view_text;
 mod view_write;
@@ -92,10 +95,12 @@ pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
 pub(crate) use fold::constant_error;
 pub(crate) use merge::MERGE;
+pub(crate) use resolve::type_list;
 pub use split_points::KeyColumn;
 pub use stored::{StoredKind, bind_stored_expression, canonical, default_value};
 pub use type_name::resolve_type;
 pub(crate) use type_name::{resolve_with_domain, type_named};
+pub(crate) use view_layout::laid_out;
 pub use view_rename::{ColumnKey, renamed_view_text};
 pub use view_text::{ViewText, view_text};
 pub use view_write::updatable_columns;

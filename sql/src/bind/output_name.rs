@@ -7,7 +7,7 @@ use sqlparser::ast::{AccessExpr, DataType, Expr, Query, SelectItem, SetExpr};
 use super::tree::Expr as BoundExpr;
 
 /// The fallback column name.
-const UNNAMED: &str = "?column?";
+pub(super) const UNNAMED: &str = "?column?";
 /// Placeholder for the name of a subquery column that comes from `*`; no identifier contains NUL.
 const STAR_PLACEHOLDER: &str = "\0";
 

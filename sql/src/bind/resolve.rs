@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlState};
 use crate::scheduling;
 use crate::types::UserTypes;
 use crate::types::registry::{Function, FunctionBody, Operator, Volatility, registry};
-use crate::types::{Datum, Oid, PgType, RangeType, call, format_type};
+use crate::types::{Datum, FunctionDesc, Oid, PgType, RangeType, call, format_type};
 
 /// A candidate function and how the arguments match it.
 #[derive(Clone, Debug)]
@@ -29,7 +29,8 @@ pub(crate) enum ResolvedCall {
     Cast(Oid),
 }
 
-fn type_list(types: &[Oid], scope: &dyn UserTypes) -> String {
+/// The types of a call's arguments, for messages.
+pub(crate) fn type_list(types: &[Oid], scope: &dyn UserTypes) -> String {
     types
         .iter()
         .map(|t| format_type(PgType::new(*t), scope))
@@ -155,14 +156,7 @@ impl Binder<'_> {
         let fitting: Vec<&'static Operator> = all
             .iter()
             .copied()
-            .filter(|o| {
-                let d = declared(o);
-                types
-                    .iter()
-                    .zip(&d)
-                    .all(|(t, d)| self.can_coerce(*t, *d, Context::Implicit))
-                    && self.consistent(&d, &types)
-            })
+            .filter(|o| self.accepts(&declared(o), &types))
             .collect();
         if fitting.is_empty() {
             return Ok(None);
@@ -367,13 +361,7 @@ impl Binder<'_> {
         }
         let fitting: Vec<CandidateMatch> = all
             .iter()
-            .filter(|f| {
-                f.declared
-                    .iter()
-                    .zip(types)
-                    .all(|(d, t)| self.can_coerce(*t, *d, Context::Implicit))
-                    && self.consistent(&f.declared, types)
-            })
+            .filter(|f| self.accepts(&f.declared, types))
             .cloned()
             .collect();
         if fitting.is_empty() {
@@ -381,16 +369,51 @@ impl Binder<'_> {
         }
         match self.best_candidate(types, fitting, |f| f.declared.clone()) {
             Some(found) => Ok(ResolvedCall::Function(found)),
-            None => Err(SqlError::new(
-                SqlState::AMBIGUOUS_FUNCTION,
-                format!("function {name}({}) is not unique", type_list(types, self)),
-            )
-            .with_hint(
-                "Could not choose a best candidate function. You might need to add explicit type \
-                 casts.",
-            )
-            .at(position)),
+            None => Err(ambiguous_function(name, types, self).at(position)),
         }
+    }
+
+    /// Whether parameters of the `declared` types take arguments of the `actual` ones.
+    fn accepts(&self, declared: &[Oid], actual: &[Oid]) -> bool {
+        declared.len() == actual.len()
+            && declared
+                .iter()
+                .zip(actual)
+                .all(|(d, a)| self.can_coerce(*a, *d, Context::Implicit))
+            && self.consistent(declared, actual)
+    }
+
+    /// The one of the user-defined `overloads` of `name` that a call means; `None` if none takes the arguments, or
+    /// if a built-in function fits at least as well.
+    pub(super) fn user_overload<'f>(
+        &self,
+        name: &str,
+        overloads: &[&'f Arc<FunctionDesc>],
+        args: &[Expr],
+    ) -> Result<Option<&'f Arc<FunctionDesc>>, SqlError> {
+        if overloads.is_empty() {
+            return Ok(None);
+        }
+        let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
+        let built_in = Self::candidates(&self.functions_named(name), types.len(), false);
+        let own = overloads.iter().map(|function| {
+            let declared = function
+                .parameter_types
+                .iter()
+                .map(|ty| self.base_type(*ty).oid);
+            (Some(*function), Vec::from_iter(declared))
+        });
+        let mut all = Vec::from_iter(
+            own.filter(|(_, own)| built_in.iter().all(|other| other.declared != *own)),
+        );
+        all.extend(built_in.into_iter().map(|found| (None, found.declared)));
+        all.retain(|(_, declared)| self.accepts(declared, &types));
+        if all.iter().all(|(own, _)| own.is_none()) {
+            return Ok(None);
+        }
+        let best = self.best_candidate(&types, all, |(_, declared)| declared.clone());
+        best.map(|(own, _)| own)
+            .ok_or_else(|| ambiguous_function(name, &types, self))
     }
 
     /// Coerces the arguments to the function's parameter types; also returns the result type. A function that
@@ -633,6 +656,13 @@ fn no_operator(
          type casts."
     })
     .at(position)
+}
+
+fn ambiguous_function(name: &str, types: &[Oid], scope: &dyn UserTypes) -> SqlError {
+    let message = format!("function {name}({}) is not unique", type_list(types, scope));
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
+        "Could not choose a best candidate function. You might need to add explicit type casts.",
+    )
 }
 
 /// The error `42883`, or `0A000` for a function of PostgreSQL that is not implemented here.

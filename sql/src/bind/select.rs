@@ -465,6 +465,7 @@ impl Binder<'_> {
         let mut expr = self.expr(e, level)?;
         if resolves_unknown {
             expr = self.resolve_unknown(expr)?;
+            self.record_target(e, &expr);
         }
         let origin = match &expr {
             Expr::Column(id, _) => level

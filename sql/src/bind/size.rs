@@ -20,7 +20,7 @@ use crate::parse::depth::{too_deep, too_repetitive, with_stack};
 const COPIED_NODES_MAX: usize = 1_000_000;
 /// Copies with fewer nodes are not counted: their total size is linear in the length of the statement.
 const COUNTED_NODES_MIN: usize = 256;
-/// Expansions of views in a statement.
+/// Expansions of views and functions in a statement.
 const EXPANDED_VIEWS_MAX: usize = 10_000;
 /// Levels of operators and expressions of a tree.
 const DEPTH_MAX: usize = 3_000;
@@ -97,7 +97,7 @@ impl Binder<'_> {
         Err(
             SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "statement is too complex")
                 .with_detail(format!(
-                    "It expands views more than {EXPANDED_VIEWS_MAX} times."
+                    "It expands views and functions more than {EXPANDED_VIEWS_MAX} times."
                 ))
                 .with_hint("If a view is used several times, reference it once in a WITH clause."),
         )

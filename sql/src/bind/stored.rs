@@ -94,6 +94,12 @@ pub fn canonical(
         )
         .at(super::position_of(e)));
     }
+    if super::user_function::calls_user_function(&bound) {
+        return Err(
+            SqlError::unsupported(format!("a user-defined function in {what}"))
+                .at(super::position_of(e)),
+        );
+    }
     let is_of_index = matches!(kind, StoredKind::IndexKey | StoredKind::IndexPredicate);
     if is_of_index && !super::index::is_indexable(&bound) {
         let message = format!("functions in {what} must be marked IMMUTABLE");

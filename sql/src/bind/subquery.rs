@@ -301,7 +301,7 @@ impl Binder<'_> {
                 array_at,
             )?
         };
-        let mut operands = vec![left, array];
+        let mut operands = vec![left, self.trimmed_elements(array)];
         let op = self.collate_operator(op, &mut operands)?;
         let (array, left) = (operands.remove(1), operands.remove(0));
         Ok(Expr::ArrayCompare {
@@ -438,16 +438,22 @@ impl Binder<'_> {
         if !self.fold || !is_volatile(&e) {
             return e;
         }
+        self.value_per_row(Rel::Unit, e)
+    }
+
+    /// The value of `e` in the only row of `input`, or NULL without one. If either is volatile, it is computed once
+    /// for each row of the enclosing query.
+    pub(super) fn value_per_row(&mut self, input: Rel, e: Expr) -> Expr {
         let ty = e.ty();
         let column = self.collated_column("?column?", ty, self.derivation(&e));
         Expr::Subquery(Box::new(Subquery {
             id: self.new_subquery(),
             rel: Rel::Project {
-                input: Box::new(Rel::Unit),
+                input: Box::new(input),
                 exprs: vec![(e, column.clone())],
             },
             columns: vec![column],
-            kind: SubqueryKind::VolatileOperand,
+            kind: SubqueryKind::PerRow,
             ty,
         }))
     }

@@ -245,9 +245,9 @@ pub enum SubqueryKind {
     },
     /// ARRAY(subquery).
     Array,
-    /// A synthetic subquery around a volatile operand that is used more than once, so that its copies share
-    /// one value per row.
-    VolatileOperand,
+    /// A synthetic subquery: the body of a user-defined function, or a volatile operand that is used more than
+    /// once. Its copies share one value per row.
+    PerRow,
 }
 
 /// A key of ORDER BY.

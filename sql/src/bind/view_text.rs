@@ -240,7 +240,7 @@ fn column_list(columns: &[NamedColumn], level: &Level<'_>) -> Option<String> {
 
 /// The quoted alias under which `level` reaches the column `name` with the value `bound`. There is none for
 /// the merged column of a FULL JOIN, or if an inner table has the same alias.
-fn table_of(name: &str, bound: &Expr, level: &Level<'_>) -> Option<String> {
+pub(super) fn table_of(name: &str, bound: &Expr, level: &Level<'_>) -> Option<String> {
     let is_it =
         |c: &NamedColumn| &*c.name == name && same(&c.expr, bound) && c.expr.ty() == bound.ty();
     let table = level

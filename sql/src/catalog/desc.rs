@@ -25,7 +25,7 @@ use crate::types::acl::Grants;
 use crate::types::collation::CollationDesc;
 pub use crate::types::domain::CheckDesc;
 use crate::types::opclass::IndexMethod;
-use crate::types::{Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
+use crate::types::{FunctionDesc, Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
 
 /// OID of the schema pg_catalog.
 pub const PG_CATALOG: Oid = Oid(11);
@@ -481,6 +481,8 @@ pub struct CatalogSnapshot {
     pub extensions: SharedMap<Oid, Arc<ExtensionDesc>>,
     /// User-defined collations by OID.
     pub collations: SharedMap<Oid, Arc<CollationDesc>>,
+    /// User-defined functions by OID.
+    pub functions: SharedMap<Oid, Arc<FunctionDesc>>,
     /// OID of a relation (table, view, sequence, index) by schema and name.
     pub names: SharedMap<(Oid, String), Oid>,
     /// OID of the table of each index and constraint.
@@ -572,6 +574,7 @@ impl CatalogSnapshot {
             types: SharedMap::default(),
             extensions: SharedMap::default(),
             collations: SharedMap::default(),
+            functions: SharedMap::default(),
             names: SharedMap::default(),
             owning_tables: SharedMap::default(),
             constraint_names: SharedMap::default(),

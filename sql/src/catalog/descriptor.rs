@@ -12,7 +12,7 @@ use super::rows::{self, RowKind};
 use super::securable::DefaultAclDesc;
 use crate::error::SqlError;
 use crate::types::collation::CollationDesc;
-use crate::types::{Oid, TypeDesc};
+use crate::types::{FunctionDesc, Oid, TypeDesc};
 
 /// An object that is stored as one catalog row.
 pub(crate) trait Descriptor: Serialize + DeserializeOwned {
@@ -82,6 +82,10 @@ descriptors! {
     CollationDesc {
         rows: Collation, schema: schema,
         add: |s, new| drop(s.collations.insert(new.oid, new)), remove: |s, oid| drop(s.collations.remove(&oid))
+    }
+    FunctionDesc {
+        rows: Function, schema: schema,
+        add: |s, new| drop(s.functions.insert(new.oid, new)), remove: |s, oid| drop(s.functions.remove(&oid))
     }
     DefaultAclDesc {
         rows: DefaultAcl, schema: schema,

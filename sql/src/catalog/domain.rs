@@ -62,7 +62,8 @@ impl CatalogSnapshot {
         column.default.as_ref().or_else(of_domain)
     }
 
-    /// Adds the types and extensions that the domains and composite types among `types` use, directly or not.
+    /// Adds the types and extensions that the domains, composite types and functions among `types` use, directly
+    /// or not.
     pub(crate) fn with_used_types(&self, mut types: BTreeSet<Oid>) -> BTreeSet<Oid> {
         let mut pending: Vec<Oid> = types.iter().copied().collect();
         while let Some(oid) = pending.pop() {
@@ -74,13 +75,19 @@ impl CatalogSnapshot {
                 .relation_of_row_type()
                 .and_then(|oid| self.tables.get(&oid));
             let used = used.chain(relation.into_iter().flat_map(|table| table.column_types()));
+            let used = used.chain(
+                self.functions
+                    .get(&oid)
+                    .into_iter()
+                    .flat_map(|function| function.required_types()),
+            );
             pending.extend(used.filter(|used| types.insert(*used)));
         }
         types
     }
 
-    /// Adds the domains that cannot exist without one of `types`.
-    pub(crate) fn with_dependent_domains(&self, mut types: BTreeSet<Oid>) -> BTreeSet<Oid> {
+    /// Adds the domains and functions that cannot exist without one of `types`.
+    pub(crate) fn with_dependents(&self, mut types: BTreeSet<Oid>) -> BTreeSet<Oid> {
         loop {
             let before = types.len();
             for (ty, domain) in self.domains() {
@@ -89,6 +96,14 @@ impl CatalogSnapshot {
                     .any(|required| types.contains(&required))
                 {
                     types.insert(ty.oid);
+                }
+            }
+            for function in self.functions.values() {
+                if function
+                    .required_types()
+                    .any(|required| types.contains(&required))
+                {
+                    types.insert(function.oid);
                 }
             }
             if types.len() == before {

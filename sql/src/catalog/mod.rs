@@ -30,6 +30,7 @@ pub(crate) mod descriptor;
 mod domain;
 pub mod extension;
 pub mod foreign_key;
+pub(crate) mod function;
 pub mod host_rules;
 pub mod index;
 pub mod inheritance;

@@ -13,6 +13,7 @@
 //! catalog ‖ 'y' ‖ oid (4)       type
 //! catalog ‖ 'x' ‖ oid (4)       extension
 //! catalog ‖ 'c' ‖ oid (4)       collation
+//! catalog ‖ 'f' ‖ oid (4)       function
 //! catalog ‖ 'p' ‖ oid (4)       default privileges
 //! state   ‖ 's' ‖ storage (4)   counter of a sequence
 //! state   ‖ 'd' ‖ storage (4)   removal marker of a dropped table or sequence
@@ -28,7 +29,7 @@
 //! versions may still exist.
 //!
 //! The table shows the keys for the database `postgres`. Only these differ in other databases:
-//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'`, `'c'` and `'p'` of the catalog, and
+//! `'D' ‖ database (4)` precedes `'n'`, `'t'`, `'s'`, `'x'`, `'y'`, `'c'`, `'f'` and `'p'` of the catalog, and
 //! `database (4)` follows the OID in a `'u'` key of `state`.
 //!
 //! Some built-in objects, such as `template1`, exist without a row; dropping one writes a row that holds JSON `null`.
@@ -82,6 +83,8 @@ pub(crate) enum RowKind {
     Extension,
     /// User-defined collations.
     Collation,
+    /// User-defined functions.
+    Function,
 }
 
 impl RowKind {
@@ -96,6 +99,7 @@ impl RowKind {
             Self::Type => b'y',
             Self::Extension => b'x',
             Self::Collation => b'c',
+            Self::Function => b'f',
         }
     }
 

@@ -14,7 +14,7 @@ use super::extension::{ExtensionDesc, all_extensions};
 use super::role::DATABASE_OWNER;
 use crate::types::acl::{Acl, AclClass, Grants, PUBLIC_ROLE, Privileges};
 use crate::types::collation::CollationDesc;
-use crate::types::{Oid, TypeDesc};
+use crate::types::{FunctionDesc, Oid, TypeDesc};
 
 /// An object with an owner.
 #[derive(Clone, Debug)]
@@ -26,6 +26,7 @@ pub(crate) enum Securable {
     Schema(Arc<SchemaDesc>),
     Database(Arc<DatabaseDesc>),
     Collation(Arc<CollationDesc>),
+    Function(Arc<FunctionDesc>),
     Extension(Arc<ExtensionDesc>),
 }
 
@@ -39,6 +40,7 @@ macro_rules! of_descriptor {
             Securable::Schema($desc) => $value,
             Securable::Database($desc) => $value,
             Securable::Collation($desc) => $value,
+            Securable::Function($desc) => $value,
             Securable::Extension($desc) => $value,
         }
     };
@@ -81,6 +83,7 @@ impl Securable {
             Self::Relation(table) => (AclClass::Relation, &table.grants),
             Self::Sequence(sequence) => (AclClass::Sequence, &sequence.grants),
             Self::Type(ty) => (AclClass::Type, &ty.grants),
+            Self::Function(function) => (AclClass::Function, &function.grants),
             Self::Schema(schema) => (AclClass::Schema, &schema.grants),
             Self::Database(database) => (AclClass::Database, &database.grants),
             Self::Collation(_) | Self::Extension(_) => return None,
@@ -92,6 +95,7 @@ impl Securable {
             Self::Relation(table) => &mut Arc::make_mut(table).grants,
             Self::Sequence(sequence) => &mut Arc::make_mut(sequence).grants,
             Self::Type(ty) => &mut Arc::make_mut(ty).grants,
+            Self::Function(function) => &mut Arc::make_mut(function).grants,
             Self::Schema(schema) => &mut Arc::make_mut(schema).grants,
             Self::Database(database) => &mut Arc::make_mut(database).grants,
             Self::Collation(_) | Self::Extension(_) => return None,
@@ -105,6 +109,7 @@ impl Securable {
             Self::Sequence(sequence) => Some(sequence.schema),
             Self::Type(ty) => Some(ty.schema),
             Self::Collation(collation) => Some(collation.schema),
+            Self::Function(function) => Some(function.schema),
             Self::Schema(_) | Self::Database(_) | Self::Extension(_) => None,
         }
     }
@@ -121,6 +126,7 @@ impl Securable {
             Self::Schema(schema) => ("schema", &schema.name),
             Self::Database(database) => ("database", &database.name),
             Self::Collation(collation) => ("collation", &collation.name),
+            Self::Function(function) => ("function", &function.name),
             Self::Extension(x) => (
                 "extension",
                 all_extensions()
@@ -190,6 +196,7 @@ impl CatalogSnapshot {
             .chain(self.sequences.values().cloned().map(Securable::Sequence))
             .chain(self.types.values().cloned().map(Securable::Type))
             .chain(self.collations.values().cloned().map(Securable::Collation))
+            .chain(self.functions.values().cloned().map(Securable::Function))
             .chain(self.extensions.values().cloned().map(Securable::Extension))
     }
 

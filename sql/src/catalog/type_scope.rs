@@ -8,12 +8,13 @@ use sqlparser::tokenizer::Token;
 
 use super::collation::{collations_in, user_defined};
 use super::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, PG_CATALOG, TableDesc};
+use super::function::functions_in;
 use super::names::path_schemas;
 use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
 use crate::types::catalog_text::{self, EXTENSION_SCHEMA, TYPE_SCHEMA, VALUE_SCHEMA};
 use crate::types::registry::{EvalContext, registry};
-use crate::types::{Oid, PgType, TypeDesc, UserTypes, format_type, io};
+use crate::types::{FunctionDesc, Oid, PgType, TypeDesc, UserTypes, format_type, io};
 
 /// A catalog with a search path, which together give types their names.
 pub(crate) trait TypeScope {
@@ -83,6 +84,31 @@ impl<T: TypeScope> UserTypes for T {
                 .is_none_or(|found| found.oid != oid);
         let schema = catalog.schemas.get(&collation.schema).filter(|_| is_hidden);
         Some((schema.map(|schema| &*schema.name), &collation.name))
+    }
+
+    fn user_function(&self, oid: Oid) -> Option<&FunctionDesc> {
+        self.scope().0.functions.get(&oid).map(AsRef::as_ref)
+    }
+
+    fn user_functions_named(&self, schema: Option<&str>, name: &str) -> Vec<&FunctionDesc> {
+        let (catalog, search_path) = self.scope();
+        catalog
+            .functions_named(search_path, schema, name)
+            .into_iter()
+            .map(AsRef::as_ref)
+            .collect()
+    }
+
+    fn function_qualifier(&self, function: &FunctionDesc) -> Option<&str> {
+        let is_hidden = registry()
+            .functions_named(&function.name)
+            .iter()
+            .any(|own| own.args == function.parameter_types)
+            || self
+                .user_functions_named(None, &function.name)
+                .iter()
+                .all(|own| own.oid != function.oid);
+        is_hidden.then_some(&self.scope().0.schemas.get(&function.schema)?.name)
     }
 
     fn has_schema(&self, name: &str) -> bool {
@@ -232,7 +258,7 @@ fn member_references(sql: &str) -> Vec<MemberReference> {
     (0..tokens.len()).filter_map(reference_at).collect()
 }
 
-/// The user-defined types and collations, and the extensions, that stored SQL uses.
+/// The user-defined types, collations and functions, and the extensions, that stored SQL uses.
 pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
     let extensions = member_references(sql)
         .into_iter()
@@ -242,6 +268,7 @@ pub(crate) fn types_in(sql: &str) -> impl Iterator<Item = Oid> + use<> {
         .filter_map(|found| found.ty.underlying_user_type())
         .chain(extensions)
         .chain(collations_in(sql).into_iter().map(|(oid, _)| oid))
+        .chain(functions_in(sql).into_iter().map(|(oid, _)| oid))
 }
 
 /// Whether stored SQL has a constant of one of `types`, or casts anything but NULL to one.
@@ -256,7 +283,7 @@ pub(crate) fn builds_value_of(sql: &str, types: &BTreeSet<Oid>) -> bool {
     })
 }
 
-/// Stored SQL with the current names of its types, enum labels, collations and extensions' schemas.
+/// Stored SQL with the current names of its types, enum labels, collations, functions and extensions' schemas.
 pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     let mut shown = sql.to_owned();
     for member in member_references(sql).into_iter().rev() {
@@ -281,6 +308,11 @@ pub(crate) fn with_type_names(sql: &str, cx: &dyn EvalContext) -> String {
     for (oid, bytes) in collations_in(&shown).into_iter().rev() {
         if let Some(name) = cx.types().collation_name(oid) {
             shown.replace_range(bytes, &name);
+        }
+    }
+    for (oid, bytes) in functions_in(&shown).into_iter().rev() {
+        if let Some(function) = cx.types().user_function(oid) {
+            shown.replace_range(bytes, &function.visible_name(cx.types()));
         }
     }
     shown

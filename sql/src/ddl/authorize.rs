@@ -123,6 +123,7 @@ impl Ddl {
             SchemaChange::CreateView(_)
             | SchemaChange::Truncate(_)
             | SchemaChange::Undrop(_)
+            | SchemaChange::Function(_)
             | SchemaChange::Access(_) => Ok(()),
         }
     }
@@ -279,6 +280,7 @@ impl Ddl {
     fn authorize_comment(&self, target: &CommentTarget) -> Result<(), SqlError> {
         let relation = match target {
             CommentTarget::Object(kind, name) => return self.check_owns(*kind, name),
+            CommentTarget::Function(signature) => return self.owned_function(signature).map(drop),
             CommentTarget::Database(name) => {
                 return self
                     .rights()

@@ -204,6 +204,7 @@ impl CatalogChange {
             Securable::Schema(schema) => self.put_schema(Arc::unwrap_or_clone(schema)),
             Securable::Database(database) => self.put_database(Arc::unwrap_or_clone(database)),
             Securable::Type(ty) => self.put(Arc::unwrap_or_clone(ty)).map(drop),
+            Securable::Function(function) => self.put(Arc::unwrap_or_clone(function)).map(drop),
             Securable::Collation(collation) => self.put(Arc::unwrap_or_clone(collation)).map(drop),
             Securable::Extension(extension) => self.put(Arc::unwrap_or_clone(extension)).map(drop),
         }
@@ -223,6 +224,9 @@ impl CatalogChange {
         }
         for collation in objects.collations.values() {
             nested.remove(&**collation)?;
+        }
+        for function in objects.functions.values() {
+            nested.remove(&**function)?;
         }
         for default_acl in objects.default_acls.values() {
             nested.remove(&**default_acl)?;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use sqlparser::ast::Ident;
+
 use super::alter::column;
 use super::execute::Ddl;
 use crate::catalog::desc::{Relation, SchemaDesc, SequenceDesc, TableDesc};
@@ -56,23 +58,17 @@ impl Ddl {
             CommentTarget::Object(kind, name) => self.comment_relation(*kind, name, text)?,
             CommentTarget::Column(name) => self.comment_column(name, text)?,
             CommentTarget::Constraint(name, table) => {
-                let table = self.table(table)?;
-                let mut new = TableDesc::clone(&table);
-                let Some((oid, ..)) = table.constraints().find(|(_, n, _)| *n == name.value) else {
-                    let message = format!(
-                        "constraint \"{}\" for table \"{}\" does not exist",
-                        name.value, table.name
-                    );
-                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-                };
-                new.constraint_comments.retain(|(known, _)| *known != oid);
-                new.constraint_comments.extend(text.map(|text| (oid, text)));
-                self.change.put_table(new)?;
+                self.comment_constraint(name, table, text)?;
             }
             CommentTarget::Policy(name, table) => {
                 let mut new = Arc::unwrap_or_clone(self.table(table)?);
                 super::policy::policy_named(&mut new, &name.value)?.comment = text;
                 self.change.put_table(new)?;
+            }
+            CommentTarget::Function(signature) => {
+                let mut new = self.owned_function(signature)?;
+                new.comment = text;
+                self.change.put(new)?;
             }
             CommentTarget::Database(name) => {
                 let mut new = Arc::unwrap_or_clone(self.catalog().databases.named(name)?);
@@ -81,6 +77,26 @@ impl Ddl {
             }
         }
         Ok(TAG)
+    }
+
+    fn comment_constraint(
+        &mut self,
+        name: &Ident,
+        table: &Name,
+        text: Option<String>,
+    ) -> Result<(), SqlError> {
+        let table = self.table(table)?;
+        let mut new = TableDesc::clone(&table);
+        let Some((oid, ..)) = table.constraints().find(|(_, n, _)| *n == name.value) else {
+            let message = format!(
+                "constraint \"{}\" for table \"{}\" does not exist",
+                name.value, table.name
+            );
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        };
+        new.constraint_comments.retain(|(known, _)| *known != oid);
+        new.constraint_comments.extend(text.map(|text| (oid, text)));
+        self.change.put_table(new).map(drop)
     }
 
     fn comment_column(&mut self, name: &Name, text: Option<String>) -> Result<(), SqlError> {

@@ -276,6 +276,9 @@ impl Ddl {
         for collation in from.collations.values() {
             copy.put(collation.as_ref().clone())?;
         }
+        for function in from.functions.values() {
+            copy.put(function.as_ref().clone())?;
+        }
         for default_acl in from.default_acls.values() {
             copy.put(default_acl.as_ref().clone())?;
         }

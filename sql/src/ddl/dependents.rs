@@ -1,5 +1,5 @@
-//! Drops user-defined types, collations and extensions with the parts of relations that use them: columns,
-//! defaults, checks, indexes, policies and views. A parameter `types` holds the OIDs of all three kinds.
+//! Drops user-defined types, collations, functions and extensions with the parts of relations that use them:
+//! columns, defaults, checks, indexes, policies and views. A parameter `types` holds the OIDs of all four kinds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -100,10 +100,13 @@ impl Ddl {
         self.remove_types(types).await
     }
 
-    /// Describes a type, a collation or an extension for messages, as in "type t".
+    /// Describes a type, a collation, a function or an extension for messages, as in "type t".
     pub(super) fn type_text(&self, oid: Oid) -> String {
         if let Some(name) = user_defined(Some(oid)).and_then(|oid| self.collation_name(oid)) {
             return format!("collation {name}");
+        }
+        if let Some(function) = self.user_function(oid) {
+            return format!("function {}", function.signature(self));
         }
         match Extension::of(oid).filter(|extension| extension.oid == oid) {
             Some(extension) => format!("extension {}", extension.name),
@@ -118,7 +121,7 @@ impl Ddl {
         except: Option<Oid>,
     ) -> Vec<(String, String)> {
         let (named, mut lines) = (types, Vec::new());
-        let types = &self.catalog().with_dependent_domains(named.clone());
+        let types = &self.catalog().with_dependents(named.clone());
         for (ty, domain) in self
             .catalog()
             .domains()
@@ -134,6 +137,15 @@ impl Ddl {
                     used.map(|used| (format!("constraint {}", check.name), self.type_text(used))),
                 );
             }
+        }
+        for function in self
+            .catalog()
+            .functions
+            .values()
+            .filter(|own| !named.contains(&own.oid))
+        {
+            let required = function.required_types().find(|oid| types.contains(oid));
+            lines.extend(required.map(|ty| (self.type_text(function.oid), self.type_text(ty))));
         }
         let is_named =
             |table: &TableDesc| table.oid.row_type().is_some_and(|ty| named.contains(&ty));
@@ -172,7 +184,7 @@ impl Ddl {
 
     /// Removes types with all that uses them.
     pub(super) async fn remove_types(&mut self, types: &BTreeSet<Oid>) -> Result<(), SqlError> {
-        let types = &self.catalog().with_dependent_domains(types.clone());
+        let types = &self.catalog().with_dependents(types.clone());
         let domains = self
             .catalog()
             .domains()
@@ -201,6 +213,9 @@ impl Ddl {
             }
             if let Some(collation) = self.catalog().collations.get(oid).cloned() {
                 self.change.remove(&*collation)?;
+            }
+            if let Some(function) = self.catalog().functions.get(oid).cloned() {
+                self.change.remove(&*function)?;
             }
             if let Some(ty) = self.catalog().types.get(oid).cloned() {
                 self.change.remove(&*ty)?;

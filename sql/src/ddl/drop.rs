@@ -528,9 +528,11 @@ impl Ddl {
         let contained: Vec<Relation> = contained.filter_map(|oid| catalog.relation(oid)).collect();
         let types = catalog.types.values().filter(|ty| ty.schema == schema);
         let extensions = catalog.extensions.values().filter(|x| x.schema == schema);
+        let functions = catalog.functions.values().filter(|f| f.schema == schema);
         let types: BTreeSet<Oid> = types
             .map(|ty| ty.oid)
             .chain(extensions.map(|x| x.oid))
+            .chain(functions.map(|f| f.oid))
             .chain(
                 catalog
                     .collations

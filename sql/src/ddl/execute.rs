@@ -114,6 +114,7 @@ pub(crate) async fn execute(
         SchemaChange::Undrop(name) => ddl.undrop(name).await?.to_owned(),
         SchemaChange::Comment(s) => ddl.comment(s)?.to_owned(),
         SchemaChange::Access(s) => Box::pin(ddl.change_access(s)).await.map(own_name)?,
+        SchemaChange::Function(s) => Box::pin(ddl.change_function(s)).await.map(own_name)?,
         SchemaChange::Policy(s) => Box::pin(ddl.change_policy(s)).await.map(own_name)?,
     };
     ddl.follow_row_types().await?;

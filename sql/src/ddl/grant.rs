@@ -120,6 +120,21 @@ impl Ddl {
                 AclClass::Type,
                 names.iter().map(|name| self.granted_domain(name)).collect(),
             ),
+            GrantTarget::Functions(signatures) => (
+                AclClass::Function,
+                signatures
+                    .iter()
+                    .map(|own| self.function(own).map(Securable::Function))
+                    .collect(),
+            ),
+            // No schema has procedures.
+            GrantTarget::ProceduresInSchemas(schemas) => (
+                AclClass::Function,
+                schemas
+                    .iter()
+                    .try_for_each(|name| self.schema(&name.value).map(drop))
+                    .map(|()| Vec::new()),
+            ),
             GrantTarget::InSchemas(class, schemas) => {
                 (*class, self.all_in_schemas(*class, schemas, mode))
             }
@@ -211,7 +226,7 @@ impl Ddl {
         for name in schemas {
             let schema = self.schema(&name.value)?.oid;
             self.rights().check_schema(schema, Privileges::USAGE)?;
-            // The only functions are built in, and PUBLIC may execute all of them.
+            // PUBLIC may execute all built-in functions.
             let has_functions = schema == PG_CATALOG
                 || self
                     .catalog()

@@ -204,7 +204,7 @@ impl Ddl {
         name: Option<&Ident>,
         definition: &IndexDefinition,
     ) -> Result<IndexDesc, SqlError> {
-        let method = method_of(definition)?;
+        let method = method_of(table, definition)?;
         let predicate = definition
             .filter
             .as_ref()
@@ -241,8 +241,9 @@ impl Ddl {
         {
             Some(written) => {
                 let message = format!(
-                    "index \"{}\" uses access method \"btree\" instead of \"{written}\"",
-                    index.name
+                    "index \"{}\" uses access method \"{}\" instead of \"{written}\"",
+                    index.name,
+                    method.name()
                 );
                 self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
             }

@@ -1,6 +1,8 @@
 //! Resolves the access method of a new index, the operator classes of its keys, and the operators of an
 //! exclusion constraint.
 
+use sqlparser::ast::Expr;
+
 use super::execute::Ddl;
 use super::options;
 use crate::bind::{BindContext, Binder};
@@ -15,19 +17,18 @@ use crate::types::{Oid, PgType, UserTypes, format_type};
 /// Maximum number of keys of a GIN or GiST index (both are inverted indexes here), as in PostgreSQL.
 const INVERTED_KEYS_MAX: usize = 32;
 
-/// The access method of a new index; a b-tree replaces `hash` and `brin`. Refuses the features that the named
-/// method lacks.
-pub(super) fn method_of(index: &IndexDefinition) -> Result<IndexMethod, SqlError> {
+/// The access method of a new index; a b-tree replaces `hash` and `brin`, and a b-tree or `gist` replaces `spgist`.
+/// Refuses the features that the named method lacks.
+pub(super) fn method_of(
+    table: &TableDesc,
+    index: &IndexDefinition,
+) -> Result<IndexMethod, SqlError> {
     let name = index.method.as_deref().unwrap_or("btree");
     let method = match name {
         "btree" | "hash" | "brin" => IndexMethod::Btree,
         "gin" => IndexMethod::Gin,
-        "gist" => IndexMethod::Gist,
-        "spgist" => {
-            return Err(
-                SqlError::unsupported("index access method \"spgist\"").with_hint("Use \"gist\".")
-            );
-        }
+        "spgist" if is_on_text(table, index) => IndexMethod::Btree,
+        "gist" | "spgist" => IndexMethod::Gist,
         _ => {
             let message = format!("access method \"{name}\" does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
@@ -37,10 +38,13 @@ pub(super) fn method_of(index: &IndexDefinition) -> Result<IndexMethod, SqlError
     let lacking = [
         (index.unique, "unique indexes"),
         (
-            name != "gist" && !index.include.is_empty(),
+            !matches!(name, "gist" | "spgist") && !index.include.is_empty(),
             "included columns",
         ),
-        (name == "hash" && keys.len() > 1, "multicolumn indexes"),
+        (
+            matches!(name, "hash" | "spgist") && keys.len() > 1,
+            "multicolumn indexes",
+        ),
         (
             matches!(name, "gin" | "brin") && !index.exclusion.is_empty(),
             "exclusion constraints",
@@ -62,11 +66,23 @@ pub(super) fn method_of(index: &IndexDefinition) -> Result<IndexMethod, SqlError
         let message = format!("cannot use more than {INVERTED_KEYS_MAX} columns in an index");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
-    if name == "brin" && keys.iter().any(|key| key.class.is_some()) {
-        return Err(SqlError::unsupported("an operator class of a brin index"));
+    if matches!(name, "brin" | "spgist") && keys.iter().any(|key| key.class.is_some()) {
+        return Err(SqlError::unsupported(
+            "an operator class of a brin or spgist index",
+        ));
     }
     options::check_index(name, &index.options)?;
     Ok(method)
+}
+
+/// Whether the first key of an index is a column of a text type.
+fn is_on_text(table: &TableDesc, index: &IndexDefinition) -> bool {
+    let Some(Expr::Identifier(name)) = index.columns.first().map(|key| &key.expr) else {
+        return false;
+    };
+    table.live_columns().any(|(_, column)| {
+        column.name == name.value && matches!(column.ty.oid, Oid::TEXT | Oid::VARCHAR)
+    })
 }
 
 impl Ddl {

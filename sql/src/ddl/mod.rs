@@ -37,6 +37,7 @@ mod execute;
 mod expression;
 mod extension;
 mod foreign_key;
+mod function;
 mod grant;
 mod index;
 mod index_build;

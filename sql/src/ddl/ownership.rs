@@ -239,6 +239,7 @@ impl Ddl {
             let (kind, name) = object.kind_and_name();
             match self.catalog().relation(object.oid()) {
                 Some(relation) => format!("{kind} {}", self.display_name(&relation)),
+                None if matches!(object, Securable::Function(_)) => self.type_text(object.oid()),
                 None => format!("{kind} {name}"),
             }
         };

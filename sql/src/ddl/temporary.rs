@@ -84,6 +84,7 @@ pub(super) fn changes_only_temporary(
         | SchemaChange::Refresh(_)
         | SchemaChange::Reindex(_)
         | SchemaChange::Undrop(_)
+        | SchemaChange::Function(_)
         | SchemaChange::Access(_)
         | SchemaChange::Comment(_) => false,
     }

@@ -134,7 +134,7 @@ impl Ddl {
         Ok(())
     }
 
-    /// Restores the extensions, collations and types that the table uses and that were dropped since `past`.
+    /// Restores the extensions, collations, functions and types of the table that were dropped since `past`.
     fn restore_types(&mut self, past: &CatalogSnapshot, table: &TableDesc) -> Result<(), SqlError> {
         let used = past.with_used_types(table.used_types());
         for extension in used.iter().filter_map(|oid| past.extensions.get(oid)) {
@@ -155,6 +155,16 @@ impl Ddl {
             if !self.catalog().collations.contains_key(&collation.oid) {
                 self.put_collation(collation.clone())?;
                 self.restore(Securable::Collation(collation.into()))?;
+            }
+        }
+        for function in used.iter().filter_map(|oid| past.functions.get(oid)) {
+            let mut function = function.as_ref().clone();
+            if !self.catalog().schemas.contains_key(&function.schema) {
+                function.schema = table.schema;
+            }
+            if !self.catalog().functions.contains_key(&function.oid) {
+                let function = self.put_function(function)?;
+                self.restore(Securable::Function(function))?;
             }
         }
         for ty in used.iter().filter_map(|oid| past.types.get(oid)) {

@@ -2,7 +2,6 @@
 //! which a statement's SQL functions see the session, the transaction and the catalog.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -34,6 +33,7 @@ use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use crate::exec::write::table_lock::WrittenTables;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
+use crate::pg_catalog::{system_relation_name, system_relation_oid};
 use crate::result::SideMessage;
 use crate::settings::modes::DeclaredModes;
 use crate::settings::values::{SavedSettings, SettingValues, Settings};
@@ -43,7 +43,8 @@ use crate::types::UserTypes;
 use crate::types::acl::Privileges;
 use crate::types::advisory::AdvisoryCall;
 use crate::types::backend::{
-    Activity, Backend, BackendState, Encryption, ListedCursor, ListedStatement, Progress, Signal,
+    Activity, Backend, BackendState, Encryption, Endpoints, ListedCursor, ListedStatement,
+    Progress, Signal,
 };
 use crate::types::datetime::{DateStyle, IntervalStyle, Zone};
 use crate::types::encoding::Encoding;
@@ -58,8 +59,8 @@ pub(crate) struct SharedSession {
     /// The catalog of the session's database.
     pub(crate) catalog: Arc<CatalogCache>,
     pub(crate) termination: Termination,
-    /// Client address and connection time in microseconds since 1970; `None` for an internal session.
-    pub(crate) connection: Option<(SocketAddr, i64)>,
+    /// Addresses and connection time in microseconds since 1970; `None` for an internal session.
+    pub(crate) connection: Option<(Endpoints, i64)>,
     pub(crate) encryption: Option<Encryption>,
     pub(crate) activity: Mutex<Activity>,
     /// The role that has logged in, and its name at that time.
@@ -538,6 +539,14 @@ impl EvalContext for StatementContext {
         Ok(blocking_sessions(&locks, backend))
     }
 
+    fn endpoints(&self) -> Option<Endpoints> {
+        self.shared.connection.map(|(ends, _)| ends)
+    }
+
+    fn node_start_time(&self) -> Option<i64> {
+        Some(self.shared.engine.start_time)
+    }
+
     fn backends(&self) -> Result<Vec<Backend>, SqlError> {
         let all = self.shared.backends(BackendsRequest::default());
         wait_blocking(self.interrupts.run(all.map(Ok)))
@@ -673,26 +682,21 @@ impl TypeScope for StatementContext {
 impl CatalogLookup for StatementContext {
     fn relation_oid(&self, schema: Option<&str>, name: &str) -> Option<Oid> {
         match schema {
-            Some(schema) => crate::engine::node::virtual_table(schema, name)
-                .map(|t| t.oid)
-                .or_else(|| {
-                    self.catalog
-                        .relation_in(self.catalog.schema_named(schema)?, name)
-                }),
-            None => crate::engine::node::virtual_table("pg_catalog", name)
-                .map(|t| t.oid)
-                .or_else(|| {
-                    crate::catalog::names::path_schemas(&self.catalog, &self.values.search_path)
-                        .find_map(|s| self.catalog.relation_in(s, name))
-                }),
+            Some(schema) => system_relation_oid(schema, name).or_else(|| {
+                self.catalog
+                    .relation_in(self.catalog.schema_named(schema)?, name)
+            }),
+            None => system_relation_oid("pg_catalog", name).or_else(|| {
+                crate::catalog::names::path_schemas(&self.catalog, &self.values.search_path)
+                    .find_map(|s| self.catalog.relation_in(s, name))
+            }),
         }
     }
 
     fn relation_name(&self, oid: Oid) -> Option<(String, String, bool)> {
         let Some(relation) = self.catalog.relation(oid) else {
-            let table = crate::engine::node::virtual_table_by_oid(oid)?;
-            let visible = table.schema == "pg_catalog";
-            return Some((table.schema.to_owned(), table.name.to_owned(), visible));
+            let (schema, name) = system_relation_name(oid)?;
+            return Some((schema.to_owned(), name.to_owned(), schema == "pg_catalog"));
         };
         let schema = self.catalog.schemas.get(&relation.schema())?.name.clone();
         let name = relation.name().to_owned();

@@ -1,6 +1,5 @@
 //! State shared by all sessions of a node: the store, the catalog cache, sequences and DataFusion's runtime.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use pontoon_kv::{Db, NodeId, Txn, TxnOptions};
@@ -18,7 +17,6 @@ use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::SqlError;
 use crate::exec;
 use crate::threads::LongThreads;
-use crate::types::Oid;
 
 /// Resource limits of an engine.
 #[derive(Clone, Debug)]
@@ -52,14 +50,16 @@ pub struct SessionStart {
     pub settings: Vec<(String, String)>,
     /// Backend process id.
     pub pid: i32,
-    /// Client address; `None` for an internal session.
-    pub client: Option<SocketAddr>,
+    /// `None` for an internal session.
+    pub endpoints: Option<crate::types::backend::Endpoints>,
     /// `None` without TLS.
     pub encryption: Option<crate::types::backend::Encryption>,
 }
 
 /// The SQL layer of a node.
 pub struct Engine {
+    /// When it was opened, in microseconds since 1970.
+    pub(crate) start_time: i64,
     pub(crate) db: Db,
     pub(crate) catalogs: Catalogs,
     pub(crate) sessions: OpenSessions,
@@ -86,6 +86,7 @@ impl Engine {
         )?;
         let threads = LongThreads::start().map_err(SqlError::internal)?;
         let engine = Arc::new(Self {
+            start_time: super::context::now_micros(),
             notifier: Notifier::new(db.clone()),
             db,
             catalogs: Catalogs::default(),
@@ -148,9 +149,4 @@ impl Drop for Engine {
 /// Looks up a virtual table by name.
 pub(crate) fn virtual_table(schema: &str, name: &str) -> Option<&'static VirtualTable> {
     crate::pg_catalog::find(schema, name)
-}
-
-/// Looks up a virtual table by OID.
-pub(crate) fn virtual_table_by_oid(oid: Oid) -> Option<&'static VirtualTable> {
-    crate::pg_catalog::TABLES.iter().find(|t| t.oid == oid)
 }

@@ -113,6 +113,10 @@ pub enum GrantTarget {
     Objects(AclClass, Vec<Name>),
     /// Domains by name.
     Domains(Vec<Name>),
+    /// Functions by signature.
+    Functions(Vec<super::function::FunctionSignature>),
+    /// All procedures in these schemas.
+    ProceduresInSchemas(Vec<Ident>),
     /// All objects of a class in these schemas.
     InSchemas(AclClass, Vec<Ident>),
     /// ALTER DEFAULT PRIVILEGES: the objects that roles will create, perhaps in some schemas.

@@ -230,6 +230,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
         return object::create_materialized(p);
     }
     let replace = p.eat(&["or", "replace"]);
+    if p.eat(&["function"]) {
+        return super::function::create(p, replace);
+    }
     let is_scoped = p.eat(&["global"]) || p.eat(&["local"]);
     let temporary = p.eat(&["temporary"]) || p.eat(&["temp"]);
     if is_scoped && !temporary {
@@ -239,7 +242,6 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parse<Statement> {
     let unique = p.eat(&["unique"]);
     let word = p.word().unwrap_or("").to_owned();
     let unsupported = match word.as_str() {
-        "function" => Some("CREATE FUNCTION"),
         "procedure" => Some("CREATE PROCEDURE"),
         "trigger" | "constraint" => Some("CREATE TRIGGER"),
         "event" => Some("CREATE EVENT TRIGGER"),
@@ -299,6 +301,9 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
     if p.eat(&["policy"]) {
         return policy::drop(p);
     }
+    if p.eat(&["function"]) || p.eat(&["routine"]) {
+        return super::function::drop(p);
+    }
     if p.eat(&["owned"]) {
         return role::drop_owned(p);
     }
@@ -306,7 +311,6 @@ fn drop_statement(p: &mut Parser<'_>) -> Parse<Statement> {
         return object::drop_objects(p, kind);
     }
     let what = match p.word().unwrap_or("") {
-        "function" | "routine" => "DROP FUNCTION",
         "procedure" => "DROP PROCEDURE",
         "trigger" => "DROP TRIGGER",
         "user" => "USER MAPPING",
@@ -380,20 +384,13 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         }
         "schema" => {
             p.advance();
-            let name = p.column_id()?;
-            if p.eat(&["owner", "to"]) {
-                return Ok(Statement::Ddl(SchemaChange::SchemaOwner(
-                    name,
-                    role::role_name(p)?,
-                )));
-            }
-            p.expect_words(&["rename", "to"])?;
-            return Ok(Statement::Ddl(SchemaChange::RenameSchema {
-                name,
-                to: p.column_id()?,
-            }));
+            return alter_schema(p);
         }
-        "function" | "procedure" | "routine" => "ALTER FUNCTION",
+        "function" | "routine" => {
+            p.advance();
+            return super::function::alter(p);
+        }
+        "procedure" => "ALTER PROCEDURE",
         "user" => "USER MAPPING",
         "trigger" | "event" => "ALTER TRIGGER",
         "materialized" => {
@@ -406,4 +403,18 @@ fn alter(p: &mut Parser<'_>) -> Parse<Statement> {
         _ => return p.unexpected(),
     };
     Ok(skip_unsupported(p, what))
+}
+
+/// The rest of ALTER SCHEMA.
+fn alter_schema(p: &mut Parser<'_>) -> Parse<Statement> {
+    let name = p.column_id()?;
+    if p.eat(&["owner", "to"]) {
+        return Ok(Statement::Ddl(SchemaChange::SchemaOwner(
+            name,
+            role::role_name(p)?,
+        )));
+    }
+    p.expect_words(&["rename", "to"])?;
+    let to = p.column_id()?;
+    Ok(Statement::Ddl(SchemaChange::RenameSchema { name, to }))
 }

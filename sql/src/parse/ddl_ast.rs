@@ -543,6 +543,8 @@ pub enum CommentTarget {
     Constraint(Ident, Name),
     /// POLICY name ON table.
     Policy(Ident, Name),
+    /// FUNCTION.
+    Function(super::function::FunctionSignature),
     /// DATABASE.
     Database(String),
 }

@@ -41,6 +41,11 @@ fn plural_class(p: &mut Parser<'_>) -> Parse<AclClass> {
 
 /// Parses the objects after ON.
 fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
+    if p.eat(&["all", "procedures", "in", "schema"]) {
+        return p
+            .commas(Parser::column_id)
+            .map(GrantTarget::ProceduresInSchemas);
+    }
     if p.eat(&["all"]) {
         if p.at(&["types"]) || p.at(&["schemas"]) {
             return p.unexpected();
@@ -68,10 +73,15 @@ fn target(p: &mut Parser<'_>) -> Parse<GrantTarget> {
             p.advance();
             return p.commas(Parser::qualified).map(GrantTarget::Domains);
         }
-        Some(
-            "function" | "procedure" | "routine" | "language" | "large" | "foreign" | "parameter"
-            | "tablespace",
-        ) => return refuse(p, "privileges on this kind of object"),
+        Some("function" | "routine") => {
+            p.advance();
+            return p
+                .commas(super::function::signature)
+                .map(GrantTarget::Functions);
+        }
+        Some("procedure" | "language" | "large" | "foreign" | "parameter" | "tablespace") => {
+            return refuse(p, "privileges on this kind of object");
+        }
         Some(_) => {
             p.advance();
             return p.unexpected();

@@ -9,7 +9,7 @@
 //! * `normal`: removes constants for `pg_stat_statements`. `as_of`: `AS OF SYSTEM TIME`.
 //! * `storage`: storage parameters and TEMPORARY. `TEMPORARY_ALIAS`: the temporary schema's name in statements.
 //! * `expression`, `parse_query`: parse a standalone expression or query, such as a view's.
-//! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text.
+//! * `natural_joins`: finds the position of each NATURAL JOIN in a query's text. `cte_names`: its WITH queries.
 //! * `list_items`: finds the position of each item of a select list in a query's text.
 //! * `marker`: encodes the clauses that sqlparser's AST lacks: ONLY and TABLESAMPLE (`TableHints`, `Sample`),
 //!   and EXCLUDE of a window frame (`Exclusion`).
@@ -29,6 +29,7 @@ pub(crate) mod domain;
 mod expr;
 pub mod extension;
 mod from;
+pub mod function;
 mod grant;
 pub mod index;
 pub mod inheritance;
@@ -56,7 +57,7 @@ pub(crate) mod with;
 
 pub use marker::Exclusion;
 pub(crate) use marker::{Sample, TableHints};
+pub(crate) use split::{cte_names, list_items, natural_joins, stored_policy};
 pub use split::{expression, parse_query, split};
-pub(crate) use split::{list_items, natural_joins, stored_policy};
 pub use statement::{Parsed, Statement};
 pub use storage::{OnCommit, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME, is_temporary};

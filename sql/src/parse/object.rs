@@ -385,6 +385,8 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parse<Statement> {
         let name = p.column_id()?;
         p.expect_words(&["on"])?;
         CommentTarget::Policy(name, p.qualified()?)
+    } else if p.eat(&["function"]) || p.eat(&["routine"]) {
+        CommentTarget::Function(super::function::signature(p)?)
     } else if p.eat(&["database"]) {
         CommentTarget::Database(p.column_id()?.value)
     } else {

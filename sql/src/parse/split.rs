@@ -1,6 +1,7 @@
 //! The parser's entry points. [`split`] splits a query string at semicolons, checks the nesting depth and
 //! parses each statement; [`expression`] and [`parse_query`] parse SQL stored in the catalog.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -134,6 +135,19 @@ pub(crate) fn natural_joins(sql: &str) -> Result<Vec<Range<usize>>, SqlError> {
         Some(start..char_position(p.previous().span.end))
     };
     Ok((0..tokens.len()).filter_map(join_at).collect())
+}
+
+/// A superset of the names of a query's WITH queries: each word between WITH, RECURSIVE or a comma, and AS or a
+/// parenthesis.
+pub(crate) fn cte_names(sql: &str) -> BTreeSet<String> {
+    let tokens = lex(sql).unwrap_or_default();
+    let name_in = |window| {
+        let mut p = Parser::new(sql, window);
+        let is_first = p.eat(&["with"]) || p.eat(&["recursive"]) || p.eat_token(&Token::Comma);
+        let name = p.label().ok().filter(|_| is_first)?;
+        (p.at(&["as"]) || p.eat_token(&Token::LParen)).then_some(name.value)
+    };
+    tokens.windows(3).filter_map(name_in).collect()
 }
 
 /// A superset of the items of a query's select lists: each expression after SELECT, DISTINCT, ALL, a comma or a

@@ -146,7 +146,7 @@ pub enum Statement {
     Unlisten(Option<String>),
     /// CHECKPOINT.
     Checkpoint,
-    /// An unsupported PostgreSQL statement, by name ("CREATE FUNCTION").
+    /// An unsupported PostgreSQL statement, by name ("CREATE TRIGGER").
     Unsupported(&'static str),
 }
 
@@ -275,6 +275,8 @@ pub enum SchemaChange {
     Access(Box<AccessChange>),
     /// CREATE, ALTER or DROP POLICY.
     Policy(Box<PolicyChange>),
+    /// CREATE, ALTER or DROP FUNCTION.
+    Function(Box<super::function::FunctionChange>),
 }
 
 impl SchemaChange {
@@ -351,6 +353,7 @@ impl SchemaChange {
             Self::Comment(_) => "COMMENT",
             Self::Access(change) => change.tag(),
             Self::Policy(change) => change.tag(),
+            Self::Function(change) => change.tag(),
         }
     }
 }

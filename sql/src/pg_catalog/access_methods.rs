@@ -7,16 +7,18 @@ use crate::types::opclass::{IndexMethod, OperatorClass};
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid, RANGE_TYPES};
 
-pub(super) const PG_AM: u32 = 2601;
 pub(super) const PG_OPCLASS: u32 = 2616;
 pub(super) const PG_OPFAMILY: u32 = 2753;
 
-/// OID, name, handler, `amtype` and comment of each access method.
-pub(super) const ACCESS_METHODS: [(u32, &str, u32, &str, &str); 4] = [
-    (2, "heap", 3, "t", "heap table access method"),
-    (403, "btree", 330, "i", "b-tree index access method"),
-    (783, "gist", 332, "i", "GiST index access method"),
-    (2742, "gin", 333, "i", "GIN index access method"),
+/// OID, name, handler and `amtype` of each access method that a statement can name.
+pub(super) const ACCESS_METHODS: [(u32, &str, u32, &str); 7] = [
+    (2, "heap", 3, "t"),
+    (403, "btree", 330, "i"),
+    (405, "hash", 331, "i"),
+    (783, "gist", 332, "i"),
+    (2742, "gin", 333, "i"),
+    (4000, "spgist", 334, "i"),
+    (3580, "brin", 335, "i"),
 ];
 
 /// oid, name: the b-tree operator families of pg_catalog.
@@ -30,7 +32,7 @@ pub(super) fn default_opclass(ty: Oid) -> Oid {
 }
 
 pub(super) fn pg_am(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = ACCESS_METHODS.map(|(oid, name, handler, kind, _)| {
+    let rows = ACCESS_METHODS.map(|(oid, name, handler, kind)| {
         vec![
             fixed_oid(oid),
             Datum::text(name),

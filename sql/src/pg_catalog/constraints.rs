@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use super::collations::PG_COLLATION;
 use super::definitions::{default_text, referenced_columns};
 use super::extension::{self, PG_EXTENSION};
+use super::functions::PG_PROC;
 use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
+use super::system_tables::listed_indexes;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
@@ -216,6 +218,13 @@ impl<'a> Constraint<'a> {
 
 pub(super) fn pg_constraint(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
+    for (table, index) in listed_indexes(listing) {
+        rows.extend(
+            index
+                .constraint
+                .map(|oid| constraint_row(table, Constraint::of_index(s, table, index, oid))),
+        );
+    }
     for (ty, domain) in s.domains() {
         for mut check in domain.checks.iter().map(Constraint::of_check) {
             check.domain = Some(ty);
@@ -318,14 +327,16 @@ pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     type_edges(s, &mut edges);
     domain_edges(s, &mut edges);
     collation_edges(s, &mut edges);
+    function_edges(s, &mut edges);
     Ok(edges.into_iter().map(edge_row).collect())
 }
 
-/// The catalog that lists a user-defined type, a collation or an extension.
+/// The catalog that lists a user-defined type, a collation, a function or an extension.
 fn class_of(s: &CatalogSnapshot, used: Oid) -> u32 {
     match used.extension() {
         Some(_) => PG_EXTENSION,
         None if s.collations.contains_key(&used) => PG_COLLATION,
+        None if s.functions.contains_key(&used) => PG_PROC,
         None => PG_TYPE,
     }
 }
@@ -348,6 +359,23 @@ fn collation_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
             edges.extend(
                 users.map(|(user, attnum)| (PG_CLASS, user, attnum, PG_COLLATION, oid, 0, "n")),
             );
+        }
+    }
+}
+
+fn function_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
+    for function in s.functions.values() {
+        edges.push((
+            PG_PROC,
+            function.oid,
+            0,
+            PG_NAMESPACE,
+            function.schema,
+            0,
+            "n",
+        ));
+        for ty in BTreeSet::from_iter(function.required_types()) {
+            edges.push((PG_PROC, function.oid, 0, class_of(s, ty), ty, 0, "n"));
         }
     }
 }

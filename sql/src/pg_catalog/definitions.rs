@@ -2,7 +2,7 @@
 //! expression references. The catalog stores an expression as canonical text: SQL with every operation in
 //! parentheses.
 
-use crate::bind::{BindContext, Binder};
+use crate::bind::{BindContext, Binder, laid_out};
 use crate::catalog::desc::Relation;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
@@ -76,9 +76,23 @@ pub(super) fn is_writable(
             .is_some_and(|columns| columns.contains(&true))
 }
 
-/// The query of a view for pg_get_viewdef. If the view's column names differ from the query's, an outer
-/// SELECT renames them, because pg_dump writes CREATE VIEW without a column list.
+/// The query of a view for pg_get_viewdef.
 pub(super) fn view_definition(
+    view: &TableDesc,
+    is_pretty: bool,
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+) -> String {
+    let names = Vec::from_iter(view.live_columns().map(|(_, column)| column.name.as_str()));
+    let text = with_bind_context(catalog, eval, |cx| {
+        laid_out(cx, view.view.as_deref()?, &names, is_pretty)
+    });
+    text.map_or_else(|| stored_definition(view, catalog, eval), |text| text + ";")
+}
+
+/// The query of a view as it is stored. If the view's column names differ from the query's, an outer SELECT
+/// renames them, because pg_dump writes CREATE VIEW without a column list.
+fn stored_definition(
     view: &TableDesc,
     catalog: &CatalogSnapshot,
     eval: &dyn EvalContext,

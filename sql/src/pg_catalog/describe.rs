@@ -1,7 +1,9 @@
 //! PostgreSQL's catalog information functions: definitions (`pg_get_*`), comments, sizes and other properties
 //! of objects.
 
-use super::access_methods::{ACCESS_METHODS, PG_AM};
+use sqlparser::ast::Ident;
+
+use super::built_in::COMMENTS;
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
 use super::definitions::writable_columns;
 use super::definitions::{
@@ -9,24 +11,25 @@ use super::definitions::{
     view_definition,
 };
 use super::extension::PG_EXTENSION;
+use super::functions::PG_PROC;
+use super::index_property;
 use super::objects::PG_DATABASE;
 use super::partitions;
 use super::policies::{PG_POLICY, policy};
 use super::registered::PG_TYPE;
-use super::registered::arguments;
 use super::relations::PG_CLASS;
 use super::row::*;
 use super::sizes::{SizeParts, database_size, relation_size, tablespace_size};
+use super::system_tables::system_indexes;
 use super::tables::find;
-use crate::catalog::desc::{CatalogSnapshot, IndexDesc, RelationKind, TableDesc};
+use crate::catalog::desc::{CatalogSnapshot, IndexDesc, PG_CATALOG, RelationKind, TableDesc};
 use crate::catalog::named_relations::{for_search_path, name_parts, visible_name};
 use crate::catalog::names;
 use crate::catalog::pretty::pretty;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::{SqlError, SqlState};
-use crate::types::NoUserTypes;
-use crate::types::registry::{EvalContext, Function, FunctionBody, registry};
-use crate::types::{Datum, Oid, PgType};
+use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid};
 
 /// Evaluates `function`, one of the SQL functions that describe partitions, for `relation`.
 fn of_partitions(
@@ -127,10 +130,10 @@ pub fn describe(
         }
         "pg_get_constraintdef" => text_or_null(constraintdef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_viewdef" => {
-            let found = text(0).map_or(Some(oid(0)), |name| {
-                relation_named(s, search_path, name).ok()
-            });
-            text_or_null(found.and_then(|oid| Some(view_definition(view(s, oid)?, s, cx))))
+            let found = text(0).map_or(Ok(oid(0)), |name| relation_named(s, search_path, name))?;
+            // A width to wrap at implies the pretty form.
+            let is_pretty = flag(1) || matches!(args.get(1), Some(Datum::Int4(_)));
+            text_or_null(view(s, found).map(|view| view_definition(view, is_pretty, s, cx)))
         }
         "pg_get_ruledef" => text_or_null(ruledef(s, cx, oid(0))),
         "pg_get_serial_sequence" => {
@@ -158,31 +161,89 @@ pub fn describe(
             Some("pg_authid") => s.roles.get(oid(0)).and_then(|role| role.comment.as_deref()),
             _ => None,
         }),
-        "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
-            text_or_null(registry().function(oid(0)).map(function_arguments))
+        name if name.starts_with("pg_get_function") => {
+            text_or_null(super::functions::describe(s, cx, name, oid(0)))
         }
-        "pg_get_function_result" => text_or_null(registry().function(oid(0)).map(function_result)),
-        "pg_describe_object" => text_or_null(object_text(s, oid(0), oid(1))),
+        "pg_describe_object" => text_or_null(object_text(s, cx, oid(0), oid(1))),
         "pg_tablespace_location" => Datum::text(""),
-        "pg_relation_is_publishable" => Datum::Bool(table(s, oid(0)).is_some()),
-        "pg_relation_is_updatable" => Datum::Int4(write_events(s, cx, oid(0))),
-        "pg_column_is_updatable" => Datum::Bool(is_column_updatable(s, cx, oid(0), number(1))),
-        "pg_relation_size" => relation_size(s, cx, oid(0), SizeParts::of_fork(text(1))?)?,
-        "pg_table_size" => relation_size(s, cx, oid(0), SizeParts::Own)?,
-        "pg_indexes_size" => relation_size(s, cx, oid(0), SizeParts::Indexes)?,
-        "pg_total_relation_size" => relation_size(s, cx, oid(0), SizeParts::Both)?,
         "pg_database_size" => database_size(s, cx, (text(0), oid(0)))?,
         "pg_tablespace_size" => tablespace_size(cx, (text(0), oid(0)))?,
-        // No relation has a file of its own.
-        "pg_relation_filepath" => NULL,
+        "to_regcollation" => {
+            let name = Vec::from_iter(
+                name_parts(text(0).unwrap_or_default())
+                    .into_iter()
+                    .map(Ident::new),
+            );
+            s.collation_named(search_path, &name.into())
+                .map_or(NULL, |found| Datum::Oid(found.oid))
+        }
+        name if name.starts_with("_pg_") && name != "_pg_index_position" => {
+            super::type_shape::type_property(name, args).unwrap_or_default()
+        }
         // Kinds of objects that do not exist here.
         "pg_get_triggerdef"
         | "pg_get_statisticsobjdef"
         | "pg_get_statisticsobjdef_columns"
-        | "pg_get_statisticsobjdef_expressions"
-        | "pg_get_functiondef"
-        | "pg_get_function_sqlbody"
-        | "pg_get_function_arg_default" => NULL,
+        | "pg_get_statisticsobjdef_expressions" => NULL,
+        other => of_relation(s, cx, other, oid(0), args)?,
+    })
+}
+
+/// Evaluates a function whose first argument, `oid`, is a relation or an access method.
+fn of_relation(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    function: &str,
+    oid: Oid,
+    args: &[Datum],
+) -> Result<Datum, SqlError> {
+    let (number, text) = (
+        args.get(1).and_then(Datum::as_i64).unwrap_or(0),
+        args.last().and_then(Datum::as_str),
+    );
+    let property = &text.unwrap_or_default().to_ascii_lowercase();
+    let truth = |found: Option<bool>| found.map_or(NULL, Datum::Bool);
+    Ok(match function {
+        "pg_relation_is_publishable" => truth(
+            cx.catalog()
+                .relation_name(oid)
+                .map(|_| table(s, oid).is_some()),
+        ),
+        "pg_relation_is_updatable" => Datum::Int4(write_events(s, cx, oid)),
+        "pg_column_is_updatable" => Datum::Bool(is_column_updatable(s, cx, oid, number)),
+        "pg_relation_size" => relation_size(s, cx, oid, SizeParts::of_fork(text)?)?,
+        "pg_table_size" => relation_size(s, cx, oid, SizeParts::Own)?,
+        "pg_indexes_size" => relation_size(s, cx, oid, SizeParts::Indexes)?,
+        "pg_total_relation_size" => relation_size(s, cx, oid, SizeParts::Both)?,
+        // No relation has a file of its own.
+        "pg_relation_filepath" | "pg_relation_filenode" => NULL,
+        "pg_get_replica_identity_index" => table(s, oid)
+            .and_then(|table| match table.tuning.replica_identity {
+                None | Some('d') => table.primary_key().map(|key| key.oid),
+                Some(_) => table.tuning.replica_identity_index,
+            })
+            .map_or(NULL, Datum::Oid),
+        "pg_indexam_has_property" => truth(index_property::of_method(oid, property)),
+        "pg_index_has_property" => {
+            truth(index(s, oid).and_then(|(_, index)| index_property::of_index(index, property)))
+        }
+        "pg_index_column_has_property" => truth(
+            index(s, oid).and_then(|(_, index)| index_property::of_column(index, number, property)),
+        ),
+        "_pg_index_position" => index(s, oid)
+            .and_then(|(table, index)| {
+                let mut all = index
+                    .positions()
+                    .into_iter()
+                    .chain(index.include.iter().copied());
+                all.position(|at| {
+                    table
+                        .columns
+                        .get(at)
+                        .is_some_and(|column| i64::from(column.attnum) == number)
+                })
+            })
+            .map_or(NULL, |at| count_int4(at + 1)),
         other => return Err(SqlError::unsupported(format!("function {other}"))),
     })
 }
@@ -202,7 +263,9 @@ fn view(s: &CatalogSnapshot, oid: Oid) -> Option<&TableDesc> {
 }
 
 fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
-    let table = s.owning_table(oid)?;
+    let Some(table) = s.owning_table(oid) else {
+        return system_indexes().find(|(_, index)| index.oid == oid);
+    };
     Some((table, table.indexes.iter().find(|index| index.oid == oid)?))
 }
 
@@ -218,6 +281,7 @@ fn indexdef(
     let (table, index) = index(s, oid)?;
     if column == 0 {
         let name = match is_pretty {
+            true if table.schema == PG_CATALOG => table.name.clone(),
             true => visible_name(s, search_path, table.schema, &table.name),
             false => qualified(&table.schema_name, &table.name),
         };
@@ -244,6 +308,10 @@ fn constraintdef(
     if let Some(check) = of_domains.find(|check| check.oid == oid) {
         return Some(check_constraint(check, false, is_pretty, cx));
     }
+    if let Some((table, index)) = system_indexes().find(|(_, index)| index.constraint == Some(oid))
+    {
+        return Some(key_constraint(table, index, is_pretty, cx));
+    }
     s.owning_table(oid).and_then(|x| {
         if let Some((key, parent)) = foreign_keys(s, x).find(|(key, _)| key.oid == oid) {
             let name = visible_name(s, search_path, parent.schema, &parent.name);
@@ -266,6 +334,8 @@ fn relation_named(
     let mut parts = name_parts(text);
     let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
     let found = names::find(s, search_path, schema.as_deref(), &name).map(|found| found.oid());
+    let found = found
+        .or_else(|| super::system_relation_oid(schema.as_deref().unwrap_or("pg_catalog"), &name));
     found.ok_or_else(|| names::missing(s, "relation", schema.as_deref(), &name))
 }
 
@@ -275,7 +345,7 @@ fn ruledef(s: &CatalogSnapshot, cx: &dyn EvalContext, oid: Oid) -> Option<String
     let name = qualified(&view.schema_name, &view.name);
     Some(format!(
         "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {}",
-        view_definition(view, s, cx)
+        view_definition(view, false, s, cx)
     ))
 }
 
@@ -315,11 +385,11 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         let mut comments = s.owning_table(oid)?.constraint_comments.iter();
         comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
     };
-    let access_method = || {
-        let (.., comment) = ACCESS_METHODS
-            .into_iter()
-            .find(|method| method.0 == oid.0)?;
-        Some(comment.to_owned())
+    let built_in = || {
+        COMMENTS
+            .get(&oid)
+            .filter(|(class, _)| of(*class))
+            .map(|(_, text)| text.to_string())
     };
     of(PG_CLASS)
         .then(relation)
@@ -340,7 +410,14 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
                 .comment
                 .clone()
         })
-        .or_else(|| of(PG_AM).then(access_method).flatten())
+        .or_else(|| {
+            s.functions
+                .get(&oid)
+                .filter(|_| of(PG_PROC))?
+                .comment
+                .clone()
+        })
+        .or_else(built_in)
         .or_else(|| {
             (class == Some(PG_POLICY))
                 .then(|| policy(s, oid))??
@@ -350,44 +427,8 @@ fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> 
         })
 }
 
-fn type_text(ty: Oid) -> String {
-    crate::types::format_type(PgType::new(ty), &NoUserTypes)
-}
-
-fn function_arguments(f: &'static Function) -> String {
-    let args = arguments(f);
-    let last = args.len().saturating_sub(1);
-    let words = args.iter().enumerate().map(|(i, ty)| {
-        let variadic = f.variadic.is_some() && i == last;
-        format!(
-            "{}{}",
-            if variadic { "VARIADIC " } else { "" },
-            type_text(*ty)
-        )
-    });
-    let mut words: Vec<String> = words.collect();
-    if let FunctionBody::Set { columns, .. } = &f.body
-        && columns.len() > 1
-    {
-        words.extend(
-            columns
-                .iter()
-                .map(|(name, ty)| format!("OUT {} {}", quoted(name), type_text(*ty))),
-        );
-    }
-    words.join(", ")
-}
-
-fn function_result(f: &'static Function) -> String {
-    match &f.body {
-        FunctionBody::Set { columns, .. } if columns.len() > 1 => "SETOF record".to_owned(),
-        FunctionBody::Set { .. } => format!("SETOF {}", type_text(f.result)),
-        _ => type_text(f.result),
-    }
-}
-
 /// The result of `pg_describe_object`. `class` is the OID of the object's catalog.
-fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
+fn object_text(s: &CatalogSnapshot, cx: &dyn EvalContext, class: Oid, oid: Oid) -> Option<String> {
     match class.0 {
         PG_CLASS => {
             if let Some(x) = s.tables.get(&oid) {
@@ -405,6 +446,10 @@ fn object_text(s: &CatalogSnapshot, class: Oid, oid: Oid) -> Option<String> {
         }
         PG_POLICY => policy(s, oid)
             .map(|(table, own)| format!("policy {} on table {}", own.name, quoted(&table.name))),
+        PG_PROC => s
+            .functions
+            .get(&oid)
+            .map(|f| format!("function {}", f.signature(cx.types()))),
         PG_NAMESPACE => s
             .schemas
             .get(&oid)

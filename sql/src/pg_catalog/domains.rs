@@ -1,7 +1,8 @@
 //! The views of information_schema that list domains.
 
-use super::information_schema::{catalog, shape, type_schema_and_name};
+use super::information_schema::{catalog, type_schema_and_name};
 use super::row::*;
+use super::type_shape::shape;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;

@@ -6,6 +6,7 @@
 
 use super::access_methods::{PG_OPCLASS, PG_OPFAMILY};
 use super::constraints::PG_NAMESPACE;
+use super::functions::PG_PROC;
 use super::registered::PG_TYPE;
 use super::relations::PG_CLASS;
 use super::row::*;
@@ -20,8 +21,7 @@ use crate::types::{Datum, Oid};
 
 /// Oid of pg_extension.
 pub(super) const PG_EXTENSION: u32 = 3079;
-const PG_PROC: u32 = 1255;
-const PG_OPERATOR: u32 = 2617;
+pub(super) const PG_OPERATOR: u32 = 2617;
 const SCHEMA: &str = "pontoon_internal";
 
 type Rows = Result<Vec<Row>, SqlError>;

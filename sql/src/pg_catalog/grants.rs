@@ -177,3 +177,22 @@ pub(super) fn usage_privileges<const OF_PUBLIC: bool>(
     }
     Ok(rows)
 }
+
+/// `routine_privileges` with `OF_PUBLIC`, else `role_routine_grants`.
+pub(super) fn routine_privileges<const OF_PUBLIC: bool>(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Rows {
+    let mut rows = Vec::new();
+    for function in s.functions.values() {
+        let object = Securable::Function(std::sync::Arc::clone(function));
+        for grant in shown(s, cx, &object, None, OF_PUBLIC) {
+            // The function is named twice: by its specific name, and then by its own.
+            let mut row = Vec::from_iter(grant.head.iter().take(4).cloned());
+            row.push(super::functions::specific_name(function));
+            row.extend(grant.row(None).into_iter().skip(2));
+            rows.push(row);
+        }
+    }
+    Ok(rows)
+}

@@ -12,8 +12,10 @@ use super::definitions::{
 };
 use super::domains;
 use super::row::*;
+use super::system_tables::system_table;
 use super::tables::TABLES;
-use super::{collations, grants, roles};
+use super::type_shape::shape;
+use super::{collations, grants, roles, usage};
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexKind, RelationKind, SchemaDesc, SequenceDesc,
     TableDesc,
@@ -58,6 +60,16 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
         "character_sets" => character_sets,
         "collations" => collations::collations,
         "collation_character_set_applicability" => collations::character_sets,
+        "routines" => super::functions::routines,
+        "parameters" => super::functions::parameters,
+        "routine_privileges" => grants::routine_privileges::<true>,
+        "role_routine_grants" => grants::routine_privileges::<false>,
+        "view_table_usage" => usage::view_table_usage,
+        "view_column_usage" => usage::view_column_usage,
+        "view_routine_usage" => usage::view_routine_usage,
+        "column_udt_usage" => usage::column_udt_usage,
+        "domain_udt_usage" => usage::domain_udt_usage,
+        "element_types" => usage::element_types,
         "enabled_roles" => roles::enabled_roles,
         "applicable_roles" => roles::applicable_roles,
         "table_privileges" => grants::table_privileges::<true>,
@@ -72,7 +84,7 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
 
 /// The tables and views on which a role has any privilege or that it owns. The SQL standard has no materialized
 /// views.
-fn standard_tables<'a>(
+pub(super) fn standard_tables<'a>(
     s: &'a CatalogSnapshot,
     listing: &Listing,
     rights: &Rights<'_>,
@@ -151,80 +163,6 @@ pub(super) fn tables(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContex
     Ok(rows)
 }
 
-/// What information_schema derives from a type and its modifier.
-pub(super) struct Shape {
-    pub(super) data_type: String,
-    pub(super) length: Datum,
-    /// `character_octet_length`.
-    pub(super) octets: Datum,
-    pub(super) precision: Datum,
-    pub(super) radix: Datum,
-    pub(super) scale: Datum,
-    /// `datetime_precision`.
-    pub(super) datetime: Datum,
-}
-
-pub(super) fn shape(ty: PgType) -> Shape {
-    let info = registry().type_info(ty.oid);
-    let array = info.is_some_and(|i| i.category == 'A');
-    let mut s = Shape {
-        data_type: match info {
-            _ if array => "ARRAY".to_owned(),
-            Some(i) if ty.oid.defining_object().is_none() => i.sql_name.to_owned(),
-            _ => "USER-DEFINED".to_owned(),
-        },
-        length: NULL,
-        octets: NULL,
-        precision: NULL,
-        radix: NULL,
-        scale: NULL,
-        datetime: NULL,
-    };
-    match ty.oid {
-        Oid::TEXT => s.octets = Datum::Int4(1 << 30),
-        Oid::VARCHAR | Oid::BPCHAR if ty.typmod >= 4 => {
-            s.length = Datum::Int4(ty.typmod - 4);
-            s.octets = Datum::Int4((ty.typmod - 4).saturating_mul(4));
-        }
-        Oid::VARCHAR | Oid::BPCHAR => s.octets = Datum::Int4(1 << 30),
-        Oid::BIT | Oid::VARBIT if ty.typmod >= 0 => s.length = Datum::Int4(ty.typmod),
-        Oid::INT2 => {
-            (s.precision, s.radix, s.scale) = (Datum::Int4(16), Datum::Int4(2), Datum::Int4(0))
-        }
-        Oid::INT4 => {
-            (s.precision, s.radix, s.scale) = (Datum::Int4(32), Datum::Int4(2), Datum::Int4(0))
-        }
-        Oid::INT8 => {
-            (s.precision, s.radix, s.scale) = (Datum::Int4(64), Datum::Int4(2), Datum::Int4(0))
-        }
-        Oid::FLOAT4 => (s.precision, s.radix) = (Datum::Int4(24), Datum::Int4(2)),
-        Oid::FLOAT8 => (s.precision, s.radix) = (Datum::Int4(53), Datum::Int4(2)),
-        Oid::NUMERIC => {
-            s.radix = Datum::Int4(10);
-            if ty.typmod >= 4 {
-                let packed = ty.typmod - 4;
-                s.precision = Datum::Int4(packed >> 16 & 0xffff);
-                // The scale is an 11-bit two's complement number.
-                s.scale = Datum::Int4(((packed & 0x7ff) ^ 1024) - 1024);
-            }
-        }
-        Oid::DATE => s.datetime = Datum::Int4(0),
-        Oid::TIME | Oid::TIMETZ | Oid::TIMESTAMP | Oid::TIMESTAMPTZ => {
-            s.datetime = Datum::Int4(if ty.typmod < 0 { 6 } else { ty.typmod });
-        }
-        Oid::INTERVAL => {
-            let precision = ty.typmod & 0xffff;
-            s.datetime = Datum::Int4(if ty.typmod < 0 || precision == 0xffff {
-                6
-            } else {
-                precision
-            });
-        }
-        _ => {}
-    }
-    s
-}
-
 /// A column of any relation.
 struct RelationColumn<'a> {
     schema: &'a str,
@@ -241,6 +179,9 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
     let search_path = cx.catalog().search_path(false);
     let mut rows = Vec::new();
     for v in listing.among(&TABLES) {
+        let mut described = system_table(v.oid)
+            .into_iter()
+            .flat_map(|table| &table.columns);
         for (ordinal, (name, ty)) in (1..).zip(v.columns) {
             rows.push(column_row(
                 s,
@@ -252,7 +193,7 @@ pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
                     name,
                     ordinal,
                     ty: PgType::new(*ty),
-                    column: None,
+                    column: described.next(),
                     writable: false,
                 },
             ));
@@ -413,7 +354,7 @@ fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             catalog(s),
             Datum::text(schema),
             Datum::text(name),
-            text_or_null(view.map(|view| view_definition(view, s, cx))),
+            text_or_null(view.map(|view| view_definition(view, false, s, cx))),
             Datum::text(
                 view.and_then(TableDesc::check_option)
                     .map_or("NONE", |option| option.keyword()),
@@ -466,7 +407,7 @@ fn sequences(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 /// Catalog, schema and name of an object in the schema of a table.
-fn qualified_name(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
+pub(super) fn qualified_name(s: &CatalogSnapshot, table: &TableDesc, name: &str) -> [Datum; 3] {
     [
         catalog(s),
         Datum::text(table.schema_name.as_str()),

@@ -10,6 +10,7 @@ use crate::catalog::rights::Rights;
 use crate::catalog::securable::Securable;
 use crate::error::{SqlError, SqlState};
 use crate::types::acl::{AclClass, HeldPrivileges, PUBLIC_ROLE, Privileges};
+use crate::types::load::cataloged_function;
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType, io};
 
@@ -152,6 +153,14 @@ impl Inquiry<'_> {
         }
     }
 
+    fn of_function(&self) -> Found {
+        let oid = self.oid_as(Oid::REGPROCEDURE)?;
+        Ok(match self.s.functions.get(&oid).cloned() {
+            Some(own) => Some(self.rights.held(&Securable::Function(own))),
+            None => cataloged_function(oid).map(|_| self.of_built_in(Privileges::EXECUTE)),
+        })
+    }
+
     fn of_type(&self) -> Found {
         let ty = self.oid_as(Oid::REGTYPE)?;
         Ok(match self.s.securable_of_type(ty) {
@@ -195,21 +204,9 @@ impl Inquiry<'_> {
                 )
             }
             "type" => (self.of_type(), usage),
-            "function" => {
-                let function = self
-                    .oid_as(Oid::REGPROCEDURE)
-                    .map(|oid| registry().function(oid));
-                (
-                    function.map(|found| found.map(|_| self.of_built_in(Privileges::EXECUTE))),
-                    Privileges::EXECUTE,
-                )
-            }
+            "function" => (self.of_function(), Privileges::EXECUTE),
             "language" => (
-                self.among(
-                    "language",
-                    &[(12, "internal"), (13, "c"), (14, "sql")],
-                    usage,
-                ),
+                self.among("language", &super::built_in::LANGUAGES, usage),
                 usage,
             ),
             "tablespace" => {

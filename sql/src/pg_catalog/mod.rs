@@ -15,12 +15,15 @@
 //! * `definitions`: prints views, indexes and constraints as SQL. `statements`: pg_stat_statements.
 //! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity and pg_stat_ssl.
 //! * `roles`, `grants`, `policies`: the rows of these. `inquiry`: `has_table_privilege` and its kin.
-//! * `counters`: pg_stat_user_tables and its kin.
+//! * `functions`: the rows and definitions of user-defined functions. `counters`: pg_stat_user_tables and its kin.
+//! * `system_tables`: the keys of the catalogs themselves. `built_in`: languages, conversions and built-in comments.
+//! * `usage`: information_schema's lists of what views and columns use.
 //! * `role_uses`: pg_shdepend. `row`: builds catalog rows.
 //! * `session_views`: pg_settings, pg_cursors and the like. `lock_mode`: `pg_locks.mode`.
 
 mod access_methods;
 mod activity;
+mod built_in;
 mod cluster;
 mod collations;
 mod constraints;
@@ -29,7 +32,9 @@ mod definitions;
 mod describe;
 mod domains;
 mod extension;
+mod functions;
 mod grants;
+mod index_property;
 mod information_schema;
 mod inquiry;
 mod key_text;
@@ -46,12 +51,17 @@ mod row;
 mod session_views;
 mod sizes;
 mod statements;
+mod system_tables;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod text_search;
+mod type_shape;
+mod usage;
 
 pub use describe::describe;
 pub use key_text::NamedSpan;
 pub(crate) use key_text::name_spans;
 pub(crate) use locks::lock_mode;
+pub(crate) use system_tables::{system_relation_name, system_relation_oid};
 pub use tables::{TABLES, find};

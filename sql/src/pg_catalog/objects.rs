@@ -1,10 +1,11 @@
-//! The catalog rows of schemas, databases and comments, and of the built-in languages, tablespaces and text
-//! search configurations. Literal OIDs are PostgreSQL's: 10 is the role `postgres`.
+//! The catalog rows of schemas, databases, tablespaces and comments.
+//! Literal OIDs are PostgreSQL's: 10 is the role `postgres`.
 
-use super::access_methods::{ACCESS_METHODS, PG_AM};
+use super::built_in::COMMENTS;
 use super::collations::PG_COLLATION;
 use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE};
 use super::extension::PG_EXTENSION;
+use super::functions::PG_PROC;
 use super::grants::acl_array;
 use super::policies::PG_POLICY;
 use super::registered::PG_TYPE;
@@ -17,39 +18,12 @@ use crate::catalog::listing::Listing;
 use crate::error::SqlError;
 use crate::types::acl::{Acl, AclClass, POSTGRES_ROLE, PUBLIC_ROLE, Privileges};
 use crate::types::registry::EvalContext;
-use crate::types::search::Configuration;
 use crate::types::{Datum, Oid};
 
 /// Oid of pg_database.
 pub(super) const PG_DATABASE: u32 = 1262;
 
-/// The only parser of text search.
-const DEFAULT_PARSER: Oid = Oid(3722);
-
 type Rows = Result<Vec<Row>, SqlError>;
-
-pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    Ok(vec![vec![
-        fixed_oid(12),
-        Datum::text("internal"),
-        fixed_oid(10),
-        Datum::Bool(false),
-        Datum::Bool(false),
-        INVALID_OID,
-        INVALID_OID,
-        fixed_oid(2246),
-        NULL,
-    ]])
-}
-
-pub(super) fn pg_ts_config(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let row = |own: &Configuration| {
-        let [oid, schema, owner, parser] =
-            [own.oid, PG_CATALOG, POSTGRES_ROLE, DEFAULT_PARSER].map(Datum::Oid);
-        vec![oid, Datum::text(own.name), schema, owner, parser]
-    };
-    Ok(Configuration::all().iter().map(row).collect())
-}
 
 pub(super) fn pg_tablespace(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(vec![
@@ -137,8 +111,8 @@ pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
             Datum::text(text),
         ]
     };
-    let mut rows =
-        Vec::from(ACCESS_METHODS.map(|(oid, .., comment)| row(Oid(oid), PG_AM, 0, comment)));
+    let built_in = COMMENTS.iter().filter(|(oid, _)| listing.has(**oid, ""));
+    let mut rows = Vec::from_iter(built_in.map(|(oid, (class, text))| row(*oid, *class, 0, text)));
     for schema in s.schemas.values() {
         if let Some(text) = &schema.comment {
             rows.push(row(schema.oid, PG_NAMESPACE, 0, text));
@@ -153,6 +127,9 @@ pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
                 .iter()
                 .map(|text| row(x.oid, PG_COLLATION, 0, text)),
         );
+    }
+    for f in s.functions.values() {
+        rows.extend(f.comment.iter().map(|text| row(f.oid, PG_PROC, 0, text)));
     }
     for ty in s.types.values() {
         rows.extend(ty.comment.iter().map(|text| row(ty.oid, PG_TYPE, 0, text)));

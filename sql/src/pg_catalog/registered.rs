@@ -12,6 +12,7 @@ use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;
 use crate::types::TypeDefinition;
 use crate::types::domain::DomainDesc;
+use crate::types::load::SUPPORT_FUNCTIONS;
 use crate::types::registry::{
     CastContext, CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility,
     registry,
@@ -232,7 +233,13 @@ fn type_row(
 pub(super) fn pg_proc(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(registry()
         .functions()
+        .chain(&*SUPPORT_FUNCTIONS)
         .filter_map(|f| Some(function_row(f, s.schema_of_built_in(f.oid)?)))
+        .chain(
+            s.functions
+                .values()
+                .map(|f| super::functions::pg_proc_row(s, f)),
+        )
         .collect())
 }
 

@@ -8,6 +8,7 @@ use super::definitions::{default_text, index_definition, qualified, view_definit
 use super::grants::acl_array;
 use super::registered::{storage_of, type_facts};
 use super::row::*;
+use super::system_tables::{listed_indexes, system_table};
 use super::tables::TABLES;
 use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexDesc, IndexKind, RelationKind, SequenceDesc,
@@ -224,9 +225,16 @@ pub(super) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalCont
             kind: if v.kind == 'r' { "r" } else { "v" },
             columns: v.columns.len(),
             has_rules: v.kind == 'v',
+            has_index: system_table(v.oid).is_some(),
+            tuning: system_table(v.oid)
+                .map(|table| table.tuning)
+                .unwrap_or_default(),
             ..Class::default()
         }));
     }
+    rows.extend(
+        listed_indexes(listing).map(|(table, index)| class_row(&Class::of_index(table, index))),
+    );
     for table in listing.tables(s) {
         rows.push(class_row(&Class::of_table(s, table, cx)));
         rows.extend(
@@ -417,6 +425,15 @@ const SYSTEM_COLUMNS: &[(i16, &str, u32)] = &[
 pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for v in listing.among(&TABLES) {
+        if let Some(table) = system_table(v.oid) {
+            rows.extend(
+                table
+                    .columns
+                    .iter()
+                    .map(|column| column_row(s, table, column)),
+            );
+            continue;
+        }
         for (attnum, (name, ty)) in numbered(v.columns.iter()) {
             rows.push(Attribute::plain(v.oid, name, PgType::new(*ty), attnum).row());
         }
@@ -443,10 +460,10 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalC
                 .filter(|c| c.attnum > 0)
                 .map(|c| column_row(s, table, c)),
         );
-        for index in &table.indexes {
-            for (attnum, (name, ty)) in numbered(index_columns(table, index)) {
-                rows.push(Attribute::plain(index.oid, name, ty, attnum).row());
-            }
+    }
+    for (table, index) in all_indexes(s, listing) {
+        for (attnum, (name, ty)) in numbered(index_columns(table, index)) {
+            rows.push(Attribute::plain(index.oid, name, ty, attnum).row());
         }
     }
     for seq in listing.sequences(s) {
@@ -477,14 +494,22 @@ pub(super) fn pg_attrdef(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalCon
     Ok(rows)
 }
 
+/// The listed indexes of system and user tables.
+fn all_indexes<'a>(
+    s: &'a CatalogSnapshot,
+    listing: &'a Listing,
+) -> impl Iterator<Item = (&'a TableDesc, &'a IndexDesc)> {
+    let own = listing
+        .tables(s)
+        .into_iter()
+        .flat_map(|table| table.indexes.iter().map(|index| (&**table, &**index)));
+    listed_indexes(listing).chain(own)
+}
+
 pub(super) fn pg_index(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
-    let mut rows = Vec::new();
-    for table in listing.tables(s) {
-        for index in &table.indexes {
-            rows.push(index_row(table, index));
-        }
-    }
-    Ok(rows)
+    Ok(all_indexes(s, listing)
+        .map(|(table, index)| index_row(table, index))
+        .collect())
 }
 
 fn index_row(table: &TableDesc, index: &IndexDesc) -> Row {
@@ -571,7 +596,7 @@ pub(super) fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
         .filter(|t| t.kind == RelationKind::Table)
 }
 
-pub(super) fn pg_rewrite(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+pub(super) fn pg_rewrite(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |v: &TableDesc| {
         vec![
             Datum::Oid(derived_oid(v.oid, 0)),
@@ -581,7 +606,7 @@ pub(super) fn pg_rewrite(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             Datum::text("O"),
             Datum::Bool(true),
             Datum::text("<>"),
-            Datum::text(view_definition(v, s, cx)),
+            text_or_null(v.view.as_deref()),
         ]
     };
     let materialized = stored(s).filter(|x| x.is_materialized());
@@ -597,7 +622,7 @@ pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             NULL,
             Datum::Bool(!v.indexes.is_empty()),
             Datum::Bool(!v.is_unpopulated),
-            Datum::text(view_definition(v, s, cx)),
+            Datum::text(view_definition(v, false, s, cx)),
         ]
     };
     Ok(stored(s).filter(|x| x.is_materialized()).map(row).collect())
@@ -621,7 +646,14 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     };
     let computed = TABLES.iter().filter(|v| v.kind == 'r');
     let mut rows: Vec<Row> = computed
-        .map(|v| row(v.schema, v.name, Oid(10), [false; 3]))
+        .map(|v| {
+            row(
+                v.schema,
+                v.name,
+                Oid(10),
+                [system_table(v.oid).is_some(), false, false],
+            )
+        })
         .collect();
     let tables = stored(s).filter(|x| !x.is_materialized());
     rows.extend(tables.map(|x| {
@@ -653,31 +685,25 @@ pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
             Datum::text(v.schema_name.as_str()),
             Datum::text(v.name.as_str()),
             Datum::text(s.roles.name_of(v.owner)),
-            Datum::text(view_definition(v, s, cx)),
+            Datum::text(view_definition(v, false, s, cx)),
         ]
     }));
     Ok(rows)
 }
 
 pub(super) fn pg_indexes(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let mut rows = Vec::new();
-    for table in stored(s) {
-        for index in &table.indexes {
-            rows.push(vec![
-                Datum::text(table.schema_name.as_str()),
-                Datum::text(table.name.as_str()),
-                Datum::text(index.name.as_str()),
-                NULL,
-                Datum::text(index_definition(
-                    (table, index),
-                    &qualified(&table.schema_name, &table.name),
-                    false,
-                    cx,
-                )),
-            ]);
-        }
-    }
-    Ok(rows)
+    let row = |(table, index): (&TableDesc, &IndexDesc)| {
+        let definition = index_definition(
+            (table, index),
+            &qualified(&table.schema_name, &table.name),
+            false,
+            cx,
+        );
+        let [schema, table, index, definition] =
+            [&*table.schema_name, &table.name, &index.name, &definition].map(Datum::text);
+        vec![schema, table, index, NULL, definition]
+    };
+    Ok(all_indexes(s, &Listing::default()).map(row).collect())
 }
 
 pub(super) fn pg_sequences(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {

@@ -3,6 +3,7 @@
 use super::collations::PG_COLLATION;
 use super::constraints::PG_NAMESPACE;
 use super::extension::PG_EXTENSION;
+use super::functions::PG_PROC;
 use super::objects::PG_DATABASE;
 use super::policies::PG_POLICY;
 use super::registered::PG_TYPE;
@@ -29,6 +30,7 @@ fn address(dependent: &Dependent<'_>) -> (u32, Oid) {
         Dependent::Object(Securable::Type(_)) => PG_TYPE,
         Dependent::Object(Securable::Schema(_)) => PG_NAMESPACE,
         Dependent::Object(Securable::Database(_)) => PG_DATABASE,
+        Dependent::Object(Securable::Function(_)) => PG_PROC,
         Dependent::Object(Securable::Collation(_)) => PG_COLLATION,
         Dependent::Object(Securable::Extension(_)) => PG_EXTENSION,
         Dependent::Policy(..) => PG_POLICY,

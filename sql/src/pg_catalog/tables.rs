@@ -6,8 +6,9 @@ use std::sync::LazyLock;
 
 use super::row::Row;
 use super::{
-    access_methods, activity, cluster, constraints, counters, extension, information_schema, locks,
-    objects, partitions, registered, relations, roles, session_views, sizes, statements,
+    access_methods, activity, built_in, cluster, constraints, counters, extension,
+    information_schema, locks, objects, partitions, registered, relations, roles, session_views,
+    sizes, statements, text_search,
 };
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::listing::KeyKind;
@@ -15,8 +16,8 @@ use crate::catalog::virtual_tables::{
     CatalogRowsFn, KeyColumns, ListedRowsFn, VirtualRowSource, VirtualTable,
 };
 use crate::error::SqlError;
-use crate::types::Oid;
 use crate::types::registry::EvalContext;
+use crate::types::{Datum, Oid};
 
 /// One line per table: schema (`p` pg_catalog, `i` information_schema, `c` pontoon_internal), name, OID,
 /// relkind; a tab; `name:type` of each column.
@@ -40,6 +41,21 @@ static BY_NAME: LazyLock<HashMap<(&'static str, &'static str), &'static VirtualT
 /// Looks up a virtual table by schema and name.
 pub fn find(schema: &str, name: &str) -> Option<&'static VirtualTable> {
     BY_NAME.get(&(schema, name)).copied()
+}
+
+/// A row of a virtual table that is NULL but for `runs`: each has the name of a column, and the values from there on.
+pub(super) fn sparse_row((schema, name): (&str, &str), runs: &[(&str, &[Datum])]) -> Row {
+    let mut values = [].iter();
+    let columns = find(schema, name)
+        .into_iter()
+        .flat_map(|table| table.columns);
+    let row = columns.map(|(column, _)| {
+        if let Some((_, run)) = runs.iter().find(|(first, _)| first == column) {
+            values = run.iter();
+        }
+        values.next().cloned().unwrap_or_default()
+    });
+    row.collect()
 }
 
 fn parse(line: &'static str) -> Option<VirtualTable> {
@@ -181,7 +197,11 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_statio_user_sequences" | "pg_statio_all_sequences" => counters::of_sequences::<5>,
         "pg_stat_ssl" => activity::pg_stat_ssl,
         "pg_shdepend" => super::role_uses::pg_shdepend,
-        "pg_ts_config" => objects::pg_ts_config,
+        "pg_ts_config" => text_search::pg_ts_config,
+        "pg_ts_config_map" => text_search::pg_ts_config_map,
+        "pg_ts_dict" => text_search::pg_ts_dict,
+        "pg_ts_parser" => text_search::pg_ts_parser,
+        "pg_ts_template" => text_search::pg_ts_template,
         "pg_depend" => constraints::pg_depend,
         "pg_shdescription" => objects::pg_shdescription,
         "pg_namespace" => objects::pg_namespace,
@@ -196,7 +216,8 @@ fn rows(schema: &str, name: &str) -> CatalogRowsFn {
         "pg_tablespace" => objects::pg_tablespace,
         "pg_am" => access_methods::pg_am,
         "pg_collation" => super::collations::pg_collation,
-        "pg_language" => objects::pg_language,
+        "pg_language" => built_in::pg_language,
+        "pg_conversion" => built_in::pg_conversion,
         "pg_opclass" => access_methods::pg_opclass,
         "pg_opfamily" => access_methods::pg_opfamily,
         "pg_range" => access_methods::pg_range,

@@ -214,6 +214,24 @@ fn rows_fit_their_columns() {
 }
 
 #[test]
+fn system_tables_satisfy_their_constraints() {
+    let s = sample();
+    for table in super::system_tables::SYSTEM_TABLES.iter() {
+        let rows = rows_of(find("pg_catalog", &table.name).unwrap(), &s);
+        for (at, column) in table.live_columns().filter(|(_, column)| column.not_null) {
+            assert!(rows.iter().all(|row| !row[at].is_null()), "{}", column.name);
+        }
+        for index in table.indexes.iter().filter(|index| index.is_unique()) {
+            let mut seen = std::collections::BTreeSet::new();
+            for row in &rows {
+                let key = Vec::from_iter(index.columns.iter().map(|key| &row[key.column]));
+                assert!(seen.insert(format!("{key:?}")), "{}: {key:?}", index.name);
+            }
+        }
+    }
+}
+
+#[test]
 fn oids_are_unique() {
     let mut oids: Vec<Oid> = TABLES.iter().map(|t| t.oid).collect();
     oids.sort_unstable();
@@ -290,7 +308,7 @@ fn definitions() {
     );
     assert_eq!(
         text_of_call("pg_get_viewdef", &oid_args(20_010)),
-        " SELECT id FROM thing;"
+        " SELECT thing.id\n   FROM thing;"
     );
     let args = [Datum::text("public.thing"), Datum::text("id")];
     assert_eq!(

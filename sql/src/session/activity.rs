@@ -11,7 +11,7 @@ use crate::parse::statement::SchemaChange;
 use crate::parse::{Parsed, Statement};
 use crate::result::TransactionStatus;
 use crate::settings::values::LoggedStatements;
-use crate::types::backend::{Backend, BackendState};
+use crate::types::backend::{Backend, BackendState, Endpoints};
 
 /// Bytes of a text that `pg_stat_activity` shows, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 1_023;
@@ -27,7 +27,7 @@ fn truncated(text: &str, bytes: usize) -> &str {
 impl SharedSession {
     /// The session's `pg_stat_activity` entry; `None` for an internal session.
     pub(crate) fn backend(&self) -> Option<Backend> {
-        let (client, started) = self.connection?;
+        let (Endpoints { client, .. }, started) = self.connection?;
         Some(Backend {
             pid: self.pid,
             database: self.catalog.database,

@@ -204,7 +204,7 @@ impl Engine {
         let catalog = login.objects.snapshot(database.oid);
         check_connectable(&catalog, role, &database)?;
         let mut shared = self.shared_session(&catalog, role, &database, &start)?;
-        shared.connection = start.client.map(|client| (client, now_micros()));
+        shared.connection = start.endpoints.map(|ends| (ends, now_micros()));
         shared.encryption.clone_from(&start.encryption);
         let session = Session::new(shared);
         session

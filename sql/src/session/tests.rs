@@ -42,7 +42,7 @@ fn connect(engine: &Arc<Engine>) -> Client {
         database: "postgres".into(),
         settings: Vec::new(),
         pid: NEXT_PID.fetch_add(1, Ordering::Relaxed),
-        client: Some(([127, 0, 0, 1], 1).into()),
+        endpoints: Some(loopback()),
         encryption: None,
     };
     Client(crate::engine::cancel::wait_blocking(engine.session(start)).unwrap())
@@ -678,4 +678,9 @@ async fn a_reader_may_write_after_a_schema_change() {
     )
     .await;
     b.check("SELECT id FROM t WHERE v = 7", "1\nSELECT 1").await;
+}
+
+fn loopback() -> crate::types::backend::Endpoints {
+    let [client, server] = [1, 2].map(|port| ([127, 0, 0, 1], port).into());
+    crate::types::backend::Endpoints { client, server }
 }

@@ -340,6 +340,14 @@ fn check_meaning(variable: &Variable, value: String) -> Result<String, SqlError>
         "search_path" => split_names(&value)
             .map(|_| value.clone())
             .ok_or_else(|| invalid(variable, &value).with_detail("List syntax is invalid.")),
+        "restrict_nonsystem_relation_kind" => split_names(&value)
+            .filter(|kinds| {
+                kinds
+                    .iter()
+                    .all(|kind| kind == "view" || kind == "foreign-table")
+            })
+            .map(|_| value.clone())
+            .ok_or_else(|| invalid(variable, &value)),
         "application_name" | "cluster_name" => Ok(value
             .chars()
             .map(|c| if (' '..='~').contains(&c) { c } else { '?' })

@@ -49,6 +49,15 @@ pub struct Backend {
     pub activity: Activity,
 }
 
+/// The two ends of a session's connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Endpoints {
+    /// The address of the client.
+    pub client: std::net::SocketAddr,
+    /// The address that it has connected to.
+    pub server: std::net::SocketAddr,
+}
+
 /// The TLS of a session, as `pg_stat_ssl` shows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Encryption {

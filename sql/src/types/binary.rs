@@ -159,6 +159,8 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         | Oid::REGPROCEDURE
         | Oid::REGNAMESPACE
         | Oid::REGCONFIG
+        | Oid::REGDICTIONARY
+        | Oid::REGCOLLATION
         | Oid::REGROLE
         | Oid::REGOPER
         | Oid::REGOPERATOR => Datum::Oid(Oid(u32::from_be_bytes(fixed(bytes)?))),

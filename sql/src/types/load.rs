@@ -69,6 +69,39 @@ macro_rules! with_extensions {
 /// Rows of pg_proc. Only those with a *body*, an implementation in this crate, enter the registry.
 const FUNCTIONS: &str = with_extensions!("proc.tsv");
 
+/// The functions that catalog columns such as `typinput` refer to. SQL cannot call them, so they are not in the
+/// registry.
+pub(crate) static SUPPORT_FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
+    let all = rows(include_str!("rows/support.tsv")).map(
+        |[oid, name, args, result, volatility, strict]| Function {
+            oid: number(oid),
+            name,
+            args: Vec::from_iter(args.split_terminator(',').map(number)).leak(),
+            variadic: None,
+            defaults: 0,
+            result: number(result),
+            strict: strict == "t",
+            volatility: volatility_of(volatility),
+            is_long: false,
+            body: FunctionBody::Scalar {
+                eval: |_, _| Err(SqlError::internal("a support function is called")),
+                vector: None,
+            },
+        },
+    );
+    all.filter(|function| registry().function(function.oid).is_none())
+        .collect()
+});
+
+/// A built-in function of pg_proc.
+pub(crate) fn cataloged_function(oid: Oid) -> Option<&'static Function> {
+    registry().function(oid).or_else(|| {
+        SUPPORT_FUNCTIONS
+            .iter()
+            .find(|function| function.oid == oid)
+    })
+}
+
 static REGISTRY: LazyLock<Registry> = LazyLock::new(load);
 
 /// The global registry.
@@ -184,7 +217,7 @@ fn leak<T>(value: T) -> &'static T {
 }
 
 /// Parses an embedded TSV table, skipping the header and malformed lines.
-pub(super) fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&'static str; N]> {
+pub(crate) fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&'static str; N]> {
     tsv.lines()
         .filter(|l| !l.starts_with('#'))
         .filter_map(|line| {
@@ -194,8 +227,16 @@ pub(super) fn rows<const N: usize>(tsv: &'static str) -> impl Iterator<Item = [&
 }
 
 /// Parses an OID; 0 if the text is not a number.
-pub(super) fn number(text: &str) -> Oid {
+pub(crate) fn number(text: &str) -> Oid {
     Oid(text.parse().unwrap_or(0))
+}
+
+fn volatility_of(volatility: &str) -> Volatility {
+    match volatility {
+        "i" => Volatility::Immutable,
+        "s" => Volatility::Stable,
+        _ => Volatility::Volatile,
+    }
 }
 
 fn letter(text: &str) -> char {
@@ -416,11 +457,7 @@ fn load_functions() -> Vec<&'static Function> {
             defaults: defaults.parse().unwrap_or(0),
             result: number(result),
             strict: strict == "t",
-            volatility: match volatility {
-                "i" => Volatility::Immutable,
-                "s" => Volatility::Stable,
-                _ => Volatility::Volatile,
-            },
+            volatility: volatility_of(volatility),
             is_long: is_long(name, args),
             body,
         }));

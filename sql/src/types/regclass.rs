@@ -1,26 +1,13 @@
 //! Input and output of the OID alias types (regclass, regtype, regproc ...): from names to OIDs and back.
 
-use std::sync::LazyLock;
-
 use super::datum::Datum;
+use super::extension::unaccent;
 use super::io::quote_identifier;
+use super::load::{SUPPORT_FUNCTIONS, cataloged_function};
 use super::oid::{Oid, PgType};
 use super::registry::{EvalContext, registry};
 use super::search::Configuration;
 use crate::error::{SqlError, SqlState};
-
-/// OIDs and names of functions that catalog columns such as `typinput` refer to. SQL cannot call them, so
-/// they are not in the registry, but regproc must still parse and print them.
-static SUPPORT: LazyLock<Vec<(Oid, &str)>> = LazyLock::new(|| {
-    let row = |line: &'static str| {
-        let (oid, name) = line.split_once('\t')?;
-        Some((Oid(oid.parse().ok()?), name))
-    };
-    include_str!("rows/support.tsv")
-        .lines()
-        .filter_map(row)
-        .collect()
-});
 
 /// Splits "schema.name" with quoted parts, folding what is not quoted.
 pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
@@ -138,6 +125,11 @@ pub(super) fn input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, 
         Oid::REGCLASS => missing(SqlState::UNDEFINED_TABLE, "relation"),
         Oid::REGTYPE => missing(SqlState::UNDEFINED_OBJECT, "type"),
         Oid::REGNAMESPACE => missing(SqlState::INVALID_SCHEMA_NAME, "schema"),
+        Oid::REGDICTIONARY => missing(SqlState::UNDEFINED_OBJECT, "text search dictionary"),
+        Oid::REGCOLLATION => SqlError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("collation \"{text}\" for encoding \"UTF8\" does not exist"),
+        ),
         Oid::REGROLE => missing(SqlState::UNDEFINED_OBJECT, "role"),
         Oid::REGOPER | Oid::REGOPERATOR => SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
@@ -147,22 +139,54 @@ pub(super) fn input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, 
     })
 }
 
+/// The OID and the parameter types of each function that a possibly qualified name can mean.
+fn functions<'a>(text: &str, cx: &'a dyn EvalContext) -> Result<Vec<(Oid, &'a [Oid])>, SqlError> {
+    let mut parts = split_name(text)?;
+    let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
+    let own = cx.types().user_functions_named(schema.as_deref(), &name);
+    let of_catalog = registry()
+        .functions_named(&name)
+        .iter()
+        .filter(|_| schema.is_none() || own.is_empty());
+    let members = registry().extension_functions_named(&name).iter();
+    let members = members.filter(|f| cx.types().finds_built_in(f.oid, schema.as_deref()));
+    let built_in = of_catalog.chain(members).map(|f| (f.oid, f.args));
+    Ok(built_in
+        .chain(own.iter().map(|f| (f.oid, &*f.parameter_types)))
+        .collect())
+}
+
 /// The OID of the object that `text` names, if any. The reg type `ty` selects the kind of object.
 pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlError> {
     let last = |text: &str| -> Result<String, SqlError> {
         Ok(split_name(text)?.pop().unwrap_or_default())
     };
+    let by_catalog = |function, name: &str| {
+        cx.catalog()
+            .describe(function, &[Datum::text(name)])
+            .map(|found| match found {
+                Datum::Oid(oid) => Some(oid),
+                _ => None,
+            })
+    };
     Ok(match ty {
         Oid::REGCLASS => relation(text, cx)?,
         Oid::REGCONFIG => Some(Configuration::named(&last(text)?)?.oid),
+        Oid::REGDICTIONARY => {
+            let name = last(text)?;
+            dictionaries(cx).find_map(|(oid, own)| (own == name).then_some(oid))
+        }
+        Oid::REGCOLLATION => by_catalog("to_regcollation", text)?,
         Oid::REGTYPE => type_oid(text, cx),
         Oid::REGNAMESPACE => cx.catalog().schema_oid(&last(text)?),
         Oid::REGPROC => {
             let name = last(text)?;
-            let rows = registry().functions_named(&name);
-            match rows {
-                [one] => Some(one.oid),
-                [] => SUPPORT.iter().find(|(_, n)| *n == name).map(|(o, _)| *o),
+            match functions(text, cx)?.as_slice() {
+                [(oid, _)] => Some(*oid),
+                [] => SUPPORT_FUNCTIONS
+                    .iter()
+                    .find(|f| f.name == name)
+                    .map(|f| f.oid),
                 _ => {
                     return Err(SqlError::new(
                         SqlState::AMBIGUOUS_FUNCTION,
@@ -179,24 +203,10 @@ pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option
             } else {
                 args.split(',').map(|ty| type_oid(ty, cx)).collect()
             };
-            let name = last(name)?;
-            wanted.and_then(|wanted| {
-                registry()
-                    .functions_named(&name)
-                    .iter()
-                    .find(|f| f.args == wanted.as_slice())
-                    .map(|f| f.oid)
-            })
+            let mut overloads = functions(name, cx)?.into_iter();
+            overloads.find_map(|(oid, types)| (Some(types) == wanted.as_deref()).then_some(oid))
         }
-        Oid::REGROLE => {
-            match cx
-                .catalog()
-                .describe("to_regrole", &[Datum::text(last(text)?)])?
-            {
-                Datum::Oid(oid) => Some(oid),
-                _ => None,
-            }
-        }
+        Oid::REGROLE => by_catalog("to_regrole", &last(text)?)?,
         _ => {
             let name = text.trim().rsplit('.').next().unwrap_or("");
             match registry().operators_named(name) {
@@ -233,22 +243,24 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
                 return out.push_str(configuration.name);
             }
         }
+        Oid::REGDICTIONARY => {
+            if let Some((_, name)) = dictionaries(cx).find(|(own, _)| *own == oid) {
+                return out.push_str(&name);
+            }
+        }
+        Oid::REGCOLLATION => {
+            if let Some(name) = cx.types().collation_name(oid) {
+                return out.push_str(&name);
+            }
+        }
         Oid::REGNAMESPACE => {
             if let Some(name) = cx.catalog().schema_name(oid) {
                 return quote_identifier(&name, cx, out);
             }
         }
         Oid::REGPROC | Oid::REGPROCEDURE => {
-            if let Some(function) = registry().functions().find(|f| f.oid == oid) {
-                out.push_str(function.name);
-                if ty == Oid::REGPROCEDURE {
-                    out.push_str(&argument_list(function.args, cx));
-                }
-
-                return;
-            }
-            if let Some((_, name)) = SUPPORT.iter().find(|(o, _)| *o == oid) {
-                return out.push_str(name);
+            if let Some(text) = function_text(oid, ty == Oid::REGPROCEDURE, cx) {
+                return out.push_str(&text);
             }
         }
         Oid::REGROLE => {
@@ -265,6 +277,28 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
         }
     }
     out.push_str(itoa::Buffer::new().format(oid.0));
+}
+
+fn dictionaries(cx: &dyn EvalContext) -> impl Iterator<Item = (Oid, String)> {
+    let is_installed = cx.types().finds_built_in(unaccent::DICTIONARY, None)
+        || cx.types().member_qualifier(unaccent::DICTIONARY).is_some();
+    let of_extension = is_installed.then(|| (unaccent::DICTIONARY, "unaccent".to_owned()));
+    Configuration::all()
+        .iter()
+        .map(Configuration::dictionary)
+        .chain(of_extension)
+}
+
+fn function_text(oid: Oid, with_types: bool, cx: &dyn EvalContext) -> Option<String> {
+    let (name, types) = match cx.types().user_function(oid) {
+        Some(own) => (own.visible_name(cx.types()), &*own.parameter_types),
+        None => cataloged_function(oid).map(|f| (f.name.to_owned(), f.args))?,
+    };
+    Some(if with_types {
+        name + &argument_list(types, cx)
+    } else {
+        name
+    })
 }
 
 /// The argument types of a function, as regprocedure prints them.

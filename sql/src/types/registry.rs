@@ -132,6 +132,14 @@ pub trait EvalContext: Send + Sync {
     fn current_database(&self) -> &str;
     /// The backend's process id.
     fn backend_pid(&self) -> i32;
+    /// The addresses of the session's connection.
+    fn endpoints(&self) -> Option<super::backend::Endpoints> {
+        None
+    }
+    /// Microseconds since 1970-01-01 UTC at the start of the node.
+    fn node_start_time(&self) -> Option<i64> {
+        None
+    }
     /// The backends that block the given one on a row lock.
     fn blocking_pids(&self, _backend: i32) -> Result<Vec<i32>, SqlError> {
         Ok(Vec::new())
@@ -384,6 +392,8 @@ impl Function {
             | Oid::REGOPERATOR
             | Oid::REGNAMESPACE
             | Oid::REGCONFIG
+            | Oid::REGDICTIONARY
+            | Oid::REGCOLLATION
             | Oid::REGROLE
             | Oid::INT2VECTOR
             | Oid::OIDVECTOR => true,

@@ -91,6 +91,8 @@ impl Representation {
             | Oid::REGOPERATOR
             | Oid::REGNAMESPACE
             | Oid::REGCONFIG
+            | Oid::REGDICTIONARY
+            | Oid::REGCOLLATION
             | Oid::REGROLE => Self::Oid,
             Oid::TEXT
             | Oid::VARCHAR

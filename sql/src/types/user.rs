@@ -17,6 +17,7 @@ use super::domain::DomainDesc;
 use super::enumeration::EnumValues;
 use super::oid::Oid;
 use super::registry::TypeInfo;
+use super::user_function::FunctionDesc;
 use crate::parse::keywords::quoted;
 
 /// The high byte of the OID of a user-defined type and of its array type.
@@ -48,7 +49,7 @@ pub(crate) enum TypeDefinition {
     Composite(Vec<Attribute>),
 }
 
-/// The user-defined types and the extensions that a statement sees.
+/// The user-defined types, collations and functions, and the extensions, that a statement sees.
 pub trait UserTypes {
     /// The descriptor of a type.
     fn user_type(&self, oid: Oid) -> Option<&TypeDesc>;
@@ -65,6 +66,21 @@ pub trait UserTypes {
     fn member_qualifier(&self, member: Oid) -> Option<&str>;
     /// The name of a collation, after its schema unless the name alone finds it.
     fn collation_qualifier_and_name(&self, oid: Oid) -> Option<(Option<&str>, &str)>;
+
+    /// The descriptor of a function.
+    fn user_function(&self, _: Oid) -> Option<&FunctionDesc> {
+        None
+    }
+
+    /// The functions of that name, in `schema` or else in the search path.
+    fn user_functions_named(&self, _schema: Option<&str>, _name: &str) -> Vec<&FunctionDesc> {
+        Vec::new()
+    }
+
+    /// The schema by which a function must be qualified; `None` if its name and parameter types find it.
+    fn function_qualifier(&self, _: &FunctionDesc) -> Option<&str> {
+        None
+    }
 
     /// The name of a collation as SQL.
     fn collation_name(&self, oid: Oid) -> Option<String> {

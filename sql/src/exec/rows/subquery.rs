@@ -52,8 +52,7 @@ pub(super) struct SubPlan {
     /// CTEs that it reads and that are computed outside of it.
     ctes: Vec<u32>,
     /// Whether a result is reused for the same enclosing values: the subquery is not volatile, or is
-    /// uncorrelated. A [`SubqueryKind::VolatileOperand`] is the binder's wrapper around a volatile operand,
-    /// and runs for each row.
+    /// uncorrelated. A [`SubqueryKind::PerRow`] that is volatile runs for each row.
     is_cacheable: bool,
     results: Mutex<SubqueryCache>,
 }
@@ -82,7 +81,7 @@ impl SubPlan {
             plan: Arc::new(plan),
             order,
             is_cacheable: !walk::is_volatile_rel(&query.rel)
-                || (free.is_empty() && !matches!(query.kind, SubqueryKind::VolatileOperand)),
+                || (free.is_empty() && !matches!(query.kind, SubqueryKind::PerRow)),
             free,
             ctes: free::ctes_of(&query.rel).into_iter().collect(),
             results: Mutex::default(),

@@ -167,8 +167,8 @@ fn statements_are_recognised() {
         let _ = one(sql);
     }
     assert!(matches!(
-        one("create function f() returns int as $$ select 1 $$ language sql"),
-        Statement::Unsupported("CREATE FUNCTION")
+        one("create procedure f() as $$ select 1 $$ language sql"),
+        Statement::Unsupported("CREATE PROCEDURE")
     ));
     assert!(matches!(
         one("select 1 into t"),

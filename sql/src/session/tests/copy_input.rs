@@ -174,7 +174,7 @@ async fn another_session_sees_the_progress() {
         database: "postgres".into(),
         settings: Vec::new(),
         pid: 2,
-        client: Some(([127, 0, 0, 1], 1).into()),
+        endpoints: Some(super::loopback()),
         encryption: None,
     };
     let mut loader = engine.session(start).await.unwrap();

@@ -28,7 +28,7 @@ pub(super) mod ltree;
 mod pgcrypto;
 mod tablefunc;
 pub(super) mod trigram;
-mod unaccent;
+pub(super) mod unaccent;
 mod uuid_ossp;
 
 pub(crate) use list::Extension;

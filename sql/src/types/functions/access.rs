@@ -112,8 +112,20 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     Ok(rows)
 }
 
+/// PostgreSQL still has the operators `+` and `-` on lists, and refuses them.
+fn withdrawn(function: &str) -> DatumResult {
+    Err(SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("{function} is no longer supported"),
+    ))
+}
+
 /// Implementations by `pg_proc.prosrc`.
-pub(super) const SCALARS: &[Scalar] = &[("acldefault_sql", acldefault)];
+pub(super) const SCALARS: &[Scalar] = &[
+    ("acldefault_sql", acldefault),
+    ("aclinsert", |_, _| withdrawn("aclinsert")),
+    ("aclremove", |_, _| withdrawn("aclremove")),
+];
 
 pub(super) const SET_FUNCTIONS: &[SetReturning] = &[(
     "aclexplode",

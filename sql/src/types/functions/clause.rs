@@ -87,5 +87,10 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pontoon_cursor_key", cursor_key),
     ("pontoon_check_option", check_option),
     ("pontoon_deny", deny),
+    ("pontoon_call", |_, _| {
+        Err(SqlError::internal(
+            "a call of a user-defined function is not expanded",
+        ))
+    }),
     ("pontoon_sample", sample),
 ];

@@ -97,7 +97,7 @@ pub(super) fn window(prosrc: &str) -> Option<&'static str> {
     })
 }
 
-/// The body of `has_*_privilege` and `pg_has_role`, whose many variants are matched by name pattern.
+/// The body of `has_*_privilege` and of other functions whose variants are matched by name pattern.
 pub(super) fn by_name_pattern(prosrc: &str) -> Option<super::registry::ScalarFn> {
-    system_catalog::privilege_check(prosrc)
+    system_catalog::by_prefix(prosrc)
 }

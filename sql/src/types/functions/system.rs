@@ -1,6 +1,8 @@
 //! Session and system functions: version, user, schema, settings, sequences, UUIDs, sleep, snapshot
 //! export, sizes, type names, NULL counts and encodings; constant results for features that Pontoon lacks.
 
+use std::net::SocketAddr;
+
 use num_traits::ToPrimitive;
 
 use crate::error::{SqlError, SqlState};
@@ -60,6 +62,21 @@ fn current_schemas(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 }
 fn backend_pid(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
     Ok(Datum::Int4(cx.backend_pid()))
+}
+fn address(cx: &dyn EvalContext, end: Option<SocketAddr>) -> DatumResult {
+    end.map_or(Ok(Datum::Null), |end| {
+        io::input(
+            &end.ip().to_canonical().to_string(),
+            PgType::new(Oid::INET),
+            cx,
+        )
+    })
+}
+fn port(end: Option<SocketAddr>) -> DatumResult {
+    Ok(end.map_or(Datum::Null, |end| Datum::Int4(end.port().into())))
+}
+fn node_start(cx: &dyn EvalContext, _: &[Datum]) -> DatumResult {
+    Ok(cx.node_start_time().map_or(Datum::Null, Datum::Timestamptz))
 }
 
 fn current_setting(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -302,8 +319,23 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_is_wal_replay_paused", no),
     ("pg_jit_available", no),
     ("pg_is_other_temp_schema", no),
-    ("inet_server_port", null),
-    ("inet_client_port", null),
+    ("inet_client_addr", |cx, _| {
+        address(cx, cx.endpoints().map(|ends| ends.client))
+    }),
+    ("inet_server_addr", |cx, _| {
+        address(cx, cx.endpoints().map(|ends| ends.server))
+    }),
+    ("inet_client_port", |cx, _| {
+        port(cx.endpoints().map(|ends| ends.client))
+    }),
+    ("inet_server_port", |cx, _| {
+        port(cx.endpoints().map(|ends| ends.server))
+    }),
+    ("pg_postmaster_start_time", node_start),
+    // As on a server that is no standby.
+    ("pg_last_wal_receive_lsn", null),
+    ("pg_last_wal_replay_lsn", null),
+    ("pg_last_xact_replay_timestamp", null),
     ("pg_my_temp_schema", temporary_schema),
     ("pg_trigger_depth", zero4),
     ("timeofday", timeofday),
@@ -311,5 +343,5 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_column_compression", null),
     ("pg_reload_conf", yes),
     ("pg_current_logfile", null),
-    ("pg_conf_load_time", null),
+    ("pg_conf_load_time", node_start),
 ];

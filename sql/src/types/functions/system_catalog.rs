@@ -9,9 +9,10 @@ use crate::types::ArrayValue;
 use crate::types::backend::Signal;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
+use crate::types::load::cataloged_function;
 use crate::types::oid::Oid;
 use crate::types::regclass;
-use crate::types::registry::{EvalContext, ScalarFn};
+use crate::types::registry::{EvalContext, Function, ScalarFn, registry};
 use crate::types::statistics::StatementFilter;
 
 macro_rules! delegate_to_catalog {
@@ -61,7 +62,6 @@ delegate_to_catalog! {
     index_column_property "pg_index_column_has_property";
     indexam_property "pg_indexam_has_property";
     sequence_parameters "pg_sequence_parameters";
-    postmaster_start "pg_postmaster_start_time";
     xact_id_assigned "txid_current_if_assigned";
     current_query "current_query";
     collation_for "pg_collation_for";
@@ -108,7 +108,9 @@ fn reset_statistics(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 
 fn type_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     let Some(oid) = a.oid(0)?.underlying_user_type() else {
-        return is_visible(cx, a);
+        return registry()
+            .type_info(a.oid(0)?)
+            .map_or(Ok(Datum::Null), |_| is_visible(cx, a));
     };
     let ty = cx.types().user_type(oid);
     Ok(ty.map_or(Datum::Null, |ty| {
@@ -126,6 +128,27 @@ fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 /// Whether the search path finds an object of pg_catalog, which it always does, or a member of an extension.
 fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
+}
+
+fn function_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let oid = a.oid(0)?;
+    if let Some(function) = cx.types().user_function(oid) {
+        return Ok(Datum::Bool(
+            cx.types().function_qualifier(function).is_none(),
+        ));
+    }
+    match cataloged_function(oid).map(Function::qualified) {
+        // These are found only by their qualified names.
+        Some((Some(_), _)) => Ok(Datum::Bool(false)),
+        Some(_) => is_visible(cx, a),
+        None => Ok(Datum::Null),
+    }
+}
+
+fn operator_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    registry()
+        .operator(a.oid(0)?)
+        .map_or(Ok(Datum::Null), |_| is_visible(cx, a))
 }
 
 fn collation_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -148,6 +171,7 @@ lookup_by_name! {
     to_regtype REGTYPE;
     to_regnamespace REGNAMESPACE;
     to_regrole REGROLE;
+    to_regcollation REGCOLLATION;
     to_regproc REGPROC;
     to_regprocedure REGPROCEDURE;
     to_regoper REGOPER;
@@ -222,7 +246,6 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_index_column_has_property", index_column_property),
     ("pg_indexam_has_property", indexam_property),
     ("pg_sequence_parameters", sequence_parameters),
-    ("pg_postmaster_start_time", postmaster_start),
     ("pg_current_xact_id", |cx, _| {
         cx.transaction_id().map(Datum::Int8)
     }),
@@ -236,8 +259,8 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_partition_root", partition_root),
     ("pg_table_is_visible", table_is_visible),
     ("pg_type_is_visible", type_is_visible),
-    ("pg_function_is_visible", is_visible),
-    ("pg_operator_is_visible", is_visible),
+    ("pg_function_is_visible", function_is_visible),
+    ("pg_operator_is_visible", operator_is_visible),
     ("pg_opclass_is_visible", is_visible),
     ("pg_opfamily_is_visible", is_visible),
     ("pg_conversion_is_visible", is_visible),
@@ -251,6 +274,7 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("to_regtype", to_regtype),
     ("to_regnamespace", to_regnamespace),
     ("to_regrole", to_regrole),
+    ("to_regcollation", to_regcollation),
     ("to_regproc", to_regproc),
     ("to_regprocedure", to_regprocedure),
     ("to_regoper", to_regoper),
@@ -258,10 +282,10 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("oidvectortypes", oidvectortypes),
 ];
 
-macro_rules! privilege_checks {
+macro_rules! delegate_by_prefix {
     ($($name:literal)*) => {
-        /// The body of `has_*_privilege` or `pg_has_role`. The `prosrc` of each variant begins with the name.
-        pub(super) fn privilege_check(prosrc: &str) -> Option<ScalarFn> {
+        /// The body of a function of the catalog whose `prosrc`, in each variant, begins with its name.
+        pub(super) fn by_prefix(prosrc: &str) -> Option<ScalarFn> {
             $(if prosrc.starts_with($name) {
                 return Some(|cx, a| cx.catalog().describe($name, a));
             })*
@@ -270,10 +294,13 @@ macro_rules! privilege_checks {
     };
 }
 
-privilege_checks! {
+delegate_by_prefix! {
     "has_any_column_privilege" "has_column_privilege" "has_database_privilege"
     "has_foreign_data_wrapper_privilege" "has_function_privilege" "has_language_privilege"
     "has_parameter_privilege" "has_schema_privilege" "has_sequence_privilege" "has_server_privilege"
     "has_table_privilege" "has_tablespace_privilege" "has_type_privilege" "pg_has_role"
-    "row_security_active"
+    "row_security_active" "pg_get_statisticsobjdef_expressions"
+    "_pg_char_max_length" "_pg_char_octet_length" "_pg_datetime_precision" "_pg_index_position"
+    "_pg_interval_type" "_pg_numeric_precision_radix" "_pg_numeric_precision" "_pg_numeric_scale"
+    "_pg_truetypid" "_pg_truetypmod"
 }

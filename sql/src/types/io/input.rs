@@ -69,6 +69,8 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
         | Oid::REGPROCEDURE
         | Oid::REGNAMESPACE
         | Oid::REGCONFIG
+        | Oid::REGDICTIONARY
+        | Oid::REGCOLLATION
         | Oid::REGROLE
         | Oid::REGOPER
         | Oid::REGOPERATOR => regclass::input(text, ty.oid, cx)?,

@@ -14,9 +14,13 @@ use crate::types::oid::Oid;
 /// Longer words are not stemmed, as in PostgreSQL.
 const STEMMED_BYTES_MAX: usize = 1_000;
 
-/// The languages that PostgreSQL also has a configuration for, and the stemming library has no algorithm for.
-const LACKING: &str =
-    "armenian basque catalan hindi indonesian irish lithuanian nepali serbian yiddish";
+/// A Snowball algorithm. PostgreSQL 15 has those of Snowball 2, several of which have changed since, so the newer
+/// library serves only the languages that the older one lacks.
+#[derive(Clone, Copy)]
+enum Stemming {
+    Snowball2(Algorithm),
+    Snowball3(frostem::Algorithm),
+}
 
 /// The file of a language's stop words: one word per line, after a line that names the source and licence.
 macro_rules! stop_words {
@@ -28,6 +32,7 @@ macro_rules! stop_words {
 /// The OIDs are those of PostgreSQL 15. Columns of `regconfig` store them.
 static CONFIGURATIONS: LazyLock<Vec<Configuration>> = LazyLock::new(|| {
     use Algorithm as A;
+    use frostem::Algorithm as F;
     let languages = [
         (13_152, "arabic", A::Arabic, ""),
         (13_160, "danish", A::Danish, stop_words!("danish")),
@@ -53,11 +58,30 @@ static CONFIGURATIONS: LazyLock<Vec<Configuration>> = LazyLock::new(|| {
         (13_202, "tamil", A::Tamil, ""),
         (13_204, "turkish", A::Turkish, stop_words!("turkish")),
     ];
-    let languages = languages.map(|(oid, name, algorithm, stop_words)| Configuration {
-        oid: Oid(oid),
-        name,
-        language: Some((algorithm, stop_words.lines().skip(1).collect())),
-    });
+    let further = [
+        (13_154, "armenian", F::Armenian, ""),
+        (13_156, "basque", F::Basque, ""),
+        (13_158, "catalan", F::Catalan, ""),
+        (13_174, "hindi", F::Hindi, ""),
+        (13_178, "indonesian", F::Indonesian, ""),
+        (13_180, "irish", F::Irish, ""),
+        (13_184, "lithuanian", F::Lithuanian, ""),
+        (13_186, "nepali", F::Nepali, stop_words!("nepali")),
+        (13_196, "serbian", F::Serbian, ""),
+        (13_206, "yiddish", F::Yiddish, ""),
+    ];
+    let languages =
+        languages.map(|(oid, name, own, stop)| (oid, name, Stemming::Snowball2(own), stop));
+    let further = further.map(|(oid, name, own, stop)| (oid, name, Stemming::Snowball3(own), stop));
+    let languages =
+        languages
+            .into_iter()
+            .chain(further)
+            .map(|(oid, name, algorithm, stop_words)| Configuration {
+                oid: Oid(oid),
+                name,
+                language: Some((algorithm, stop_words.lines().skip(1).collect())),
+            });
     let simple = Configuration {
         oid: Oid(3_748),
         name: "simple",
@@ -71,7 +95,7 @@ pub(crate) struct Configuration {
     pub(crate) oid: Oid,
     pub(crate) name: &'static str,
     /// The stemming algorithm and the stop words; `None` only converts to lower case.
-    language: Option<(Algorithm, HashSet<&'static str>)>,
+    language: Option<(Stemming, HashSet<&'static str>)>,
 }
 
 impl Configuration {
@@ -84,13 +108,8 @@ impl Configuration {
         let name = name.trim_start_matches("pg_catalog.");
         let found = CONFIGURATIONS.iter().find(|known| known.name == name);
         found.ok_or_else(|| {
-            let what = format!("text search configuration \"{name}\"");
-            match LACKING.split(' ').any(|lacking| lacking == name) {
-                true => SqlError::unsupported(what),
-                false => {
-                    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{what} does not exist"))
-                }
-            }
+            let message = format!("text search configuration \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         })
     }
 
@@ -100,26 +119,47 @@ impl Configuration {
         found.ok_or_else(|| SqlError::unsupported(format!("text search configuration {}", oid.0)))
     }
 
-    /// `None` for a stop word.
-    fn lexeme(&self, token: &str, kind: TokenKind) -> Option<String> {
+    /// The OID and the name of its dictionary.
+    pub(crate) fn dictionary(&self) -> (Oid, String) {
+        match self.language {
+            Some(_) => (Oid(self.oid.0 - 1), format!("{}_stem", self.name)),
+            None => (Oid(3_765), self.name.to_owned()),
+        }
+    }
+
+    pub(crate) fn has_stop_words(&self) -> bool {
+        self.language
+            .as_ref()
+            .is_some_and(|(_, words)| !words.is_empty())
+    }
+
+    /// The configuration whose dictionary stems the words of ASCII letters.
+    pub(crate) fn for_ascii_words(&self) -> &Self {
+        match self.name {
+            "russian" | "hindi" => Self::named("english").unwrap_or(self),
+            _ => self,
+        }
+    }
+
+    /// What its dictionary makes of a token; `None` for a stop word.
+    pub(super) fn lexeme(&self, token: &str, kind: TokenKind) -> Option<String> {
         let lower: String = token
             .chars()
             .filter_map(|c| c.to_lowercase().next())
             .collect();
-        let language = match &self.language {
-            // Russian texts have their Latin words stemmed as English.
-            Some((Algorithm::Russian, _)) if token.is_ascii() => {
-                &Self::named("english").ok()?.language
-            }
-            own => own,
-        };
-        match language
+        match self
+            .language
             .as_ref()
             .filter(|_| kind.is_stemmed() && token.len() <= STEMMED_BYTES_MAX)
         {
             Some((_, stop_words)) if stop_words.contains(lower.as_str()) => None,
             Some((algorithm, _)) => {
-                let stem = Stemmer::create(*algorithm).stem(&lower).into_owned();
+                let stem = match *algorithm {
+                    Stemming::Snowball2(own) => Stemmer::create(own).stem(&lower).into_owned(),
+                    Stemming::Snowball3(own) => {
+                        frostem::Stemmer::new(own).stem(&lower).into_owned()
+                    }
+                };
                 Some(if stem.is_empty() { lower } else { stem })
             }
             None => Some(lower),
@@ -141,7 +181,12 @@ impl Configuration {
                 return Ok(());
             }
             *position = POSITION_MAX.min(*position + 1);
-            emit(token, kind, self.lexeme(token, kind), *position)
+            let used = if token.is_ascii() {
+                self.for_ascii_words()
+            } else {
+                self
+            };
+            emit(token, kind, used.lexeme(token, kind), *position)
         })
     }
 }

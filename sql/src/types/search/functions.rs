@@ -10,9 +10,11 @@ use super::json::{JsonParts, map_strings};
 use super::query::{Connective, QueryTree, Term, TextQuery};
 use super::rank::{ts_rank, ts_rank_cd};
 use super::rewrite::{rewrite, without_negations};
+use super::tokens::TokenKind;
 use super::vector::Vector;
 use super::{vector_functions, web};
-use crate::error::SqlError;
+use crate::error::{SqlError, SqlState};
+use crate::types::array::ArrayValue;
 use crate::types::binary::BinaryReader;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
@@ -165,7 +167,29 @@ pub(in crate::types) fn scalars() -> Vec<Scalar> {
     [DOCUMENT_SCALARS, QUERY_SCALARS, vector_functions::SCALARS].concat()
 }
 
+/// `ts_lexize(dictionary, token)`.
+fn lexize(_: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (oid, token) = (a.oid(0)?, a.text(1)?);
+    let found = Configuration::all()
+        .iter()
+        .find(|own| own.dictionary().0 == oid);
+    let missing = || {
+        SqlError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("text search dictionary {} does not exist", oid.0),
+        )
+    };
+    let lexeme = found
+        .ok_or_else(missing)?
+        .lexeme(token, TokenKind::Word)
+        .filter(|_| !token.is_empty());
+    Ok(Datum::Array(
+        ArrayValue::vector(Oid::TEXT, Vec::from_iter(lexeme.map(Datum::text))).into(),
+    ))
+}
+
 const DOCUMENT_SCALARS: &[Scalar] = &[
+    ("ts_lexize", lexize),
     ("get_current_ts_config", |cx, _| {
         Ok(Datum::Oid(default_configuration(cx)?.oid))
     }),

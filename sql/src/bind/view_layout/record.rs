@@ -1,0 +1,174 @@
+//! [`ViewLayout`]: what the binder records about a query in order to print it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use sqlparser::ast::{Expr as Ast, TableFactor};
+
+use super::expression::{BREAK, QueryPrinter};
+use crate::bind::context::{BindContext, Binder};
+use crate::bind::names::{Level, Namespace};
+use crate::bind::same::same;
+use crate::bind::tree::{Expr, Rel};
+use crate::bind::walk::any_expr;
+use crate::catalog::type_scope::with_type_names;
+use crate::parse::parse_query;
+use crate::types::{Datum, PgType};
+
+/// The recorded parts of a query. Syntax nodes are identified by their addresses.
+#[derive(Default)]
+pub(crate) struct ViewLayout {
+    /// Whether redundant parentheses are omitted.
+    pub(super) is_pretty: bool,
+    pub(super) bound: BTreeMap<usize, Expr>,
+    /// The text of each item in FROM.
+    pub(super) items: BTreeMap<usize, String>,
+    /// The text of each expression that its bound form does not determine, such as a column or a subquery.
+    forms: BTreeMap<Vec<FormId>, Vec<(Expr, String)>>,
+    /// The names of the WITH queries, which hide tables.
+    pub(super) cte_names: BTreeSet<String>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum FormId {
+    Column(u32),
+    Subquery(u32),
+}
+
+/// The columns and subqueries of an expression. Only expressions that agree in them need to be compared.
+fn ids_in(e: &Expr) -> Vec<FormId> {
+    let (mut ids, mut pending) = (Vec::new(), vec![e]);
+    while let Some(e) = pending.pop() {
+        match e {
+            Expr::Column(id, _) => ids.push(FormId::Column(id.0)),
+            Expr::Subquery(query) => ids.push(FormId::Subquery(query.id.0)),
+            _ => e.for_each_child(&mut |child| pending.push(child)),
+        }
+    }
+    ids
+}
+
+impl ViewLayout {
+    pub(super) fn form_of(&self, e: &Expr) -> Option<&String> {
+        self.forms
+            .get(&ids_in(e))?
+            .iter()
+            .find_map(|(own, text)| same(own, e).then_some(text))
+    }
+}
+
+pub(super) fn address<T>(node: &T) -> usize {
+    std::ptr::from_ref(node).addr()
+}
+
+impl Binder<'_> {
+    /// Runs `record` if a query is to be printed. If that fails, the recording ends.
+    fn record(&mut self, record: impl FnOnce(&mut Self, &mut ViewLayout) -> Option<()>) {
+        if let Some(mut layout) = self.view_layout.take() {
+            self.view_layout = record(self, &mut layout).map(|()| layout);
+        }
+    }
+
+    pub(in crate::bind) fn record_expression(
+        &mut self,
+        written: &Ast,
+        bound: &Expr,
+        level: &Level<'_>,
+    ) {
+        self.record(|binder, layout| {
+            let copy = binder.clone_within_limit(bound).ok()?;
+            layout.bound.insert(address(written), copy);
+            let printer = QueryPrinter {
+                layout,
+                cx: &binder.cx,
+            };
+            let Some(text) = printer.form(written, bound, level)? else {
+                return Some(());
+            };
+            match layout.form_of(bound) {
+                // A column's name must be valid in all places.
+                Some(other) if *other != text => return None,
+                Some(_) => {}
+                None => layout
+                    .forms
+                    .entry(ids_in(bound))
+                    .or_default()
+                    .push((bound.clone(), text)),
+            }
+            Some(())
+        });
+    }
+
+    /// Records the type that a literal in a select list has received.
+    pub(in crate::bind) fn record_target(&mut self, written: &Ast, bound: &Expr) {
+        if let (Some(layout), Expr::Const(..)) = (&mut self.view_layout, bound) {
+            layout.bound.insert(address(written), bound.clone());
+        }
+    }
+
+    pub(in crate::bind) fn record_from_item(&mut self, item: &TableFactor, names: &Namespace) {
+        self.record(|binder, layout| {
+            let text = QueryPrinter {
+                layout,
+                cx: &binder.cx,
+            }
+            .item(item, names)?;
+            layout.items.insert(address(item), text);
+            Some(())
+        });
+    }
+}
+
+/// The stored query `sql` of a view with these column names, for the search path of `cx`.
+pub(crate) fn laid_out(
+    cx: &BindContext<'_>,
+    sql: &str,
+    names: &[&str],
+    is_pretty: bool,
+) -> Option<String> {
+    let new_binder = || Binder::new(cx).without_policies().without_folding();
+    let (query, mut binder) = (parse_query(sql).ok()?, new_binder());
+    binder.view_layout = Some(Box::new(ViewLayout {
+        is_pretty,
+        cte_names: crate::parse::cte_names(sql),
+        ..ViewLayout::default()
+    }));
+    let stored = binder.in_stored_sql(|binder| binder.query(&query)).ok()?;
+    let printer = QueryPrinter {
+        layout: &*binder.view_layout?,
+        cx,
+    };
+    let text = printer.query(&query, names)?.replace(BREAK, "\n");
+    let text = with_type_names(&text, cx.eval);
+    // A dump restores the view from this text, and a written cast does not always equal an implicit one.
+    let shown = new_binder().query(&*parse_query(&text).ok()?).ok()?;
+    let has_names = shown
+        .output
+        .iter()
+        .map(|column| &*column.name)
+        .eq(names.iter().copied());
+    (has_names && outline(&shown.rel) == outline(&stored.rel)).then_some(text)
+}
+
+/// The type of each expression of a tree in turn, with its function, value or column. It omits what printing may
+/// change: the nesting of AND and OR, and the NULL of an ELSE.
+fn outline(rel: &Rel) -> Vec<(PgType, String)> {
+    let (nodes, columns) = (RefCell::new(Vec::new()), RefCell::new(BTreeMap::new()));
+    any_expr(rel, &|e| {
+        let detail = match e {
+            Expr::And(_) | Expr::Or(_) | Expr::Const(Datum::Null, _) => return false,
+            Expr::Call { function, .. } | Expr::ArrayCompare { function, .. } => {
+                function.name.to_owned()
+            }
+            Expr::Const(value, _) => format!("{value:?}"),
+            Expr::Column(id, _) => {
+                let next = columns.borrow().len();
+                columns.borrow_mut().entry(*id).or_insert(next).to_string()
+            }
+            _ => String::new(),
+        };
+        nodes.borrow_mut().push((e.ty(), detail));
+        false
+    });
+    nodes.into_inner()
+}

@@ -1,0 +1,79 @@
+//! The languages and conversions, and the comments of all built-in objects.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use super::extension::PG_OPERATOR;
+use super::functions::PG_PROC;
+use super::registered::PG_TYPE;
+use super::row::*;
+use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG};
+use crate::error::SqlError;
+use crate::types::acl::POSTGRES_ROLE;
+use crate::types::encoding::{Encoding, numbered};
+use crate::types::load::{number, rows};
+use crate::types::registry::{EvalContext, registry};
+use crate::types::{Datum, Oid};
+
+/// The OID and the name of each language.
+pub(super) const LANGUAGES: [(u32, &str); 3] = [(12, "internal"), (13, "c"), (14, "sql")];
+
+/// The catalog and the comment of each built-in object, whose OID is unique across the catalogs.
+pub(super) static COMMENTS: LazyLock<BTreeMap<Oid, (u32, Cow<'static, str>)>> =
+    LazyLock::new(|| {
+        let listed = rows(include_str!("comments.tsv"))
+            .map(|[oid, class, text]| (number(oid), (number(class).0, text.into())));
+        let existing = listed.filter(|(oid, (class, _))| match *class {
+            PG_PROC => registry().function(*oid).is_some(),
+            PG_OPERATOR => registry().operator(*oid).is_some(),
+            PG_TYPE => registry().type_info(*oid).is_some(),
+            _ => true,
+        });
+        let of_search = super::text_search::comments().into_iter();
+        existing
+            .chain(of_search.map(|(oid, class, text)| (oid, (class, text.into()))))
+            .collect()
+    });
+
+pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Vec<Row>, SqlError> {
+    let rows = LANGUAGES
+        .into_iter()
+        .zip(2246..)
+        .map(|((oid, name), validator)| {
+            let mut row = vec![fixed_oid(oid), Datum::text(name), Datum::Oid(POSTGRES_ROLE)];
+            row.extend([false, name == "sql"].map(Datum::Bool));
+            row.extend([INVALID_OID, INVALID_OID, fixed_oid(validator), NULL]);
+            row
+        });
+    Ok(rows.collect())
+}
+
+/// The conversions between UTF8 and the encodings that have a converter.
+pub(super) fn pg_conversion(
+    _: &CatalogSnapshot,
+    _: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let encoding = |text: &str| {
+        let number: i32 = text.parse().ok()?;
+        Encoding::named(numbered(number.into())?.0, String::new)
+            .ok()
+            .map(|_| Datum::Int4(number))
+    };
+    let rows =
+        rows(include_str!("conversion.tsv")).filter_map(|[oid, name, from, to, function]| {
+            let [oid, schema, owner, function] =
+                [number(oid), PG_CATALOG, POSTGRES_ROLE, number(function)].map(Datum::Oid);
+            Some(vec![
+                oid,
+                Datum::text(name),
+                schema,
+                owner,
+                encoding(from)?,
+                encoding(to)?,
+                function,
+                Datum::Bool(true),
+            ])
+        });
+    Ok(rows.collect())
+}
