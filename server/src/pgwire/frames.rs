@@ -311,8 +311,22 @@ impl<'a> Reader<'a> {
                 format: Format::Text,
             });
         }
-        let result_codes = self.format_codes()?;
-        self.end()?;
+        let rest = self
+            .format_codes()
+            .and_then(|codes| self.end().map(|()| codes));
+        // PostgreSQL converts the parameters before it reads the rest.
+        let result_codes = rest.map_err(|error| {
+            let is_text = |at: usize| {
+                codes
+                    .get(at)
+                    .or(codes.first())
+                    .is_none_or(|code| *code == [0, 0])
+            };
+            let mut texts = parameters.iter().enumerate().filter(|(at, _)| is_text(*at));
+            texts
+                .find_map(|(_, value)| encoding_error(value.bytes.as_deref()?))
+                .unwrap_or(error)
+        })?;
         // A single code applies to all parameters.
         for (parameter, format) in parameters.iter_mut().zip(formats(codes)?.iter().cycle()) {
             parameter.format = *format;
@@ -325,6 +339,17 @@ impl<'a> Reader<'a> {
             formats,
         })
     }
+}
+
+/// The error of a text that is not UTF-8 or has a NUL.
+fn encoding_error(text: &[u8]) -> Option<SqlError> {
+    let nul = || {
+        SqlError::new(
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+            "invalid byte sequence for encoding \"UTF8\": 0x00",
+        )
+    };
+    utf8(text).err().or_else(|| text.contains(&0).then(nul))
 }
 
 /// Validates UTF-8; fails with `22021` and PostgreSQL's message.
@@ -474,6 +499,27 @@ mod tests {
         assert_eq!(parameters[0].format, Format::Binary);
         assert!(parameters[1].bytes.is_none());
         assert_eq!(formats, [Format::Binary]);
+    }
+
+    #[test]
+    fn bind_reports_a_bad_text_before_a_bad_end() {
+        let state = |body: &[u8]| {
+            take(&mut frame(b'B', body))
+                .unwrap()
+                .unwrap()
+                .read()
+                .err()
+                .unwrap()
+                .state
+        };
+        assert_eq!(
+            state(b"\0\0\0\0\0\x01\0\0\0\x01\xff"),
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE
+        );
+        assert_eq!(
+            state(b"\0\0\0\0\0\x01\0\0\0\x01a"),
+            SqlState::PROTOCOL_VIOLATION
+        );
     }
 
     #[test]

@@ -229,6 +229,7 @@ pub fn receive(bytes: &[u8], ty: Oid, cx: &dyn EvalContext) -> Result<Datum, Sql
         other => match registry().type_info(other) {
             Some(info) if info.category == 'A' => array(bytes, info.element, cx)?,
             _ => {
+                super::errors::check_type_exists(other)?;
                 return Err(SqlError::unsupported(format!(
                     "binary input of type {}",
                     other.0

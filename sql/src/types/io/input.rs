@@ -93,7 +93,10 @@ pub fn input(text: &str, ty: PgType, cx: &dyn EvalContext) -> Result<Datum, SqlE
                     format!("cannot accept a value of type {}", info.sql_name),
                 ));
             }
-            _ => return Err(SqlError::unsupported(format!("input of type {}", other.0))),
+            _ => {
+                crate::types::errors::check_type_exists(other)?;
+                return Err(SqlError::unsupported(format!("input of type {}", other.0)));
+            }
         },
     })
 }
