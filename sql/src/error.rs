@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::panic::Location;
 
 /// A five-character SQLSTATE.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -40,11 +41,14 @@ states! {
     TRANSACTION_RESOLUTION_UNKNOWN = b"08007";
     PROTOCOL_VIOLATION = b"08P01";
     FEATURE_NOT_SUPPORTED = b"0A000";
+    STACKED_DIAGNOSTICS_WITHOUT_HANDLER = b"0Z002";
+    CASE_NOT_FOUND = b"20000";
     CARDINALITY_VIOLATION = b"21000";
     DATA_EXCEPTION = b"22000";
     STRING_DATA_RIGHT_TRUNCATION = b"22001";
     NUMERIC_VALUE_OUT_OF_RANGE = b"22003";
     NULL_VALUE_NOT_ALLOWED = b"22004";
+    ERROR_IN_ASSIGNMENT = b"22005";
     INVALID_DATETIME_FORMAT = b"22007";
     DATETIME_FIELD_OVERFLOW = b"22008";
     INVALID_TIME_ZONE_DISPLACEMENT_VALUE = b"22009";
@@ -105,6 +109,7 @@ states! {
     CONFIG_FILE_ERROR = b"F0000";
     DEPENDENT_OBJECTS_STILL_EXIST = b"2BP01";
     INVALID_TRANSACTION_TERMINATION = b"2D000";
+    FUNCTION_EXECUTED_NO_RETURN_STATEMENT = b"2F005";
     INVALID_CURSOR_NAME = b"34000";
     EXTERNAL_ROUTINE_INVOCATION_EXCEPTION = b"39000";
     INVALID_SAVEPOINT_SPECIFICATION = b"3B001";
@@ -145,6 +150,7 @@ states! {
     AMBIGUOUS_PARAMETER = b"42P08";
     AMBIGUOUS_ALIAS = b"42P09";
     INVALID_COLUMN_REFERENCE = b"42P10";
+    INVALID_CURSOR_DEFINITION = b"42P11";
     INVALID_SCHEMA_DEFINITION = b"42P15";
     INVALID_TABLE_DEFINITION = b"42P16";
     INVALID_OBJECT_DEFINITION = b"42P17";
@@ -172,6 +178,10 @@ states! {
     CANNOT_CONNECT_NOW = b"57P03";
     IDLE_SESSION_TIMEOUT = b"57P05";
     IO_ERROR = b"58030";
+    RAISE_EXCEPTION = b"P0001";
+    NO_DATA_FOUND = b"P0002";
+    TOO_MANY_ROWS = b"P0003";
+    ASSERT_FAILURE = b"P0004";
     INTERNAL_ERROR = b"XX000";
     DATA_CORRUPTED = b"XX001";
 }
@@ -187,6 +197,12 @@ pub enum Severity {
     Warning,
     /// Information; the statement continues.
     Notice,
+    /// Information that the client gets regardless of `client_min_messages`.
+    Info,
+    /// Information for the node's log.
+    Log,
+    /// Information for developers.
+    Debug,
 }
 
 /// An error (or notice) with all the fields that PostgreSQL's protocol has for it.
@@ -209,6 +225,8 @@ pub struct Fields {
     pub hint: Option<String>,
     /// Character position in the statement, from 1.
     pub position: Option<usize>,
+    /// The text within a function that has failed, and the position in it.
+    pub internal: Option<(String, usize)>,
     /// Schema of the object concerned.
     pub schema: Option<String>,
     /// Table concerned.
@@ -223,6 +241,8 @@ pub struct Fields {
     pub context: Option<String>,
     /// The name of PostgreSQL's source function, where clients depend on it.
     pub routine: Option<&'static str>,
+    /// The line of code that has made it.
+    pub source: &'static Location<'static>,
     /// How the session may recover instead of reporting the error.
     pub(crate) recovery: Option<Recovery>,
 }
@@ -254,8 +274,12 @@ impl std::ops::Deref for SqlError {
 /// and others know to prepare it again.
 pub const STALE_STATEMENT_ROUTINE: &str = "RevalidateCachedQuery";
 
+/// The `routine` of an error that RAISE has made.
+pub(crate) const RAISE_ROUTINE: &str = "exec_stmt_raise";
+
 impl SqlError {
     /// An error with a state and a message.
+    #[track_caller]
     pub fn new(state: SqlState, message: impl Into<Cow<'static, str>>) -> Self {
         Self(Box::new(Fields {
             severity: Severity::Error,
@@ -264,6 +288,7 @@ impl SqlError {
             detail: None,
             hint: None,
             position: None,
+            internal: None,
             schema: None,
             table: None,
             column: None,
@@ -271,11 +296,13 @@ impl SqlError {
             constraint: None,
             context: None,
             routine: None,
+            source: Location::caller(),
             recovery: None,
         }))
     }
 
     /// A notice or warning.
+    #[track_caller]
     pub fn notice(
         severity: Severity,
         state: SqlState,
@@ -287,6 +314,7 @@ impl SqlError {
     }
 
     /// `0A000`: a PostgreSQL feature that Pontoon does not support.
+    #[track_caller]
     pub fn unsupported(what: impl fmt::Display) -> Self {
         Self::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -295,6 +323,7 @@ impl SqlError {
     }
 
     /// `XX000`: reports a violated invariant instead of aborting the process.
+    #[track_caller]
     pub fn internal(what: impl fmt::Display) -> Self {
         Self::new(SqlState::INTERNAL_ERROR, format!("internal error: {what}"))
     }
@@ -339,6 +368,30 @@ impl SqlError {
     pub fn with_context(mut self, context: impl Into<String>) -> Self {
         self.0.context = Some(context.into());
         self
+    }
+
+    /// Appends the context line of an enclosing statement or function.
+    #[must_use]
+    pub(crate) fn called_from(mut self, line: String) -> Self {
+        match &mut self.0.context {
+            Some(context) => context.extend(["\n", &line]),
+            none => *none = Some(line),
+        }
+        self
+    }
+
+    /// Declares that its position is in `text`, not in the client's statement.
+    #[must_use]
+    pub(crate) fn within(mut self, text: &str) -> Self {
+        if let Some(position) = self.0.position.take() {
+            self.0.internal = Some((text.to_owned(), position));
+        }
+        self
+    }
+
+    /// Whether RAISE has made it, so that its state tells nothing about the transaction.
+    pub(crate) fn is_raised(&self) -> bool {
+        self.routine == Some(RAISE_ROUTINE)
     }
 
     /// Names the table that the error is about.

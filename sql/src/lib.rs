@@ -8,7 +8,7 @@
 //!
 //! * `engine`: the state that a node's sessions share. `table`: encodes rows as keys and values.
 //! * `eval`: evaluates an expression on one row. `result`: the types that the server and a session exchange.
-//! * `copy`: the data formats of COPY. `ddl`: runs schema changes.
+//! * `copy`: the data formats of COPY. `ddl`: runs schema changes. `plpgsql`: runs the bodies of functions.
 //! * `threads`: the thread pool for long statements. `scheduling`: moves sessions to and from it.
 
 // Nested async state machines exceed the default recursion limit.
@@ -35,6 +35,7 @@ pub mod memory_limit;
 pub mod parse;
 pub mod pg_catalog;
 pub mod plan;
+mod plpgsql;
 pub mod result;
 pub mod scheduling;
 pub mod session;

@@ -25,7 +25,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 /// Maximum number of concurrently running tasks; others queue until a thread is free.
-const RUNNING_TASKS_MAX: usize = 1_024;
+pub(crate) const RUNNING_TASKS_MAX: usize = 1_024;
 /// Stack size of a thread that runs statements. Statement trees are cloned, evaluated and dropped
 /// recursively, and may be as deep as [`crate::parse::depth`] allows. Only touched pages take memory.
 pub const STACK_BYTES: usize = 32 << 20;

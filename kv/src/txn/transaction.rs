@@ -300,6 +300,24 @@ impl Txn {
         Ok(())
     }
 
+    /// Runs statements within the current one, as a function does. At READ COMMITTED the current statement then
+    /// continues at its own read timestamp. At other levels that moves only if the reads so far are unchanged.
+    ///
+    /// Invariant: a statement locks a row against the timestamp at which it has read that row, or the read is
+    /// validated. Otherwise it would overwrite a version that was committed during the nested statements.
+    pub fn with_nested_statements<T>(&self, statements: impl FnOnce() -> T) -> T {
+        let outer = {
+            let state = self.inner.state.lock();
+            (state.read, state.catalog_changed_at)
+        };
+        let result = statements();
+        if self.inner.options.isolation == IsolationLevel::ReadCommitted {
+            let mut state = self.inner.state.lock();
+            (state.read, state.catalog_changed_at) = outer;
+        }
+        result
+    }
+
     /// Refreshes the read timestamp of a read-write SERIALIZABLE transaction if its reads are unchanged;
     /// returns whether it did. Lets a caller that waited for something other than a row lock see the commits
     /// made meanwhile. Call it after [`Self::begin_statement`].

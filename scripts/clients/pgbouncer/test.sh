@@ -1,7 +1,9 @@
-# PgBouncer pools by transaction. It checks a client's password with the verifier that it reads from pg_shadow,
+# PgBouncer pools by transaction. It checks a client's password with the verifier that a function reads,
 # and logs in with the keys of that SCRAM exchange.
 psql -Xq -c 'DROP ROLE IF EXISTS pooled' -c "CREATE ROLE pooled LOGIN PASSWORD 'secret'" \
   -c "ALTER DATABASE $PGDATABASE OWNER TO pooled"
+psql -Xq -c "CREATE FUNCTION lookup(wanted text, OUT login text, OUT verifier text) LANGUAGE plpgsql SECURITY DEFINER
+  AS 'BEGIN SELECT usename, passwd FROM pg_shadow WHERE usename = wanted INTO login, verifier; END'"
 # PgBouncer refuses to run as root, and listens on a socket in a directory that its user can reach.
 sockets=$(mktemp -d)
 chmod 777 "$sockets"
@@ -14,6 +16,7 @@ unix_socket_dir = $sockets
 listen_port = 6432
 auth_type = scram-sha-256
 auth_file = $sockets/users
+auth_query = SELECT * FROM lookup(\$1)
 pool_mode = transaction
 default_pool_size = 3
 INI

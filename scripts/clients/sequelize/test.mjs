@@ -5,8 +5,7 @@ import { DataTypes, Op, Sequelize, UniqueConstraintError } from 'sequelize';
 const db = new Sequelize(process.env.DATABASE_URL, { logging: false, timezone: '+02:00' });
 const User = db.define('user', {
   email: { type: DataTypes.STRING, allowNull: false, unique: true, comment: 'for login' },
-  // DataTypes.ENUM creates its type by DO, which Pontoon lacks.
-  role: { type: 'role', defaultValue: 'guest' },
+  role: { type: DataTypes.ENUM('admin', 'guest'), defaultValue: 'guest' },
   profile: DataTypes.JSONB,
 }, { paranoid: true });
 const Post = db.define('post', {
@@ -15,7 +14,6 @@ const Post = db.define('post', {
 }, { indexes: [{ fields: ['tags'], using: 'gin' }] });
 User.hasMany(Post, { onDelete: 'CASCADE' });
 
-await db.query("CREATE TYPE role AS ENUM ('admin', 'guest')");
 await db.sync({ force: true });
 await User.create({ email: 'a@example.com', posts: [{ tags: ['x'], pages: [1, 5] }, { tags: ['y'] }] }, { include: Post });
 await assert.rejects(User.create({ email: 'a@example.com' }), (error) => {
@@ -29,8 +27,9 @@ const found = await User.findAndCountAll({ where: { 'profile.city': 'Oslo' }, in
 assert.deepEqual([found.count, found.rows[0].posts.length], [1, 1]);
 
 for (const isNew of [true, false]) {
-  assert.equal((await User.findCreateFind({ where: { email: 'b@example.com' } }))[1], isNew);
+  assert.equal((await User.findOrCreate({ where: { email: 'b@example.com' } }))[1], isNew);
 }
+await assert.rejects(User.findOrCreate({ where: { role: 'admin' }, defaults: { email: 'b@example.com' } }), UniqueConstraintError);
 await db.transaction(async (transaction) => {
   const user = await User.findOne({ where: { email: 'b@example.com' }, lock: true, transaction });
   await user.destroy({ transaction });

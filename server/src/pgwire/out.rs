@@ -164,6 +164,9 @@ pub(crate) fn error(out: &mut Vec<u8>, e: &SqlError) {
         Severity::Fatal => (b'E', "FATAL"),
         Severity::Warning => (b'N', "WARNING"),
         Severity::Notice => (b'N', "NOTICE"),
+        Severity::Info => (b'N', "INFO"),
+        Severity::Log => (b'N', "LOG"),
+        Severity::Debug => (b'N', "DEBUG"),
     };
     frame(out, kind, |o| {
         let mut field = |code: u8, value: &str| {
@@ -189,6 +192,12 @@ pub(crate) fn error(out: &mut Vec<u8>, e: &SqlError) {
                 field(code, value);
             }
         }
+        if let Some((query, position)) = &e.internal {
+            field(b'p', &position.to_string());
+            field(b'q', query);
+        }
+        field(b'F', e.source.file().rsplit('/').next().unwrap_or_default());
+        field(b'L', &e.source.line().to_string());
         if let Some(routine) = e.routine {
             field(b'R', routine);
         }
@@ -230,19 +239,12 @@ mod tests {
         )
         .at(15);
         error(&mut out, &e);
-        assert_eq!(
-            out,
-            b"E\0\0\0\x46SERROR\0VERROR\0C42P01\0Mrelation \"ab\" does not exist\0P15\0\0"
-                .iter()
-                .copied()
-                .enumerate()
-                .map(|(i, b)| if i == 4 {
-                    u8::try_from(out.len() - 1).unwrap()
-                } else {
-                    b
-                })
-                .collect::<Vec<u8>>()
+        let line = e.source.line();
+        let fields = format!(
+            "SERROR\0VERROR\0C42P01\0Mrelation \"ab\" does not exist\0Fout.rs\0L{line}\0P15\0\0"
         );
+        let length = u8::try_from(fields.len() + 4).unwrap();
+        assert_eq!(out, [&[b'E', 0, 0, 0, length], fields.as_bytes()].concat());
     }
 
     #[test]

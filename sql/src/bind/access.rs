@@ -73,6 +73,12 @@ pub(crate) struct Requirement {
     on: Protected,
 }
 
+impl Requirement {
+    pub(crate) fn is_on(&self, relation: Oid) -> bool {
+        matches!(self.on, Protected::Relation(own, ..) if own == relation)
+    }
+}
+
 #[derive(Debug)]
 enum Protected {
     /// USAGE of a schema.

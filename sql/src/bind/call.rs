@@ -9,16 +9,16 @@ use sqlparser::ast::{
 };
 
 use super::coerce::{Context, is_polymorphic};
-use super::context::Binder;
+use super::context::{Binder, RecordFields};
 use super::from::name_parts;
 use super::named_argument::WrittenArguments;
 use super::names::{Clause, Level};
 use super::position_of;
-use super::resolve::ResolvedCall;
+use super::resolve::{ResolvedCall, undefined_function};
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::types::registry::FunctionBody;
+use crate::types::registry::{Function, FunctionBody};
 use crate::types::{
     Datum, FunctionDesc, KEEPS_BLANKS_TYPMOD, Oid, PgType, format_type, is_unordered,
 };
@@ -29,6 +29,8 @@ pub(crate) struct CallParts<'q> {
     /// Where the name starts in the statement, for errors.
     pub(crate) position: usize,
     pub(crate) args: Vec<&'q Ast>,
+    /// The names of the last arguments, in the call of a user-defined function.
+    pub(crate) names: Vec<&'q str>,
     /// The call is written `f(*)`.
     pub(crate) star: bool,
     pub(crate) variadic: bool,
@@ -73,8 +75,12 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlErr
     }
 }
 
-/// Splits a call into its parts, with named arguments in the order of the function's parameters.
-pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
+/// Splits a call into its parts. Named arguments keep their names if one of the user-defined `overloads` has them
+/// all, and else take the order of the built-in function's parameters.
+pub(crate) fn split_among<'q>(
+    f: &'q AstFunction,
+    overloads: &[&Arc<FunctionDesc>],
+) -> Result<CallParts<'q>, SqlError> {
     let AstFunction {
         name,
         uses_odbc_syntax: _,
@@ -93,6 +99,7 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
         name,
         position,
         args: Vec::new(),
+        names: Vec::new(),
         star: false,
         variadic: false,
         distinct: false,
@@ -123,7 +130,7 @@ pub(crate) fn split<'q>(f: &'q AstFunction) -> Result<CallParts<'q>, SqlError> {
             for a in args {
                 push_argument(a, &mut written, &mut out)?;
             }
-            out.args = written.in_order(&out.name, position)?;
+            (out.args, out.names) = written.arranged(&out.name, overloads, position)?;
         }
     }
     Ok(out)
@@ -172,10 +179,8 @@ impl Binder<'_> {
         if unqualified && let Some(done) = self.keyword_function(f, level)? {
             return Ok(done);
         }
-        if let FunctionArguments::List(list) = &f.args {
-            self.refuse_named_arguments(&f.name, &list.args)?;
-        }
-        let parts = split(f)?;
+        let overloads = self.user_functions(&f.name);
+        let parts = split_among(f, &overloads)?;
         if unqualified {
             match parts.name.as_str() {
                 "coalesce" => {
@@ -191,7 +196,7 @@ impl Binder<'_> {
             }
         }
         let functions = self.functions_named(&parts.name);
-        if let Some(over) = parts.over {
+        if let Some(over) = parts.over.filter(|_| overloads.is_empty()) {
             return self.window_call(&parts, over, level);
         }
         if functions
@@ -215,24 +220,35 @@ impl Binder<'_> {
             )
             .at(parts.position));
         }
-        let overloads = self.user_functions(&f.name);
         if !functions.is_empty() || !overloads.is_empty() {
             refuse_aggregate_clauses(&parts)?;
         }
-        self.call_by_types(&f.name, &parts, &overloads, level)
+        self.call_by_types(&f.name, parts, level)
     }
 
-    /// Binds the arguments of a call, and chooses among the built-in functions and the user-defined `overloads`.
+    /// Binds the arguments of a call. As in PostgreSQL, a parameter of the type `void` is none: JDBC passes the
+    /// results of a CallableStatement in this way.
+    pub(super) fn call_arguments(
+        &mut self,
+        parts: &mut CallParts<'_>,
+        level: &Level<'_>,
+    ) -> Result<Vec<Expr>, SqlError> {
+        let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
+        let is_argument = |arg: &Expr| !matches!(arg, Expr::Param(_, ty) if ty.oid == Oid::VOID);
+        let mut bound = args.iter();
+        parts.args.retain(|_| bound.next().is_some_and(is_argument));
+        args.retain(is_argument);
+        Ok(args)
+    }
+
+    /// Binds the arguments of a call, and chooses among the built-in and the user-defined functions.
     fn call_by_types(
         &mut self,
         written: &ObjectName,
-        parts: &CallParts<'_>,
-        overloads: &[&Arc<FunctionDesc>],
+        mut parts: CallParts<'_>,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let mut args = self.bind_arguments(&parts.name, &parts.args, level)?;
-        // As in PostgreSQL: JDBC passes the result of a CallableStatement as such a parameter.
-        args.retain(|arg| !matches!(arg, Expr::Param(_, ty) if ty.oid == Oid::VOID));
+        let mut args = self.call_arguments(&mut parts, level)?;
         if let ("pg_typeof", [one]) = (parts.name.as_str(), args.as_slice()) {
             return Ok(type_of(one, self.domain_of(one, level)));
         }
@@ -240,11 +256,17 @@ impl Binder<'_> {
             return self.collation_for(one);
         }
         let positions: Vec<usize> = parts.args.iter().map(|a| position_of(a)).collect();
-        if let Some(function) = self
-            .user_overload(&parts.name, overloads, &args)
-            .map_err(|e| e.at(parts.position))?
-        {
-            return self.user_call(function, written, args.into_iter().zip(positions));
+        if let Some(call) = self.user_call((written, &parts), &mut args, level)? {
+            return self.user_value(call, parts.position, level);
+        }
+        if !parts.names.is_empty() {
+            let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
+            return Err(undefined_function(
+                &parts.name,
+                &types,
+                parts.position,
+                self,
+            ));
         }
         let name = super::json_row::json_variant(&parts.name, &args);
         self.plain_call(
@@ -282,61 +304,59 @@ impl Binder<'_> {
                 if variadic {
                     args = expand_variadic(args, position)?;
                 }
-                match &found.function.body {
-                    FunctionBody::Set { columns, .. } => {
-                        match level.clause.get() {
-                            Clause::Target => {}
-                            Clause::Plain(what) | Clause::Grouped(what) => {
-                                return Err(set_not_allowed(what, position));
-                            }
-                            Clause::Aggregate => {
-                                return Err(SqlError::new(
-                                    SqlState::FEATURE_NOT_SUPPORTED,
-                                    "aggregate function calls cannot contain set-returning \
-                                     function calls",
-                                )
-                                .at(position));
-                            }
-                            Clause::Window => {
-                                return Err(set_not_allowed("window definitions", position));
-                            }
-                        }
-                        let ty = match columns {
-                            [] => ty,
-                            [(_, t)] => PgType::new(*t),
-                            _ => PgType::new(Oid::RECORD),
-                        };
-                        let column =
-                            self.collated_column(name, ty, self.result_derivation(&args, ty));
-                        {
-                            let collected = level.collected.borrow();
-                            let same = collected.set_calls.iter().find(|(f, a, other)| {
-                                *f == found.function
-                                    && other.collation == column.collation
-                                    && a.len() == args.len()
-                                    && a.iter().zip(&args).all(|(x, y)| super::same::same(x, y))
-                                    && !args.iter().any(super::walk::is_volatile)
-                            });
-                            if let Some((_, _, column)) = same {
-                                return Ok(Expr::Column(column.id, column.ty));
-                            }
-                        }
-                        if columns.len() > 1 {
-                            let fields = self.result_fields(found.function, columns, &args);
-                            self.records.insert(column.id, fields);
-                        }
-                        let out = Expr::Column(column.id, ty);
-                        level
-                            .collected
-                            .borrow_mut()
-                            .set_calls
-                            .push((found.function, args, column));
-                        Ok(out)
-                    }
-                    _ => self.collated_call(found.function, args, ty),
-                }
+                let FunctionBody::Set { columns, .. } = &found.function.body else {
+                    return self.collated_call(found.function, args, ty);
+                };
+                let result = match columns {
+                    [] => (ty, None),
+                    [(_, ty)] => (PgType::new(*ty), None),
+                    _ => (
+                        PgType::new(Oid::RECORD),
+                        Some(self.result_fields(found.function, columns, &args)),
+                    ),
+                };
+                self.set_call((name, position), (found.function, args), result, level)
             }
         }
+    }
+
+    /// Adds the call of a set-returning function to those of the select list, and returns its column.
+    pub(super) fn set_call(
+        &mut self,
+        (name, position): (&str, usize),
+        (function, args): (&'static Function, Vec<Expr>),
+        (ty, fields): (PgType, Option<RecordFields>),
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        match level.clause.get() {
+            Clause::Target => {}
+            Clause::Plain(what) | Clause::Grouped(what) => {
+                return Err(set_not_allowed(what, position));
+            }
+            Clause::Aggregate => {
+                let message =
+                    "aggregate function calls cannot contain set-returning function calls";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position));
+            }
+            Clause::Window => return Err(set_not_allowed("window definitions", position)),
+        }
+        let column = self.collated_column(name, ty, self.result_derivation(&args, ty));
+        let calls = &mut level.collected.borrow_mut().set_calls;
+        let same = calls.iter().find(|(f, a, other)| {
+            *f == function
+                && other.collation == column.collation
+                && a.len() == args.len()
+                && a.iter().zip(&args).all(|(x, y)| super::same::same(x, y))
+                && !args.iter().any(super::walk::is_volatile)
+        });
+        if let Some((_, _, column)) = same {
+            return Ok(Expr::Column(column.id, column.ty));
+        }
+        self.records
+            .extend(fields.map(|fields| (column.id, fields)));
+        let value = Expr::Column(column.id, ty);
+        calls.push((function, args, column));
+        Ok(value)
     }
 
     /// Binds arguments; `t.*` is a row.
@@ -349,7 +369,11 @@ impl Binder<'_> {
             .map(|a| match a {
                 Ast::QualifiedWildcard(name, _) => {
                     let (schema, table) = name_parts(name)?;
-                    level.star_row(schema, table)
+                    level.star_row(schema, table).or_else(|error| {
+                        let (names, values): (Vec<_>, _) =
+                            self.variable_star(name, error)?.into_iter().unzip();
+                        Ok(Expr::Row(values, Some(names.into())))
+                    })
                 }
                 a => self.expr(a, level),
             })
@@ -505,6 +529,12 @@ fn refuse_aggregate_clauses(parts: &CallParts<'_>) -> Result<(), SqlError> {
         CallParts {
             filter: Some(_), ..
         } => "FILTER",
+        CallParts { over: Some(_), .. } => {
+            let message = format!(
+                "OVER specified, but {name} is not a window function nor an aggregate function"
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(parts.position));
+        }
         _ => return Ok(()),
     };
     let message = format!("{clause} specified, but {name} is not an aggregate function");

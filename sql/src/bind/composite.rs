@@ -5,12 +5,13 @@ use std::sync::Arc;
 use sqlparser::ast::{AccessExpr, Expr as Ast, Ident};
 
 use super::coerce::{Context, cannot_cast};
-use super::context::Binder;
+use super::context::{Binder, RecordFields};
 use super::names::{Level, NamedColumn};
 use super::position::strip_parens;
 use super::position_of;
 use super::subscript::Source;
 use super::tree::{CastKind, Expr, Rel};
+use super::user_function::is_user_call;
 use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
 use crate::parse::lexer::char_position;
@@ -40,10 +41,27 @@ impl Binder<'_> {
         attributes(ty, self).map(<[_]>::to_vec)
     }
 
+    /// The fields of a value, if it is a row and they are known.
+    pub(super) fn record_fields(&self, value: &Expr) -> Option<RecordFields> {
+        match value {
+            _ if let Some(all) = attributes(value.ty().oid, self) => Some(
+                all.iter()
+                    .map(|own| (Arc::clone(&own.name), own.ty))
+                    .collect(),
+            ),
+            Expr::Column(id, _) => self.records.get(id).cloned(),
+            Expr::Param(at, _) => self.variables.as_ref()?.types.get(*at)?.fields.clone(),
+            Expr::Call { function, args, .. } if is_user_call(function.name) => {
+                self.output_fields(args)
+            }
+            _ => None,
+        }
+    }
+
     /// `ROW(items)`. An item of unknown type is text, unless the row is later cast to a composite type.
     pub(super) fn row(&mut self, items: &[Ast], level: &Level<'_>) -> Result<Expr, SqlError> {
         let mut out = Vec::with_capacity(items.len());
-        for item in items {
+        for item in &*self.with_variable_fields(items)? {
             let bound = self.expr(item, level)?;
             let untyped = (bound.ty().oid == Oid::UNKNOWN).then(|| bound.clone());
             let resolved = self.resolve_unknown(bound)?;
@@ -152,7 +170,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Replaces the result of a function in FROM by its fields, if that is one column of a composite type.
+    /// Replaces the result of a function in FROM by its fields, if that is one row with known fields.
     /// Returns whether it is. `columns` may have the ordinality as a second one.
     pub(super) fn expand_composite(
         &mut self,
@@ -160,24 +178,26 @@ impl Binder<'_> {
         columns: &mut Vec<NamedColumn>,
     ) -> bool {
         let result = columns.first().map(|first| first.expr.clone());
-        let Some((all, result)) = result.and_then(|r| Some((self.attributes_of(r.ty().oid)?, r)))
-        else {
+        let Some((all, result)) = result.and_then(|r| Some((self.record_fields(&r)?, r))) else {
             return false;
         };
-        let fields = all.iter().enumerate();
-        let fields = fields.map(|(at, a)| (field_of(result.clone(), at, a), Arc::clone(&a.name)));
+        let fields = all.iter().cloned().enumerate().map(|(index, (name, ty))| {
+            (
+                Expr::Field {
+                    record: Box::new(result.clone()),
+                    index,
+                    ty,
+                },
+                name,
+            )
+        });
         let values =
             Vec::from_iter(fields.chain(columns.drain(..).skip(1).map(|c| (c.expr, c.name))));
         let mut exprs = Vec::with_capacity(values.len());
         for (value, name) in values {
             let column = self.output_column(Arc::clone(&name), value.ty(), self.derivation(&value));
             let expr = Expr::Column(column.id, column.ty);
-            columns.push(NamedColumn {
-                name,
-                expr,
-                origin: None,
-                watch: None,
-            });
+            columns.push(NamedColumn::computed(name, expr));
             exprs.push((value, column));
         }
         let input = Box::new(std::mem::replace(rel, Rel::Unit));

@@ -14,6 +14,7 @@ use super::match_marker::MatchMarkers;
 use super::names::{Level, Namespace};
 use super::table_oid::TableOids;
 use super::tree::{BoundStatement, ColId, Column, Derivation, Expr, SubqueryId};
+use super::user_function::FunctionCalls;
 use super::view_text::ViewEdits;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::type_scope::TypeScope;
@@ -115,7 +116,10 @@ pub struct Binder<'a> {
     /// The SQL that is being bound comes from the catalog: a view, a default or the like.
     pub(super) is_in_stored_sql: bool,
     /// The calls of user-defined functions whose bodies are being bound, innermost last.
-    pub(super) calls: Vec<super::user_function::CallFrame>,
+    pub(super) calls: Vec<super::inlining::CallFrame>,
+    pub(crate) function_calls: FunctionCalls,
+    /// For a statement of a function, its variables.
+    pub(crate) variables: Option<Arc<super::variable::Variables>>,
     /// The statement writes rows.
     pub(super) is_in_write: bool,
     /// The string literals of a view's query, with their positions.
@@ -155,6 +159,8 @@ impl<'a> Binder<'a> {
             member_uses: RefCell::default(),
             is_in_stored_sql: false,
             calls: Vec::new(),
+            function_calls: FunctionCalls::None,
+            variables: None,
             is_in_write: false,
             params: cx.params.iter().map(known).collect(),
             ctes: Vec::new(),
@@ -198,6 +204,9 @@ impl<'a> Binder<'a> {
         }
         if let Statement::CursorQuery(query) = statement {
             return self.cursor_query(query).map(BoundStatement::Query);
+        }
+        if let Statement::Do(body) = statement {
+            return self.code_block(body).map(BoundStatement::Query);
         }
         self.is_in_write = true;
         crate::parse::depth::with_stack(|| {
@@ -365,7 +374,10 @@ impl<'a> Binder<'a> {
         if let Some(argument) = self.numbered_argument(number) {
             return argument;
         }
-        if number == 0 || number > PARAMETERS_MAX {
+        if let Some((variable, _)) = self.variable_at(position, text) {
+            return Ok(variable);
+        }
+        if number == 0 || number > PARAMETERS_MAX || self.variables.is_some() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_PARAMETER,
                 format!("there is no parameter {text}"),

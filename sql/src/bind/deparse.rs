@@ -234,9 +234,7 @@ impl Deparser<'_> {
     }
 
     fn call(&self, function: &Function, args: &[Expr]) -> Result<String, SqlError> {
-        if let (super::user_function::UNEXPANDED, [Expr::Const(Datum::Text(name), _), args @ ..]) =
-            (function.name, args)
-        {
+        if let Some((name, args)) = super::user_function::as_user_call(function, args) {
             return Ok(format!("{name}({})", self.list(args, ", ")?));
         }
         match super::collated::as_written(function, args) {

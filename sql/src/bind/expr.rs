@@ -147,9 +147,7 @@ impl Binder<'_> {
         name: &ast::Ident,
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let bound = level
-            .column(name)
-            .or_else(|error| self.named_argument(std::slice::from_ref(name), error))?;
+        let bound = self.column_or_variable(std::slice::from_ref(name), || level.column(name))?;
         if let Some(edits) = &mut self.view_edits {
             edits.qualify_column(name, &bound, level);
         }
@@ -162,9 +160,7 @@ impl Binder<'_> {
         parts: &[ast::Ident],
         level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let bound = level
-            .qualified(parts)
-            .or_else(|error| self.named_argument(parts, error))?;
+        let bound = self.column_or_variable(parts, || level.qualified(parts))?;
         self.note_reference(&bound, parts.last());
         Ok(bound)
     }
@@ -607,8 +603,7 @@ impl Binder<'_> {
             });
         }
         // A function that gives a record with named columns.
-        if let Expr::Column(id, _) = &value
-            && let Some(fields) = self.records.get(id)
+        if let Some(fields) = self.record_fields(&value)
             && let Some(index) = fields.iter().position(|(n, _)| **n == name.value)
             && let Some(ty) = fields.get(index).map(|(_, ty)| *ty)
         {

@@ -38,8 +38,8 @@ impl Binder<'_> {
 
     /// The functions that a possibly qualified name can mean.
     pub(super) fn functions_named(&self, name: &str) -> Cow<'static, [&'static Function]> {
-        // Only the binder may call these: one tells which keys a table has, and the other is printed as its argument.
-        if name.ends_with("pontoon_xmin") || name == super::user_function::UNEXPANDED {
+        // Only the binder may call these: one tells which keys a table has, and the others check no privileges.
+        if name.ends_with("pontoon_xmin") || super::user_function::is_user_call(name) {
             return Cow::default();
         }
         let mut found = Cow::from(registry().functions_named(name));

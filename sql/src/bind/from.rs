@@ -727,7 +727,12 @@ impl Binder<'_> {
         level: &Level<'_>,
     ) -> Result<Vec<NamedColumn>, SqlError> {
         let (schema, table) = name_parts(name)?;
-        level.star(schema, table)
+        level.star(schema, table).or_else(|error| {
+            let fields = self.variable_star(name, error)?.into_iter();
+            Ok(fields
+                .map(|(name, value)| NamedColumn::computed(name, value))
+                .collect())
+        })
     }
 }
 

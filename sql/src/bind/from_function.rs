@@ -8,7 +8,7 @@ use sqlparser::ast::{
     ObjectName, TableAlias,
 };
 
-use super::call::function_name;
+use super::call::{function_name, split_among};
 use super::context::Binder;
 use super::from::{BoundFromItem, aliased_namespace, name_parts};
 use super::from_record::record_function_input;
@@ -18,6 +18,7 @@ use super::position_of;
 use super::resolve::ResolvedCall;
 use super::table_function::is_table_function;
 use super::tree::{Column, Expr, JoinKind, Rel};
+use super::user_function::UserCall;
 use crate::catalog::virtual_tables::VirtualTable;
 use crate::error::{SqlError, SqlState};
 use crate::types::registry::FunctionBody;
@@ -75,22 +76,18 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let label = alias_name(alias).unwrap_or(function).to_owned();
         let column = self.output_column(label.as_str(), value.ty(), self.derivation(&value));
-        let mut columns = vec![NamedColumn {
-            name: Arc::clone(&column.name),
-            expr: Expr::Column(column.id, column.ty),
-            origin: None,
-            watch: None,
-        }];
+        let mut columns = vec![NamedColumn::computed(
+            Arc::clone(&column.name),
+            Expr::Column(column.id, column.ty),
+        )];
         let mut exprs = vec![(value, column)];
         if ordinality {
             let ty = PgType::new(Oid::INT8);
             let c = self.new_column("ordinality", ty);
-            columns.push(NamedColumn {
-                name: Arc::clone(&c.name),
-                expr: Expr::Column(c.id, c.ty),
-                origin: None,
-                watch: None,
-            });
+            columns.push(NamedColumn::computed(
+                Arc::clone(&c.name),
+                Expr::Column(c.id, c.ty),
+            ));
             exprs.push((Expr::Const(Datum::Int8(1), ty), c));
         }
         let input = Box::new(Rel::Unit);
@@ -111,7 +108,9 @@ impl Binder<'_> {
         let (_, ident) = name_parts(name)?;
         let label = ident.value.clone();
         let (function_name, position) = function_name(name)?;
-        self.refuse_named_arguments(name, args)?;
+        if let Some(call) = self.user_call_in_from(name, args, outer)? {
+            return self.user_item(call, &label, ordinality, alias);
+        }
         let asts = arguments(&function_name, args, position)?;
         if record_function_input(&function_name).is_some() || is_table_function(&function_name) {
             if ordinality {
@@ -147,7 +146,7 @@ impl Binder<'_> {
             .iter()
             .any(|f| matches!(f.body, FunctionBody::Set { .. }));
         if !is_set {
-            let call = plain_call(name, &function_name, args);
+            let call = Ast::Function(plain_call(name, &function_name, args));
             let bound = self.expr(&call, outer)?;
             let bound = self.resolve_unknown(bound)?;
             return self.scalar_item(bound, &label, ordinality, alias);
@@ -166,6 +165,22 @@ impl Binder<'_> {
         Ok((rel, ns))
     }
 
+    fn user_call_in_from(
+        &mut self,
+        name: &ObjectName,
+        args: &[FunctionArg],
+        outer: &Level<'_>,
+    ) -> Result<Option<UserCall>, SqlError> {
+        let overloads = self.user_functions(name);
+        if overloads.is_empty() {
+            return Ok(None);
+        }
+        let call = plain_call(name, "", args);
+        let mut parts = split_among(&call, &overloads)?;
+        let mut bound = self.call_arguments(&mut parts, outer)?;
+        self.user_call((name, &parts), &mut bound, outer)
+    }
+
     /// Binds one of [`VIEW_FUNCTIONS`].
     fn view_function_item(
         &mut self,
@@ -182,11 +197,8 @@ impl Binder<'_> {
         let columns = Vec::from_iter(
             kept.map(|(at, (name, ty))| (at, self.new_column(*name, PgType::new(*ty)))),
         );
-        let named = columns.iter().map(|(_, column)| NamedColumn {
-            name: Arc::clone(&column.name),
-            expr: Expr::Column(column.id, column.ty),
-            origin: None,
-            watch: None,
+        let named = columns.iter().map(|(_, column)| {
+            NamedColumn::computed(Arc::clone(&column.name), Expr::Column(column.id, column.ty))
         });
         let ns = aliased_namespace(label, None, named.collect(), alias, false)?;
         Ok((Rel::Virtual { table, columns }, ns))
@@ -237,12 +249,7 @@ impl Binder<'_> {
         let mut visible = columns
             .iter()
             .chain(&ordinality)
-            .map(|c| NamedColumn {
-                name: Arc::clone(&c.name),
-                expr: Expr::Column(c.id, c.ty),
-                origin: None,
-                watch: None,
-            })
+            .map(|c| NamedColumn::computed(Arc::clone(&c.name), Expr::Column(c.id, c.ty)))
             .collect();
         let mut rel = Rel::FunctionScan {
             function: found.function,
@@ -345,12 +352,7 @@ impl Binder<'_> {
             return Err(SqlError::internal("no function to zip"));
         };
         if ordinality {
-            columns.push(NamedColumn {
-                name: "ordinality".into(),
-                expr: number,
-                origin: None,
-                watch: None,
-            });
+            columns.push(NamedColumn::computed("ordinality".into(), number));
         }
         Ok((
             rel,
@@ -374,8 +376,8 @@ fn plain_arguments(call: &Function) -> Result<&[FunctionArg], SqlError> {
 }
 
 /// The call of a FROM item as an expression.
-fn plain_call(name: &ObjectName, function_name: &str, args: &[FunctionArg]) -> Ast {
-    Ast::Function(Function {
+fn plain_call(name: &ObjectName, function_name: &str, args: &[FunctionArg]) -> Function {
+    Function {
         name: name.clone(),
         uses_odbc_syntax: false,
         parameters: FunctionArguments::None,
@@ -392,7 +394,7 @@ fn plain_call(name: &ObjectName, function_name: &str, args: &[FunctionArg]) -> A
         null_treatment: None,
         over: None,
         within_group: Vec::new(),
-    })
+    }
 }
 
 /// Whether this is an SQL value function, which is called without parentheses.

@@ -20,7 +20,7 @@ const COLUMNS_MAX: usize = 1_600;
 
 /// An entry of a column definition list.
 pub(super) struct DefinedColumn {
-    name: Arc<str>,
+    pub(super) name: Arc<str>,
     /// For a domain, its base type.
     pub(super) ty: PgType,
     domain: Option<Oid>,
@@ -114,12 +114,7 @@ impl Binder<'_> {
             if let Some(domain) = domain {
                 value = self.cast_to_domain(value, domain)?;
             }
-            names.push(NamedColumn {
-                name,
-                expr: Expr::Column(result.id, ty),
-                origin: None,
-                watch: None,
-            });
+            names.push(NamedColumn::computed(name, Expr::Column(result.id, ty)));
             columns.push(returned);
             exprs.push((value, result));
         }

@@ -342,7 +342,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
                     .at(row.first().map_or(0, position_of)));
             }
-            let values = self.insert_row(t, row, targets, &level)?;
+            let values = self.insert_row(t, &self.with_variable_fields(row)?, targets, &level)?;
             values.iter().try_for_each(check_constant)?;
             bound.push(values);
         }

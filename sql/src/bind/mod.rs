@@ -17,7 +17,8 @@
 //! * `json_row`: binds call arguments, and turns the whole row in `to_json(t)` into a JSON object.
 //! * `table_tree`: a table with its partitions or inheriting tables.
 //! * `view_text`: prepares a view's query for storage as text. `table_oid`: the system column `tableoid`.
-//! * `suggestion`: the hint for a misspelled column. `user_function`: expands the calls of user-defined functions.
+//! * `suggestion`: the hint for a misspelled column. `user_function`: the calls of user-defined functions.
+//! * `inlining`: replaces such a call by its body. `variable`: the variables in the SQL of a body.
 //! * `view_rename`: rewrites a view's text after a relation or column is renamed. `view_write`: writes through
 //!   updatable views. `write`: what INSERT, UPDATE and DELETE share.
 //! * `view_layout`: prints a view's query as PostgreSQL does.
@@ -52,6 +53,7 @@ mod from_record;
 mod group;
 pub(crate) mod implication;
 pub(crate) mod index;
+mod inlining;
 mod insert;
 mod json_row;
 mod lock;
@@ -82,6 +84,7 @@ pub mod tree;
 mod type_name;
 mod update;
 pub(crate) mod user_function;
+pub(crate) mod variable;
 mod view_layout;
 mod view_rename;
 mod view_text;
@@ -91,6 +94,7 @@ mod window;
 mod write;
 
 pub use coerce::Assignee;
+pub(crate) use coerce::{element_of, is_polymorphic};
 pub use context::{BindContext, Binder};
 pub use deparse::{deparse, identifier, literal};
 pub(crate) use fold::constant_error;

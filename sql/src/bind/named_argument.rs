@@ -2,11 +2,12 @@
 //!
 //! The registry has no parameter names, so [`SIGNATURES`] lists the functions that take named arguments.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use sqlparser::ast::{Expr as Ast, Value};
 
 use crate::error::{SqlError, SqlState};
+use crate::types::FunctionDesc;
 
 /// The default of a parameter, for a call that names a later one.
 type DefaultArgument = &'static LazyLock<Ast>;
@@ -82,6 +83,27 @@ impl<'q> WrittenArguments<'q> {
             Some(name) => self.named.push((name, value)),
         }
         Ok(())
+    }
+
+    /// The arguments as written and the names of the last, if one of the user-defined `overloads` has all those
+    /// names. Otherwise [`Self::in_order`].
+    pub(super) fn arranged(
+        mut self,
+        function: &str,
+        overloads: &[&Arc<FunctionDesc>],
+        position: usize,
+    ) -> Result<(Vec<&'q Ast>, Vec<&'q str>), SqlError> {
+        let has_all = |names: &[String]| {
+            self.named
+                .iter()
+                .all(|(name, _)| names.iter().any(|own| own == name))
+        };
+        if !overloads.iter().any(|own| has_all(&own.parameter_names)) {
+            return Ok((self.in_order(function, position)?, Vec::new()));
+        }
+        let (names, values): (_, Vec<_>) = self.named.into_iter().unzip();
+        self.positional.extend(values);
+        Ok((self.positional, names))
     }
 
     /// The arguments in the order of the parameters, up to the last one that is written.

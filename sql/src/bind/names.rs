@@ -519,3 +519,15 @@ fn ambiguous(name: &str, position: usize) -> SqlError {
     )
     .at(position)
 }
+
+impl NamedColumn {
+    /// A column that no table has.
+    pub(super) fn computed(name: Arc<str>, expr: Expr) -> Self {
+        Self {
+            name,
+            expr,
+            origin: None,
+            watch: None,
+        }
+    }
+}

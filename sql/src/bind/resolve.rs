@@ -3,14 +3,16 @@
 
 use std::sync::Arc;
 
+use super::call::CallParts;
 use super::coerce::{Context, array_of, category, element_of, is_polymorphic, preferred};
 use super::context::{Binder, RecordFields};
 use super::tree::{CastKind, Expr};
+use super::user_function::ArgumentMatch;
 use crate::error::{SqlError, SqlState};
 use crate::scheduling;
 use crate::types::UserTypes;
 use crate::types::registry::{Function, FunctionBody, Operator, Volatility, registry};
-use crate::types::{Datum, FunctionDesc, Oid, PgType, RangeType, call, format_type};
+use crate::types::{Datum, Oid, PgType, RangeType, call, format_type};
 
 /// A candidate function and how the arguments match it.
 #[derive(Clone, Debug)]
@@ -383,37 +385,42 @@ impl Binder<'_> {
             && self.consistent(declared, actual)
     }
 
-    /// The one of the user-defined `overloads` of `name` that a call means; `None` if none takes the arguments, or
-    /// if a built-in function fits at least as well.
+    /// The one of the user-defined `overloads` that a call with arguments of these `types` means; `None` if none
+    /// takes them, or if a built-in function fits at least as well.
     pub(super) fn user_overload<'f>(
         &self,
-        name: &str,
-        overloads: &[&'f Arc<FunctionDesc>],
-        args: &[Expr],
-    ) -> Result<Option<&'f Arc<FunctionDesc>>, SqlError> {
-        if overloads.is_empty() {
-            return Ok(None);
-        }
-        let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
-        let built_in = Self::candidates(&self.functions_named(name), types.len(), false);
-        let own = overloads.iter().map(|function| {
-            let declared = function
-                .parameter_types
-                .iter()
-                .map(|ty| self.base_type(*ty).oid);
-            (Some(*function), Vec::from_iter(declared))
-        });
-        let mut all = Vec::from_iter(
-            own.filter(|(_, own)| built_in.iter().all(|other| other.declared != *own)),
+        parts: &CallParts<'_>,
+        mut overloads: Vec<ArgumentMatch<'f>>,
+        types: &[Oid],
+    ) -> Result<Option<ArgumentMatch<'f>>, SqlError> {
+        let mut built_in = Self::candidates(
+            &self.functions_named(&parts.name),
+            types.len(),
+            parts.variadic,
         );
+        built_in.retain(|_| parts.names.is_empty());
+        let plain = Vec::from_iter(
+            overloads
+                .iter()
+                .filter(|own| !own.expands_variadic)
+                .map(|own| own.declared.clone()),
+        );
+        overloads.retain(|own| {
+            built_in.iter().all(|other| other.declared != own.declared)
+                && !(own.expands_variadic && plain.contains(&own.declared))
+        });
+        let mut all = Vec::from_iter(overloads.into_iter().map(|own| {
+            let declared = own.declared.clone();
+            (Some(own), declared)
+        }));
         all.extend(built_in.into_iter().map(|found| (None, found.declared)));
-        all.retain(|(_, declared)| self.accepts(declared, &types));
+        all.retain(|(_, declared)| self.accepts(declared, types));
         if all.iter().all(|(own, _)| own.is_none()) {
             return Ok(None);
         }
-        let best = self.best_candidate(&types, all, |(_, declared)| declared.clone());
+        let best = self.best_candidate(types, all, |(_, declared)| declared.clone());
         best.map(|(own, _)| own)
-            .ok_or_else(|| ambiguous_function(name, &types, self))
+            .ok_or_else(|| ambiguous_function(&parts.name, types, self).at(parts.position))
     }
 
     /// Coerces the arguments to the function's parameter types; also returns the result type. A function that

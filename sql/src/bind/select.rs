@@ -23,7 +23,7 @@ use super::walk::is_volatile;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
 use crate::types::registry::Function;
-use crate::types::{Oid, PgType, RowNames};
+use crate::types::{Oid, RowNames};
 
 /// A set-returning function of the select list, its arguments and its column.
 type SetCall = (&'static Function, Vec<Expr>, Column);
@@ -363,7 +363,6 @@ impl Binder<'_> {
     /// Propagates the field names and types of a record expression to its output column.
     pub(crate) fn name_fields(&mut self, record: &Expr, column: ColId) {
         let fields = match record {
-            Expr::Column(id, _) => self.records.get(id).map(Arc::clone),
             Expr::Row(items, names) => {
                 let fields = items.iter().enumerate();
                 Some(
@@ -372,6 +371,7 @@ impl Binder<'_> {
                         .collect(),
                 )
             }
+            _ if record.ty().oid == Oid::RECORD => self.record_fields(record),
             _ => None,
         };
         self.records.extend(fields.map(|fields| (column, fields)));
@@ -419,13 +419,7 @@ impl Binder<'_> {
             }
             return Ok(());
         }
-        let fields: Vec<(Arc<str>, PgType)> = match &value {
-            _ if let Some(all) = self.attributes_of(value.ty().oid) => {
-                all.into_iter().map(|a| (a.name, a.ty)).collect()
-            }
-            Expr::Column(id, _) => self.records.get(id).map_or(Vec::new(), |f| f.to_vec()),
-            _ => Vec::new(),
-        };
+        let fields = self.record_fields(&value).unwrap_or_default();
         if !value.ty().oid.is_record() {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -439,7 +433,7 @@ impl Binder<'_> {
         if fields.is_empty() && value.ty().oid == Oid::RECORD {
             return Err(SqlError::unsupported("the expansion of this row").at(position));
         }
-        for (index, (name, ty)) in fields.into_iter().enumerate() {
+        for (index, (name, ty)) in fields.iter().cloned().enumerate() {
             let expr = Expr::Field {
                 record: Box::new(self.clone_within_limit(&value)?),
                 index,

@@ -72,7 +72,13 @@ fn declared(ty: &DataType, scope: &dyn UserTypes) -> Result<PgType, SqlError> {
 }
 
 /// Types of PostgreSQL that are refused by name.
-const UNSUPPORTED: &[&str] = &["xml", "_xml"];
+const UNSUPPORTED: &[&str] = &[
+    "xml",
+    "_xml",
+    "refcursor",
+    "anycompatiblerange",
+    "anycompatiblemultirange",
+];
 
 fn built_in(name: &str) -> Option<Oid> {
     let find = |name: &str| {

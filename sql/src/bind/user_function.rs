@@ -1,74 +1,79 @@
-//! Binds the call of a user-defined function by expanding its body, as a view is expanded.
+//! Binds the call of a user-defined function: matches its arguments to the parameters, and builds the call.
 //!
-//! A body without FROM becomes an expression, and any other a subquery. Either way it runs with the rights,
-//! policies and snapshot of the calling statement, so the planner and the executors know no such functions.
-//!
-//! SQL that is only analyzed, such as the query of a new view, does not depend on the bodies. There a call stays
-//! *unexpanded*: a call of [`UNEXPANDED`] with the function's stored name before the arguments.
+//! Unless its body is [inlined](super::inlining), the call is one of an internal function, which hands it to the
+//! session. Its first two arguments are the function's stored name and a [`CallSignature`].
 
 use std::sync::Arc;
 
-use sqlparser::ast::{FunctionArg, FunctionArgOperator, Ident, ObjectName, Query};
+use sqlparser::ast::{ObjectName, TableAlias};
 
-use super::coerce::Context;
-use super::context::{BindContext, Binder};
-use super::from::{VIEW_DEPTH_MAX, name_parts};
-use super::tree::{CastKind, Expr, Rel, SubqueryKind};
-use super::walk::{any_expr, is_volatile, is_volatile_rel};
+use super::call::CallParts;
+use super::coerce::{Assignee, Context, element_of, is_polymorphic};
+use super::context::{Binder, RecordFields};
+use super::from::{BoundFromItem, aliased_namespace, name_parts};
+use super::from_function::alias_name;
+use super::names::{Level, NamedColumn};
+use super::position_of;
+use super::tree::{BoundQuery, Expr, Rel};
 use crate::catalog::function::stored_name;
 use crate::catalog::names;
+use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
-use crate::parse::{Parsed, Statement, split};
 use crate::types::domain::base_of;
-use crate::types::{Datum, FunctionDesc, Oid, PgType, format_type};
+use crate::types::registry::{Function, registry};
+use crate::types::user_function::CallSignature;
+use crate::types::{Datum, FunctionDesc, Oid, PgType};
 
-/// The built-in function that stands for an unexpanded call.
-pub(super) const UNEXPANDED: &str = "pontoon_call";
+/// The start of the names of the internal functions.
+const CALL: &str = "pontoon_call";
 
-/// A call whose body is being bound.
-pub(super) struct CallFrame {
-    function: Arc<FunctionDesc>,
-    /// Expressions that may be repeated.
-    arguments: Vec<Expr>,
-    /// The binder's `view_depth` in the body. The views that the body reads do not see the parameters.
-    depth: usize,
+/// The most that the functions which a statement calls may do, apart from inlined ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FunctionCalls {
+    None,
+    Stable,
+    Volatile,
 }
 
-/// Parses the body of a function.
-pub(crate) fn parse_body(body: &str) -> Result<Box<Query>, SqlError> {
-    let statement = match split(body)?.as_mut_slice() {
-        [
-            Parsed {
-                statement,
-                as_of: None,
-                ..
-            },
-        ] => std::mem::replace(statement, Statement::Empty),
-        _ => Statement::Empty,
-    };
-    match statement {
-        Statement::Query(query) => Ok(query),
-        _ => Err(SqlError::unsupported(
-            "a function body other than one query",
-        )),
+/// A function that takes the number and the names of a call's arguments.
+pub(super) struct ArgumentMatch<'f> {
+    function: &'f Arc<FunctionDesc>,
+    /// The parameter of each argument.
+    parameters: Vec<usize>,
+    /// The type that each argument needs.
+    pub(super) declared: Vec<Oid>,
+    /// The last arguments are the elements of a VARIADIC parameter.
+    pub(super) expands_variadic: bool,
+}
+
+/// A call with one argument for each input parameter.
+pub(super) struct UserCall {
+    function: Arc<FunctionDesc>,
+    arguments: Vec<Expr>,
+    signature: CallSignature,
+}
+
+/// Whether a built-in function of that name stands for a user-defined one.
+pub(super) fn is_user_call(name: &str) -> bool {
+    name.starts_with(CALL)
+}
+
+/// The stored name and the arguments of the user-defined function that a call stands for, if it does.
+pub(crate) fn as_user_call<'e>(
+    function: &Function,
+    args: &'e [Expr],
+) -> Option<(&'e str, &'e [Expr])> {
+    match args {
+        [Expr::Const(Datum::Text(name), _), _, args @ ..] if is_user_call(function.name) => {
+            Some((name, args))
+        }
+        _ => None,
     }
 }
 
-/// Fails unless the body of a function binds, and has its result type.
-pub(crate) fn check_body(
-    cx: &BindContext<'_>,
-    function: &Arc<FunctionDesc>,
-) -> Result<(), SqlError> {
-    let mut binder = Binder::new(cx).without_policies().without_folding();
-    let null = |ty: &Oid| Expr::Const(Datum::Null, binder.base_type(*ty));
-    let arguments = function.parameter_types.iter().map(null).collect();
-    binder.function_body(function, arguments).map(drop)
-}
-
-/// Whether an expression has an unexpanded call.
-pub(super) fn calls_user_function(e: &Expr) -> bool {
-    let mut found = matches!(e, Expr::Call { function, .. } if function.name == UNEXPANDED);
+pub(crate) fn calls_user_function(e: &Expr) -> bool {
+    let mut found = matches!(e, Expr::Call { function, .. } if is_user_call(function.name));
     crate::parse::depth::with_stack(|| {
         e.for_each_child(&mut |child| found |= calls_user_function(child))
     });
@@ -78,40 +83,15 @@ pub(super) fn calls_user_function(e: &Expr) -> bool {
 impl<'a> Binder<'a> {
     /// The user-defined functions that a name can mean. Stored SQL does not use the search path for them.
     pub(super) fn user_functions(&self, name: &ObjectName) -> Vec<&'a Arc<FunctionDesc>> {
-        let (catalog, path) = (
-            self.cx.catalog,
-            if self.is_in_stored_sql {
-                &[]
-            } else {
-                self.cx.search_path
-            },
-        );
+        let catalog = self.cx.catalog;
+        let path = if self.is_in_stored_sql {
+            &[]
+        } else {
+            self.cx.search_path
+        };
         name_parts(name).map_or(Vec::new(), |(schema, name)| {
             catalog.functions_named(path, schema, &name.value)
         })
-    }
-
-    pub(super) fn refuse_named_arguments(
-        &self,
-        name: &ObjectName,
-        args: &[FunctionArg],
-    ) -> Result<(), SqlError> {
-        let is_named = |arg| {
-            matches!(
-                arg,
-                &FunctionArg::Named {
-                    operator: FunctionArgOperator::RightArrow,
-                    ..
-                }
-            )
-        };
-        match args.iter().any(is_named) && !self.user_functions(name).is_empty() {
-            true => Err(
-                SqlError::unsupported("a named argument of a user-defined function")
-                    .at(names::position(name)),
-            ),
-            false => Ok(()),
-        }
     }
 
     /// The type of the values of `declared`, which may be a domain.
@@ -119,7 +99,7 @@ impl<'a> Binder<'a> {
         base_of(declared, self).unwrap_or(PgType::new(declared))
     }
 
-    fn coerce_to_declared(
+    pub(super) fn coerce_to_declared(
         &mut self,
         value: Expr,
         declared: Oid,
@@ -134,229 +114,366 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Binds a call of `function`, which the statement names as `name`. Each argument has its position.
+    fn argument_match<'f>(
+        &self,
+        function: &'f Arc<FunctionDesc>,
+        parts: &CallParts<'_>,
+    ) -> Option<ArgumentMatch<'f>> {
+        let (count, positional) = (
+            function.parameter_types.len(),
+            parts.args.len().checked_sub(parts.names.len())?,
+        );
+        let expands_variadic = function.is_variadic() && !parts.variadic && positional >= count;
+        let mut parameters = Vec::from_iter((0..positional).map(|at| {
+            if expands_variadic {
+                at.min(count - 1)
+            } else {
+                at
+            }
+        }));
+        for name in &parts.names {
+            let at = function.parameter_names.iter().position(|own| own == name);
+            parameters.push(at.filter(|at| *at >= positional)?);
+        }
+        let needed = |at: &usize| match self.base_type(*function.parameter_types.get(*at)?).oid {
+            ty if expands_variadic && at + 1 == count => variadic_element(ty),
+            ty => Some(ty),
+        };
+        let declared = parameters.iter().map(needed).collect::<Option<_>>()?;
+        let is_complete =
+            (0..count).all(|at| parameters.contains(&at) || function.default_of(at).is_some());
+        is_complete.then_some(ArgumentMatch {
+            function,
+            parameters,
+            declared,
+            expands_variadic,
+        })
+    }
+
+    /// The call of the user-defined function that `name` means, which takes the bound `args`. `None` if no such
+    /// function takes them, or if a built-in one fits at least as well.
     pub(super) fn user_call(
+        &mut self,
+        (name, parts): (&ObjectName, &CallParts<'_>),
+        args: &mut Vec<Expr>,
+        level: &Level<'_>,
+    ) -> Result<Option<UserCall>, SqlError> {
+        let matches = Vec::from_iter(
+            self.user_functions(name)
+                .into_iter()
+                .filter_map(|own| self.argument_match(own, parts)),
+        );
+        if matches.is_empty() {
+            return Ok(None);
+        }
+        for (arg, written) in args
+            .iter_mut()
+            .zip(&parts.args)
+            .filter(|(arg, _)| arg.ty().oid == Oid::RECORD)
+        {
+            *arg = self.with_row_type(written, arg.clone(), level)?;
+        }
+        let types = Vec::from_iter(args.iter().map(|arg| arg.ty().oid));
+        let Some(found) = self.user_overload(parts, matches, &types)? else {
+            return Ok(None);
+        };
+        let signature = self.call_signature(&found, &types)?;
+        let mut given = vec![Vec::new(); signature.inputs.len()];
+        for ((arg, written), at) in args.drain(..).zip(&parts.args).zip(&found.parameters) {
+            if let Some(values) = given.get_mut(*at) {
+                values.push((arg, position_of(written)));
+            }
+        }
+        let inputs = signature.inputs.iter().copied().enumerate().zip(given);
+        let arguments = inputs
+            .map(|(parameter, values)| self.argument(&found, parameter, values))
+            .collect::<Result<_, _>>()?;
+        self.note_call(found.function, name)?;
+        Ok(Some(UserCall {
+            function: Arc::clone(found.function),
+            arguments,
+            signature,
+        }))
+    }
+
+    fn call_signature(
+        &self,
+        found: &ArgumentMatch<'_>,
+        actual: &[Oid],
+    ) -> Result<CallSignature, SqlError> {
+        let resolved = |ty: &Oid| match is_polymorphic(*ty) {
+            false => Ok(*ty),
+            true => self
+                .polymorphic(&found.declared, actual, *ty)
+                .map(|(_, ty)| ty)
+                .ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::DATATYPE_MISMATCH,
+                        "could not determine polymorphic type because input has type unknown",
+                    )
+                }),
+        };
+        let function = found.function;
+        Ok(CallSignature {
+            function: function.oid,
+            result: resolved(&function.result)?,
+            inputs: function
+                .parameter_types
+                .iter()
+                .map(resolved)
+                .collect::<Result<_, _>>()?,
+            columns: function
+                .outputs
+                .iter()
+                .map(|(_, ty)| resolved(ty))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// The argument for the parameter with an index and a type, from the written values and their positions.
+    fn argument(
+        &mut self,
+        found: &ArgumentMatch<'_>,
+        (at, ty): (usize, Oid),
+        mut values: Vec<(Expr, usize)>,
+    ) -> Result<Expr, SqlError> {
+        let base = self.base_type(ty);
+        if found.expands_variadic && found.parameters.last() == Some(&at) {
+            let element = PgType::new(element_of(base.oid).unwrap_or_default());
+            let items = values
+                .drain(..)
+                .map(|(value, position)| self.coerce(value, element, Context::Implicit, position));
+            let items = items.collect::<Result<_, _>>()?;
+            values.push((Expr::Array { items, ty: base }, 0));
+        }
+        let (value, position) = match values.pop() {
+            Some(written) => written,
+            None => {
+                let default =
+                    crate::parse::expression(found.function.default_of(at).unwrap_or_default())?;
+                let bind = |binder: &mut Self| {
+                    binder.standalone(
+                        &default,
+                        Some((base, Assignee::Parameter(at + 1))),
+                        "DEFAULT expressions",
+                    )
+                };
+                (
+                    self.in_other_text(None, |binder| binder.in_stored_sql(bind))?,
+                    0,
+                )
+            }
+        };
+        self.coerce_to_declared(value, ty, Context::Implicit, position)
+    }
+
+    /// Records that the statement depends on a function, which it names as `name`.
+    fn note_call(
         &mut self,
         function: &Arc<FunctionDesc>,
         name: &ObjectName,
-        written: impl Iterator<Item = (Expr, usize)>,
-    ) -> Result<Expr, SqlError> {
-        if self
-            .calls
-            .iter()
-            .any(|call| call.function.oid == function.oid)
-        {
-            return Err(SqlError::unsupported("a recursive function"));
-        }
-        let mut arguments = Vec::new();
-        for ((value, position), ty) in written.zip(&function.parameter_types) {
-            arguments.push(self.coerce_to_declared(value, *ty, Context::Implicit, position)?);
-        }
+    ) -> Result<(), SqlError> {
         self.require_call(function);
         // The statement depends on the whole catalog.
         self.referenced_tables.take();
         let (_, last) = name_parts(name)?;
         if let Some(edits) = &mut self.view_edits {
+            if function.schema == TEMPORARY {
+                return Err(SqlError::unsupported(
+                    "a temporary function in a view or a policy",
+                ));
+            }
             edits.replace(
                 names::position(name),
                 char_position(last.span.end),
                 stored_name(function.oid, &last.value),
             );
         }
-        if self.fold && self.applies_policies {
-            return self.expand(function, arguments);
-        }
-        let stored = stored_name(function.oid, &function.name);
-        arguments.insert(0, Expr::Const(Datum::text(stored), PgType::new(Oid::TEXT)));
-        self.internal_call(UNEXPANDED, arguments, self.base_type(function.result))
+        Ok(())
     }
 
-    fn expand(
-        &mut self,
-        function: &Arc<FunctionDesc>,
-        mut arguments: Vec<Expr>,
-    ) -> Result<Expr, SqlError> {
-        let collation = self.result_derivation(&arguments, self.base_type(function.result));
-        // The body can use a parameter any number of times, so these arguments are computed once, before it.
-        let mut computed = Vec::new();
-        for argument in arguments
-            .iter_mut()
-            .filter(|e| is_volatile(e) || e.has_subquery())
-        {
-            let column = self.collated_column("?column?", argument.ty(), self.derivation(argument));
-            computed.push((
-                std::mem::replace(argument, Expr::Column(column.id, column.ty)),
-                column,
-            ));
-        }
-        let mut nulls = Vec::new();
-        for argument in arguments.iter().filter(|_| function.is_strict) {
-            nulls.push(Expr::IsNull {
-                arg: Box::new(self.clone_within_limit(argument)?),
-                negated: false,
-            });
-        }
-        let mut value = self.function_body(function, arguments)?;
-        let ty = value.ty();
-        if !nulls.is_empty() {
-            value = Expr::Case {
-                whens: vec![(Expr::Or(nulls), Expr::Const(Datum::Null, ty))],
-                otherwise: Some(Box::new(value)),
-                ty,
-            };
-        }
-        if !computed.is_empty() {
-            let input = Rel::Project {
-                input: Box::new(Rel::Unit),
-                exprs: computed,
-            };
-            value = self.value_per_row(input, value);
-        }
-        Ok(match self.derivation(&value) == collation {
-            true => value,
-            false => Expr::Cast {
-                arg: Box::new(value),
-                kind: CastKind::Collate(collation),
-                ty,
-                explicit: false,
-            },
-        })
-    }
-
-    /// The result of a function's body.
-    fn function_body(
-        &mut self,
-        function: &Arc<FunctionDesc>,
-        arguments: Vec<Expr>,
-    ) -> Result<Expr, SqlError> {
-        if self.view_depth >= VIEW_DEPTH_MAX {
-            return Err(crate::parse::depth::too_deep());
-        }
-        self.count_view()?;
-        let (depth, earlier) = (self.view_depth + 1, self.requirements.len());
-        self.calls.push(CallFrame {
-            function: Arc::clone(function),
+    /// The internal function for a call, and its arguments.
+    fn handed_over(&mut self, call: UserCall) -> Result<(&'static Function, Vec<Expr>), SqlError> {
+        let UserCall {
+            function,
+            mut arguments,
+            signature,
+        } = call;
+        let (calls, volatility) = match function.volatility {
+            'v' => (FunctionCalls::Volatile, "_volatile"),
+            _ => (FunctionCalls::Stable, ""),
+        };
+        self.function_calls = self.function_calls.max(calls);
+        self.has_long_call.set(true);
+        let name = match function.oid {
+            Oid::INVALID => function.body.clone(),
+            oid => stored_name(oid, &function.name),
+        };
+        let leading = [
+            (Datum::text(name), Oid::TEXT),
+            (signature.to_datum(), Oid::OID_ARRAY),
+        ];
+        arguments.splice(
+            ..0,
+            leading.map(|(value, ty)| Expr::Const(value, PgType::new(ty))),
+        );
+        let shape = if function.returns_set { "_set" } else { "" };
+        Ok((
+            registry().sole_function(&format!("{CALL}{volatility}{shape}"))?,
             arguments,
-            depth,
-        });
-        let was_stored = std::mem::take(&mut self.is_in_stored_sql);
-        let value = self.in_other_text(None, |binder| binder.first_value(function));
-        self.is_in_stored_sql = was_stored;
-        self.calls.pop();
-        // In PostgreSQL such a function sees the rows that the statement has written so far.
-        if self.is_in_write && function.volatility == 'v' && self.uses_relation_since(earlier) {
-            return Err(SqlError::unsupported(
-                "a write that calls a volatile function that reads a table",
-            )
-            .with_hint(format!(
-                "Declare function {} STABLE.",
-                function.signature(self)
-            )));
-        }
-        value.map_err(|error| match error.context {
-            Some(_) => error,
-            None => error.with_context(format!("SQL function \"{}\"", function.name)),
-        })
+        ))
     }
 
-    /// The value in the first row of a function's query, or NULL without a row.
-    fn first_value(&mut self, function: &FunctionDesc) -> Result<Expr, SqlError> {
-        let bound = self.bind_query(&*parse_body(&function.body)?, None, true)?;
-        super::size::check_depth(&bound.rel)?;
-        // The executor keeps the result of such a subquery for the statement, not for one call.
-        let is_volatile_subquery = |e: &Expr| matches!(e, Expr::Subquery(query) if !matches!(query.kind, SubqueryKind::PerRow) && is_volatile_rel(&query.rel));
-        if any_expr(&bound.rel, &is_volatile_subquery) {
-            return Err(SqlError::unsupported(
-                "a volatile subquery in an expression of a function",
-            )
-            .with_hint("Move the subquery to FROM."));
-        }
-        let mismatch = |detail: String| {
-            let declared = format_type(PgType::new(function.result), self);
-            let message = format!("return type mismatch in function declared to return {declared}");
-            Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_detail(detail))
+    /// The fields of the result of a function with several OUT parameters, from the arguments of the internal call.
+    pub(super) fn output_fields(&self, args: &[Expr]) -> Option<RecordFields> {
+        let [_, Expr::Const(signature, _), inputs @ ..] = args else {
+            return None;
         };
-        let [column] = bound.columns.as_slice() else {
-            return mismatch("Final statement must return exactly one column.".to_owned());
-        };
-        if !self.can_coerce(
-            column.ty.oid,
-            self.base_type(function.result).oid,
-            Context::Assignment,
-        ) {
-            return mismatch(format!(
-                "Actual return type is {}.",
-                format_type(PgType::new(column.ty.oid), self)
-            ));
-        }
-        let value = match bound.rel {
-            Rel::Project { input, mut exprs } if matches!((&*input, &*exprs), (Rel::Unit, [(value, _)]) if !value.has_subquery()) => {
-                exprs.remove(0).0
-            }
-            rel => {
-                let limit = Some(Expr::Const(Datum::Int8(1), PgType::new(Oid::INT8)));
-                let first = Rel::Limit {
-                    input: Box::new(rel),
-                    limit,
-                    offset: None,
-                    with_ties: None,
-                };
-                self.value_per_row(first, Expr::Column(column.id, column.ty))
-            }
-        };
-        self.coerce_to_declared(value, function.result, Context::Assignment, 0)
-    }
-
-    /// The call whose body is the text that is being bound.
-    fn current_call(&self) -> Option<&CallFrame> {
-        self.calls
-            .last()
-            .filter(|call| call.depth == self.view_depth)
-    }
-
-    /// In a function's body, the argument `$number`; `None` elsewhere.
-    pub(super) fn numbered_argument(&mut self, number: usize) -> Option<Result<Expr, SqlError>> {
+        let signature = CallSignature::from_datum(signature, inputs.len())
+            .filter(|own| own.columns.len() > 1)?;
+        let names = self
+            .cx
+            .catalog
+            .functions
+            .get(&signature.function)?
+            .output_names();
         Some(
-            match self
-                .current_call()?
-                .arguments
-                .get(number.wrapping_sub(1))
-                .cloned()
-            {
-                Some(argument) => self.count_copy(&argument).map(|()| argument),
-                None => Err(SqlError::new(
-                    SqlState::UNDEFINED_PARAMETER,
-                    format!("there is no parameter ${number}"),
-                )),
-            },
+            names
+                .zip(signature.columns.iter().map(|ty| self.base_type(*ty)))
+                .collect(),
         )
     }
 
-    /// The argument that a name means in a function's body. `error` says why the name is not that of a column.
-    pub(super) fn named_argument(
+    /// A call in an expression.
+    pub(super) fn user_value(
         &mut self,
-        name: &[Ident],
-        error: SqlError,
+        call: UserCall,
+        position: usize,
+        level: &Level<'_>,
     ) -> Result<Expr, SqlError> {
-        let is_unknown = matches!(
-            error.state,
-            SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE
+        if let Some(value) = self.inlined(&call.function, &call.arguments)? {
+            return Ok(value);
+        }
+        let (own, ty) = (
+            Arc::clone(&call.function),
+            self.base_type(call.signature.result),
         );
-        let index = self.current_call().filter(|_| is_unknown).and_then(
-            |CallFrame { function, .. }| {
-                let name = match name {
-                    [name] => name,
-                    [qualifier, name] if qualifier.value == function.name => name,
-                    _ => return None,
-                };
-                function
-                    .parameter_names
-                    .iter()
-                    .position(|own| *own == name.value)
+        let (function, args) = self.handed_over(call)?;
+        if !own.returns_set {
+            return Ok(self.make_call(function, args, ty, None));
+        }
+        let fields = self.output_fields(&args);
+        self.set_call((&own.name, position), (function, args), (ty, fields), level)
+    }
+
+    /// The fields that the column definition list of `alias` gives to the result of a call.
+    fn defined_fields(
+        &mut self,
+        call: &mut UserCall,
+        alias: Option<&TableAlias>,
+    ) -> Result<Option<RecordFields>, SqlError> {
+        let has_list =
+            alias.is_some_and(|alias| alias.columns.iter().any(|own| own.data_type.is_some()));
+        let message = match call.signature.result {
+            Oid::RECORD if call.signature.columns.len() < 2 => {
+                let defined = self.defined_columns(alias)?;
+                call.signature.columns = defined.iter().map(|own| own.ty.oid).collect();
+                return Ok(Some(
+                    defined
+                        .into_iter()
+                        .map(|own| (own.name, PgType::new(own.ty.oid)))
+                        .collect(),
+                ));
+            }
+            _ if !has_list => return Ok(None),
+            Oid::RECORD => {
+                "a column definition list is redundant for a function with OUT parameters"
+            }
+            ty if ty.is_composite() => {
+                "a column definition list is redundant for a function returning a named composite type"
+            }
+            _ => "a column definition list is only allowed for functions returning \"record\"",
+        };
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+    }
+
+    /// A call in FROM, of a function that is written as `label`.
+    pub(super) fn user_item(
+        &mut self,
+        mut call: UserCall,
+        label: &str,
+        ordinality: bool,
+        alias: Option<&TableAlias>,
+    ) -> Result<BoundFromItem, SqlError> {
+        let defined = self.defined_fields(&mut call, alias)?;
+        if let Some(value) = self.inlined(&call.function, &call.arguments)? {
+            return self.scalar_item(value, label, ordinality, alias);
+        }
+        let name = match call.function.outputs.as_slice() {
+            [(name, _)] if !name.is_empty() => name,
+            _ => alias_name(alias).unwrap_or(label),
+        };
+        let column = self.new_column(name, self.base_type(call.signature.result));
+        let (function, args) = self.handed_over(call)?;
+        // A column definition list has named the fields already.
+        let (label, alias) = match defined {
+            Some(_) => (alias_name(alias).unwrap_or(label), None),
+            None => (label, alias),
+        };
+        let fields = defined.or_else(|| self.output_fields(&args));
+        self.records
+            .extend(fields.map(|fields| (column.id, fields)));
+        let ordinality = ordinality.then(|| self.new_column("ordinality", PgType::new(Oid::INT8)));
+        let visible = [&column].into_iter().chain(&ordinality);
+        let mut visible =
+            Vec::from_iter(visible.map(|own| {
+                NamedColumn::computed(Arc::clone(&own.name), Expr::Column(own.id, own.ty))
+            }));
+        let mut rel = Rel::FunctionScan {
+            function,
+            args,
+            columns: vec![column],
+            ordinality,
+        };
+        let is_scalar = !self.expand_composite(&mut rel, &mut visible) && visible.len() == 1;
+        Ok((
+            rel,
+            aliased_namespace(label.to_owned(), None, visible, alias, is_scalar)?,
+        ))
+    }
+
+    /// DO, as the query that calls a function without an OID. Its body takes the place of the stored name.
+    pub(super) fn code_block(&mut self, body: &str) -> Result<BoundQuery, SqlError> {
+        self.referenced_tables.take();
+        let (function, args) = self.handed_over(UserCall {
+            function: Arc::new(FunctionDesc::code_block(body)),
+            arguments: Vec::new(),
+            signature: CallSignature {
+                result: Oid::VOID,
+                ..CallSignature::default()
             },
-        );
-        index
-            .and_then(|index| self.numbered_argument(index + 1))
-            .unwrap_or(Err(error))
+        })?;
+        let columns = vec![self.new_column("", PgType::new(Oid::VOID))];
+        let rel = Rel::FunctionScan {
+            function,
+            args,
+            columns,
+            ordinality: None,
+        };
+        Ok(BoundQuery {
+            rel,
+            columns: Vec::new(),
+            output: Arc::default(),
+            takes_locks: false,
+        })
+    }
+}
+
+/// The type of the arguments for a VARIADIC parameter; `None` if its type is not an array.
+pub(crate) fn variadic_element(array: Oid) -> Option<Oid> {
+    match array {
+        Oid::ANYARRAY => Some(Oid::ANYELEMENT),
+        Oid::ANYCOMPATIBLEARRAY => Some(Oid::ANYCOMPATIBLE),
+        _ => element_of(array),
     }
 }

@@ -18,8 +18,8 @@ use pontoon_kv::{CatalogCacheEntry, Db, Txn, TxnOptions};
 
 use super::database::{Databases, POSTGRES_DATABASE, TEMPLATE0};
 use super::desc::{
-    CatalogSnapshot, FIRST_USER_OID, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, PUBLIC,
-    SchemaDesc,
+    CatalogSnapshot, FIRST_USER_OID, INFORMATION_SCHEMA, PG_CATALOG, PG_TOAST, PONTOON_INTERNAL,
+    PUBLIC, SchemaDesc,
 };
 use super::descriptor::{load_all, scan};
 use super::recent::RecentChanges;
@@ -247,22 +247,30 @@ pub(crate) fn initial_schemas() -> [SchemaDesc; 3] {
     })
 }
 
-/// Adds the schema pontoon_internal. It is not stored, so that stores of older versions have it too; an
-/// existing user schema of that name takes precedence.
+/// Adds the schemas that are not stored, so that stores of older versions have them too. An existing user schema
+/// of such a name takes precedence.
 fn add_internal(snapshot: &mut CatalogSnapshot) {
-    const NAME: &str = "pontoon_internal";
-    if snapshot.schema_named(NAME).is_some() {
-        return;
+    for (oid, name, comment) in [
+        (PG_TOAST, "pg_toast", "reserved schema for TOAST tables"),
+        (
+            PONTOON_INTERNAL,
+            "pontoon_internal",
+            "cluster state as reported by the coordinator",
+        ),
+    ] {
+        let schema = SchemaDesc {
+            oid,
+            name: name.to_owned(),
+            owner: POSTGRES_ROLE,
+            comment: Some(comment.to_owned()),
+            grants: None.into(),
+        };
+        if snapshot.schema_named(name).is_none() {
+            snapshot
+                .schemas
+                .insert(oid, Arc::new(schema.with_initial_grants()));
+        }
     }
-    let schema = SchemaDesc {
-        oid: PONTOON_INTERNAL,
-        name: NAME.to_owned(),
-        owner: POSTGRES_ROLE,
-        comment: Some("cluster state as reported by the coordinator".to_owned()),
-        grants: None.into(),
-    }
-    .with_initial_grants();
-    snapshot.schemas.insert(PONTOON_INTERNAL, Arc::new(schema));
 }
 
 /// Writes the initial catalog rows unless they exist.

@@ -29,6 +29,8 @@ use crate::types::{FunctionDesc, Oid, PgType, SEQUENCE_COLUMNS, TypeDesc};
 
 /// OID of the schema pg_catalog.
 pub const PG_CATALOG: Oid = Oid(11);
+/// OID of the schema pg_toast, which is empty and not stored in the catalog. Queries of tools name it.
+pub const PG_TOAST: Oid = Oid(99);
 /// OID of the schema public.
 pub const PUBLIC: Oid = Oid(2200);
 /// OID of the schema information_schema.

@@ -4,16 +4,26 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::desc::{CatalogSnapshot, PG_CATALOG};
+use super::database::POSTGRES_DATABASE;
+use super::desc::{CatalogSnapshot, PG_CATALOG, PONTOON_INTERNAL, SchemaDesc};
+use super::virtual_tables::VirtualTable;
 use crate::types::Oid;
 use crate::types::extension::Extension;
 
 /// OID of the extension `pontoon`. It owns the schema pontoon_internal, so that pg_dump omits that schema.
 pub(crate) const PONTOON_EXTENSION: Oid = Oid(15_999);
 
-/// The extensions that every database has, in pg_catalog. They have a catalog row only to hold a comment.
+pub(crate) const PLPGSQL_EXTENSION: Oid = Oid(13_559);
+
+/// The extensions whose members work in every database, installed or not. They are installed in pg_catalog.
 /// pg_dump omits them, because their OIDs are below those of user objects.
-pub(crate) static PREINSTALLED: [Extension; 2] = [
+static BUILT_IN: [Extension; 3] = [
+    Extension {
+        oid: PLPGSQL_EXTENSION,
+        name: "plpgsql",
+        version: "1.0",
+        comment: "PL/pgSQL procedural language",
+    },
     Extension {
         oid: PONTOON_EXTENSION,
         name: "pontoon",
@@ -53,10 +63,37 @@ impl ExtensionDesc {
 
 /// All extensions, installed or not.
 pub(crate) fn all_extensions() -> impl Iterator<Item = &'static Extension> {
-    PREINSTALLED.iter().chain(Extension::available())
+    BUILT_IN.iter().chain(Extension::available())
 }
 
 impl CatalogSnapshot {
+    /// Whether the database has an extension from the start. Such a one has a catalog row only to hold a comment.
+    /// Only the initial database has those for operators, so that tools find in another just what it was given.
+    pub(crate) fn is_preinstalled(&self, extension: Oid) -> bool {
+        extension == PLPGSQL_EXTENSION
+            || extension.extension().is_none() && self.database == POSTGRES_DATABASE
+    }
+
+    pub(crate) fn has_extension(&self, extension: Oid) -> bool {
+        self.is_preinstalled(extension) || self.extensions.contains_key(&extension)
+    }
+
+    /// Whether the catalog's tables list a schema and its objects.
+    pub(crate) fn lists_schema(&self, schema: Oid) -> bool {
+        schema != PONTOON_INTERNAL || self.has_extension(PONTOON_EXTENSION)
+    }
+
+    pub(crate) fn lists_virtual(&self, table: &VirtualTable) -> bool {
+        table.schema != "pontoon_internal" || self.lists_schema(PONTOON_INTERNAL)
+    }
+
+    /// The schemas of pg_namespace.
+    pub(crate) fn shown_schemas(&self) -> impl Iterator<Item = &Arc<SchemaDesc>> {
+        self.schemas
+            .values()
+            .filter(|schema| self.lists_schema(schema.oid))
+    }
+
     /// The installed extensions, the preinstalled ones included.
     pub(crate) fn installed_extensions(
         &self,
@@ -68,8 +105,7 @@ impl CatalogSnapshot {
                 .cloned()
                 .map(Arc::unwrap_or_clone);
             let default = || {
-                extension
-                    .is_preinstalled()
+                self.is_preinstalled(extension.oid)
                     .then(|| ExtensionDesc::new(extension, PG_CATALOG))
             };
             Some((extension, stored.or_else(default)?))

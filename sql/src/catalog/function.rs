@@ -8,6 +8,8 @@ use sqlparser::tokenizer::Token;
 
 use super::desc::CatalogSnapshot;
 use super::names::listed_schemas;
+use super::temporary::TEMPORARY;
+use super::type_scope::types_in;
 use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
 use crate::types::{FunctionDesc, Oid};
@@ -43,6 +45,16 @@ pub(super) fn functions_in(sql: &str) -> Vec<(Oid, Range<usize>)> {
         .collect()
 }
 
+impl FunctionDesc {
+    /// The user-defined types and extensions without which it cannot exist.
+    pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
+        let of_defaults = self.defaults.iter().flat_map(|sql| types_in(sql));
+        self.types()
+            .filter_map(Oid::defining_object)
+            .chain(of_defaults)
+    }
+}
+
 impl CatalogSnapshot {
     /// The overloads of a name in a schema.
     pub(crate) fn functions_in(
@@ -68,7 +80,10 @@ impl CatalogSnapshot {
                 return Vec::from_iter(self.functions.get(&oid));
             }
             Some(schema) => Vec::from_iter(self.schema_named(schema)),
-            None => listed_schemas(self, search_path).collect(),
+            // As in PostgreSQL, a temporary function cannot hide another.
+            None => listed_schemas(self, search_path)
+                .filter(|schema| *schema != TEMPORARY)
+                .collect(),
         };
         let mut found: Vec<&Arc<FunctionDesc>> = Vec::new();
         for function in schemas

@@ -85,9 +85,11 @@ impl Listing {
     /// Those of the virtual tables `all` that are listed.
     pub(crate) fn among<'a>(
         &'a self,
+        s: &'a CatalogSnapshot,
         all: &'a [VirtualTable],
     ) -> impl Iterator<Item = &'a VirtualTable> {
-        all.iter().filter(|table| self.has(table.oid, table.name))
+        all.iter()
+            .filter(|table| self.has(table.oid, table.name) && s.lists_virtual(table))
     }
 
     /// The listed tables, views and composite types, in OID order.

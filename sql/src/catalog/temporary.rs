@@ -13,8 +13,8 @@ use super::descriptor::load;
 use super::rows::{self, RowKind};
 use crate::error::SqlError;
 use crate::parse::TEMPORARY_SCHEMA_NAME;
-use crate::types::Oid;
 use crate::types::acl::POSTGRES_ROLE;
+use crate::types::{FunctionDesc, Oid};
 
 /// OID of the temporary schema, the same in every session.
 pub const TEMPORARY: Oid = Oid(15_998);
@@ -71,10 +71,18 @@ pub(crate) async fn merged(base: &CatalogSnapshot, txn: &Txn) -> Result<CatalogS
             .iter()
             .filter(|((schema, _), _)| *schema == TEMPORARY);
         own.for_each(|(_, oid)| snapshot.remove_relation(*oid));
+        for function in base
+            .functions
+            .values()
+            .filter(|own| own.schema == TEMPORARY)
+        {
+            snapshot.functions.remove(&function.oid);
+        }
     }
     let span = |kind| Span::prefix(&prefix(kind));
     load::<TableDesc>(&mut snapshot, txn, span(RowKind::Table)).await?;
     load::<SequenceDesc>(&mut snapshot, txn, span(RowKind::Sequence)).await?;
+    load::<FunctionDesc>(&mut snapshot, txn, span(RowKind::Function)).await?;
     add_schema(&mut snapshot);
     Ok(snapshot)
 }

@@ -210,11 +210,13 @@ impl Ddl {
         Ok(())
     }
 
-    /// Every extension but `pg_stat_statements` is *trusted* in PostgreSQL.
+    /// Every extension but those for operators is *trusted*, as in PostgreSQL.
     fn authorize_create_extension(&self, name: &str) -> Result<(), SqlError> {
         let hint = match self.rights().check_database(Privileges::CREATE) {
-            _ if self.extension(name).is_ok() || name == "plpgsql" => return Ok(()),
-            _ if name == "pg_stat_statements" => "Must be superuser to create this extension.",
+            _ if self.extension(name).is_ok() => return Ok(()),
+            _ if matches!(name, "pg_stat_statements" | "pontoon") => {
+                "Must be superuser to create this extension."
+            }
             Err(_) => "Must have CREATE privilege on current database to create this extension.",
             Ok(()) => return Ok(()),
         };

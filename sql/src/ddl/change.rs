@@ -19,8 +19,8 @@ use super::constraint::PRIMARY_INDEX_ID;
 use crate::catalog::cache::UNCOMMITTED_VERSIONS;
 use crate::catalog::database::{DatabaseDesc, POSTGRES_DATABASE};
 use crate::catalog::desc::{
-    CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PONTOON_INTERNAL, PUBLIC, Relation, RelationKind,
-    SchemaDesc, SequenceDesc, TableDesc,
+    CatalogSnapshot, FIRST_USER_OID, PG_CATALOG, PG_TOAST, PONTOON_INTERNAL, PUBLIC, Relation,
+    RelationKind, SchemaDesc, SequenceDesc, TableDesc,
 };
 use crate::catalog::descriptor::Descriptor;
 use crate::catalog::index::BoundCache;
@@ -514,7 +514,7 @@ impl CatalogChange {
 
     /// Writes a schema, new or changed.
     pub(crate) fn put_schema(&mut self, schema: SchemaDesc) -> Result<(), SqlError> {
-        if matches!(schema.oid, PONTOON_INTERNAL | TEMPORARY) {
+        if matches!(schema.oid, PG_TOAST | PONTOON_INTERNAL | TEMPORARY) {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied for schema {}", schema.name),
@@ -582,7 +582,7 @@ pub(crate) fn check_user_schema(
     schema_name: &str,
     name: &str,
 ) -> Result<(), SqlError> {
-    if matches!(schema, PG_CATALOG | PONTOON_INTERNAL) {
+    if matches!(schema, PG_CATALOG | PG_TOAST | PONTOON_INTERNAL) {
         return Err(SqlError::new(
             SqlState::INSUFFICIENT_PRIVILEGE,
             format!("permission denied to create \"{schema_name}.{name}\""),

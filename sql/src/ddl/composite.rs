@@ -174,11 +174,16 @@ impl Ddl {
         Ok(())
     }
 
-    /// Whether a relation or a domain may use the type.
+    /// Whether a relation, a domain or a function may use the type.
     pub(super) fn is_type_used(&self, ty: Oid) -> bool {
         let mut domains = self.catalog().domains();
         self.catalog().users_of(ty).next().is_some()
             || domains.any(|(_, domain)| domain.used_types().any(|used| used == ty))
+            || self
+                .catalog()
+                .functions
+                .values()
+                .any(|own| own.required_types().any(|used| used == ty))
     }
 
     fn check_column_types(&self, relation: &TableDesc, own_type: Oid) -> Result<(), SqlError> {
@@ -264,7 +269,10 @@ impl Ddl {
         is_reshaped: bool,
     ) -> Result<(), SqlError> {
         let catalog = self.catalog();
-        let users = holders.iter().flat_map(|ty| catalog.users_of(*ty));
+        let with_functions = catalog.with_dependents(holders.clone());
+        let users = with_functions
+            .iter()
+            .flat_map(|used| catalog.users_of(*used));
         let users = Vec::from_iter(users.flat_map(|user| catalog.users_of(user.oid).chain([user])));
         let of_domains = catalog
             .domains()

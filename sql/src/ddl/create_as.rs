@@ -120,6 +120,11 @@ impl Ddl {
             check_concurrent(&old, refresh.with_data)?;
         }
         let (reader, catalog) = self.query_source().await?;
+        // The stored query does not see the variables of a function.
+        let reader = Runner {
+            variables: None,
+            ..reader
+        };
         let source = (reader.as_role(old.owner, &catalog), catalog);
         let new = TableDesc {
             storage: self.new_oid().await?.0,

@@ -10,7 +10,7 @@ use super::execute::Ddl;
 use crate::catalog::cache::initial_schemas;
 use crate::catalog::database::{DatabaseDesc, LOCALE};
 use crate::catalog::desc::{
-    CatalogSnapshot, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
+    CatalogSnapshot, PG_TOAST, PONTOON_INTERNAL, PUBLIC, RelationKind, SequenceDesc, TableDesc,
 };
 use crate::catalog::rows;
 use crate::catalog::securable::Securable;
@@ -266,7 +266,9 @@ impl Ddl {
             copy.remove_schema(PUBLIC)?;
         }
         for schema in from.schemas.values() {
-            if schema.oid != PONTOON_INTERNAL && !initial_schemas().contains(schema) {
+            if !matches!(schema.oid, PG_TOAST | PONTOON_INTERNAL)
+                && !initial_schemas().contains(schema)
+            {
                 copy.put_schema(schema.as_ref().clone())?;
             }
         }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::execute::Ddl;
 use crate::catalog::desc::{
-    ColumnDesc, INFORMATION_SCHEMA, PG_CATALOG, PONTOON_INTERNAL, Relation, SequenceDesc, TableDesc,
+    ColumnDesc, INFORMATION_SCHEMA, PG_CATALOG, PG_TOAST, PONTOON_INTERNAL, Relation, SequenceDesc,
+    TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
 use crate::catalog::named_relations::uses_sequence;
@@ -489,7 +490,7 @@ impl Ddl {
         };
         if matches!(
             schema,
-            PG_CATALOG | INFORMATION_SCHEMA | PONTOON_INTERNAL | TEMPORARY
+            PG_CATALOG | INFORMATION_SCHEMA | PG_TOAST | PONTOON_INTERNAL | TEMPORARY
         ) {
             return Err(SqlError::new(
                 SqlState::DEPENDENT_OBJECTS_STILL_EXIST,

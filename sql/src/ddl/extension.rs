@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::execute::Ddl;
-use crate::catalog::desc::PONTOON_INTERNAL;
-use crate::catalog::extension::ExtensionDesc;
+use crate::catalog::desc::{PG_CATALOG, PG_TOAST, PONTOON_INTERNAL};
+use crate::catalog::extension::{ExtensionDesc, all_extensions};
 use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
@@ -60,7 +60,7 @@ impl Ddl {
 
     /// Installs an extension, or moves it to another schema.
     pub(super) fn put_extension(&mut self, extension: ExtensionDesc) -> Result<(), SqlError> {
-        if matches!(extension.schema, TEMPORARY | PONTOON_INTERNAL) {
+        if matches!(extension.schema, TEMPORARY | PG_TOAST | PONTOON_INTERNAL) {
             return Err(SqlError::unsupported("an extension in this schema"));
         }
         for ty in registry()
@@ -92,15 +92,22 @@ impl Ddl {
             self.notice(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
             return Ok(());
         }
-        // Every Rails schema has this statement, which does nothing in PostgreSQL. A use of the language fails.
-        if name == "plpgsql" && create.if_not_exists {
-            let error = not_available(name);
-            self.notice(error.state, format!("{}, skipping", error.message));
-            return Ok(());
-        }
-        let extension = Extension::named(name).ok_or_else(|| not_available(name))?;
+        let extension = all_extensions()
+            .find(|own| own.name == name)
+            .ok_or_else(|| not_available(name))?;
         check_version(extension, create.version.as_deref())?;
         let schema = match &create.schema {
+            written if extension.is_built_in() => {
+                if written
+                    .as_ref()
+                    .is_some_and(|schema| schema != "pg_catalog")
+                {
+                    let message =
+                        format!("extension \"{name}\" is installed in schema \"pg_catalog\"");
+                    self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+                }
+                PG_CATALOG
+            }
             Some(schema) => self.schema(schema)?.oid,
             None => self.first_schema()?,
         };
@@ -127,7 +134,7 @@ impl Ddl {
             }
             AlterExtension::SetSchema(schema) => match self.schema(schema)?.oid {
                 schema if schema == installed.schema => Ok(()),
-                _ if extension.is_preinstalled() => {
+                _ if extension.is_built_in() => {
                     let message = format!("extension \"{name}\" does not support SET SCHEMA");
                     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
                 }
@@ -143,7 +150,7 @@ impl Ddl {
         let mut dropped = BTreeSet::new();
         for name in &drop.names {
             match self.extension(&names::parts(name).join(".")) {
-                Ok((extension, _)) if extension.is_preinstalled() => {
+                Ok((extension, _)) if self.catalog().is_preinstalled(extension.oid) => {
                     return Err(SqlError::unsupported(format!(
                         "dropping the built-in extension {name}"
                     )));

@@ -3,53 +3,57 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sqlparser::ast::DataType;
-
 use super::change::{check_user_schema, creation_target};
+use super::database::set_variable;
 use super::execute::Ddl;
-use crate::bind::user_function::{check_body, parse_body};
-use crate::bind::{resolve_with_domain, type_list};
+use super::function_heading::invalid;
+use crate::bind::type_list;
 use crate::catalog::names;
 use crate::catalog::rights::denied;
 use crate::catalog::securable::Securable;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
-use crate::parse::function::{CreateFunction, FunctionChange, FunctionOption, FunctionSignature};
+use crate::parse::function::{
+    CreateFunction, FunctionChange, FunctionOption, FunctionSignature, no_language,
+};
 use crate::parse::user_type::AlterType;
+use crate::plpgsql::{Environment, Routine};
 use crate::types::acl::{AclClass, Privileges};
 use crate::types::registry::{FunctionBody, registry};
-use crate::types::user_function::DEFAULT_COST;
-use crate::types::{FunctionDesc, Oid, PgType, UserTypes, format_type};
+use crate::types::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language};
+use crate::types::{FunctionDesc, Oid, UserTypes};
 
-/// The most parameters of a function, as in PostgreSQL.
-const PARAMETERS_MAX: usize = 100;
+/// The OIDs that every session reuses for its temporary functions. Sequelize creates one for each row that
+/// `findOrCreate` inserts, and other OIDs are never used again.
+const TEMPORARY_OIDS: std::ops::Range<u32> = 15_500..15_900;
 
-fn invalid(message: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message.into())
+fn positive(name: &str, number: f32) -> Result<f32, SqlError> {
+    match number > 0.0 && number.is_finite() {
+        true => Ok(number),
+        false => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{name} must be positive"),
+        )),
+    }
 }
 
-/// Fails unless the options have a body in SQL.
-fn check_language(options: &[FunctionOption]) -> Result<(), SqlError> {
+/// The language of a new function, which must have a body.
+fn language_of(options: &[FunctionOption]) -> Result<Language, SqlError> {
+    let has_body = options
+        .iter()
+        .any(|option| matches!(option, FunctionOption::Body(_)));
     let language = options.iter().find_map(|option| match option {
         FunctionOption::Language(name) => Some(name.as_str()),
         _ => None,
     });
     match language.ok_or_else(|| invalid("no language specified"))? {
-        "sql"
-            if options
-                .iter()
-                .any(|option| matches!(option, FunctionOption::Body(_))) =>
-        {
-            Ok(())
-        }
-        "sql" => Err(invalid("no function body specified")),
-        language @ ("plpgsql" | "c" | "internal") => Err(SqlError::unsupported(format!(
+        "sql" | "plpgsql" if !has_body => Err(invalid("no function body specified")),
+        "sql" => Ok(Language::Sql),
+        "plpgsql" => Ok(Language::Plpgsql),
+        language @ ("c" | "internal") => Err(SqlError::unsupported(format!(
             "a function in LANGUAGE {language}"
         ))),
-        other => Err(SqlError::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("language \"{other}\" does not exist"),
-        )),
+        other => Err(no_language(other)),
     }
 }
 
@@ -84,14 +88,20 @@ impl Ddl {
     ) -> Result<Arc<FunctionDesc>, SqlError> {
         let (schema, name) = names::split(self.catalog(), &signature.name)?;
         self.rights().check_qualifier(&signature.name)?;
-        schema
-            .iter()
-            .try_for_each(|schema| self.schema(schema).map(drop))?;
-        let mut types = Vec::new();
-        for (_, ty) in signature.parameters.iter().flatten() {
-            let (base, domain) = resolve_with_domain(ty, self)?;
-            types.push(domain.unwrap_or(base.oid));
+        if let Some(schema) = schema
+            .as_ref()
+            .filter(|schema| self.catalog().schema_named(schema).is_none())
+        {
+            self.schema(schema)?;
         }
+        let inputs = signature
+            .parameters
+            .iter()
+            .flatten()
+            .filter(|own| own.mode.is_input());
+        let types: Vec<Oid> = inputs
+            .map(|own| self.written_type(&own.ty))
+            .collect::<Result<_, _>>()?;
         let fits = |own: &[Oid]| signature.parameters.is_none() || own == types;
         let mut built_in = registry()
             .functions_named(&name)
@@ -147,9 +157,16 @@ impl Ddl {
         &mut self,
         function: FunctionDesc,
     ) -> Result<Arc<FunctionDesc>, SqlError> {
-        if function.schema == TEMPORARY {
-            return Err(SqlError::unsupported("a function in the temporary schema"));
+        let catalog = self.catalog();
+        let mut relations = function
+            .required_types()
+            .filter_map(|ty| catalog.tables.get(&ty.relation_of_row_type()?));
+        if function.schema != TEMPORARY && relations.any(|own| own.schema == TEMPORARY) {
+            return Err(SqlError::unsupported(
+                "the row type of a temporary table in a permanent object",
+            ));
         }
+        drop(relations);
         self.rights()
             .check_schema(function.schema, Privileges::CREATE)?;
         let name = &function.name;
@@ -178,23 +195,6 @@ impl Ddl {
         self.change.put(function)
     }
 
-    /// The type of a parameter or of the result.
-    fn function_type(&self, written: &DataType) -> Result<Oid, SqlError> {
-        let (base, domain) = resolve_with_domain(written, self)?;
-        let element = base.oid.underlying_user_type().unwrap_or(base.oid);
-        if registry()
-            .type_info(element)
-            .is_none_or(|info| matches!(info.kind, 'p' | 'c'))
-        {
-            let name = format_type(PgType::new(base.oid), self);
-            return Err(SqlError::unsupported(format!(
-                "a function that takes or returns type {name}"
-            )));
-        }
-        let declared = domain.unwrap_or(base.oid);
-        self.check_uses_type(declared).map(|()| declared)
-    }
-
     fn set_function_options(
         &self,
         function: &mut FunctionDesc,
@@ -209,14 +209,24 @@ impl Ddl {
                     return Err(denied("only superuser can define a leakproof function"));
                 }
                 FunctionOption::Leakproof(is_leakproof) => function.is_leakproof = *is_leakproof,
-                FunctionOption::Cost(cost) if *cost > 0.0 && cost.is_finite() => {
-                    function.cost = *cost
+                FunctionOption::Cost(cost) => function.cost = positive("COST", *cost)?,
+                FunctionOption::Rows(rows) if function.returns_set => {
+                    function.rows = positive("ROWS", *rows)?
                 }
-                FunctionOption::Cost(_) => {
-                    return Err(SqlError::new(
-                        SqlState::INVALID_PARAMETER_VALUE,
-                        "COST must be positive",
-                    ));
+                FunctionOption::Rows(_) => {
+                    let message = "ROWS is not applicable when function does not return a set";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+                }
+                FunctionOption::Definer(is_definer) => function.is_security_definer = *is_definer,
+                FunctionOption::Set(variable) => {
+                    let variable = variable
+                        .as_ref()
+                        .map(|(name, values)| (&**name, values.as_deref()));
+                    set_variable(
+                        &mut function.settings,
+                        variable,
+                        self.rights().is_superuser(),
+                    )?;
                 }
                 FunctionOption::Parallel(mode) => {
                     let message = "parameter \"parallel\" must be SAFE, RESTRICTED, or UNSAFE";
@@ -227,7 +237,7 @@ impl Ddl {
                     function.parallel =
                         letter.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, message))?;
                 }
-                FunctionOption::Language(_) | FunctionOption::Invoker => {}
+                FunctionOption::Language(_) => {}
             }
         }
         Ok(())
@@ -237,47 +247,41 @@ impl Ddl {
     fn defined_function(&self, create: &CreateFunction) -> Result<FunctionDesc, SqlError> {
         let (schema, _, name) =
             creation_target(self.catalog(), self.search_path(), &create.signature.name)?;
-        check_language(&create.options)?;
-        let result = create
-            .result
-            .as_ref()
-            .ok_or_else(|| invalid("function result type must be specified"))?;
         let mut function = FunctionDesc {
             name,
             schema,
             owner: self.user(),
             grants: self.grants_of_new(schema, AclClass::Function),
-            result: self.function_type(result)?,
+            language: language_of(&create.options)?,
+            returns_set: create.returns_set,
+            rows: if create.returns_set {
+                DEFAULT_ROWS
+            } else {
+                0.0
+            },
             volatility: 'v',
             parallel: 'u',
             cost: DEFAULT_COST,
             ..FunctionDesc::default()
         };
-        for (name, ty) in create.signature.parameters.iter().flatten() {
-            let name = name
-                .as_ref()
-                .map_or_else(String::new, |name| name.value.clone());
-            if !name.is_empty() && function.parameter_names.contains(&name) {
-                return Err(invalid(format!(
-                    "parameter name \"{name}\" used more than once"
-                )));
-            }
-            if function.parameter_names.len() == PARAMETERS_MAX {
-                let message = format!("functions cannot have more than {PARAMETERS_MAX} arguments");
-                return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
-            }
-            function.parameter_names.push(name);
-            function.parameter_types.push(self.function_type(ty)?);
-        }
+        self.set_heading(&mut function, create)?;
         self.set_function_options(&mut function, &create.options)?;
         Ok(function)
+    }
+
+    async fn function_oid(&self, schema: Oid) -> Result<Oid, SqlError> {
+        let is_free = |oid: &Oid| !self.catalog().functions.contains_key(oid);
+        match TEMPORARY_OIDS.map(Oid).find(is_free) {
+            Some(oid) if schema == TEMPORARY => Ok(oid),
+            _ => self.new_oid().await,
+        }
     }
 
     async fn create_function(&mut self, create: &CreateFunction) -> Result<(), SqlError> {
         let new = self.defined_function(create)?;
         let function = match self.namesake(&new) {
             None => FunctionDesc {
-                oid: self.new_oid().await?,
+                oid: self.function_oid(new.schema).await?,
                 ..new
             },
             Some(old) if create.replace => self.replacement(&old, new)?,
@@ -290,17 +294,27 @@ impl Ddl {
             }
         };
         let function = self.put_function(function)?;
-        let catalog = self.change.snapshot_so_far();
-        self.runner.with_bind_context(&catalog, |cx| {
-            match cx.eval.setting("check_function_bodies").as_deref() {
-                // A dump turns the check off. A body that can never run is refused all the same.
-                Some("off") => match parse_body(&function.body) {
-                    Err(error) if error.state == SqlState::FEATURE_NOT_SUPPORTED => Err(error),
-                    _ => Ok(()),
-                },
-                _ => check_body(cx, &function),
-            }
-        })
+        self.check_body(&function)
+    }
+
+    fn check_body(&mut self, function: &Arc<FunctionDesc>) -> Result<(), SqlError> {
+        let routine = Routine::parse(Arc::clone(function));
+        if self.runner.values.value("check_function_bodies") == Some("off") {
+            // A dump turns the check off. A body that can never run is refused all the same.
+            return routine
+                .err()
+                .filter(|error| error.state == SqlState::FEATURE_NOT_SUPPORTED)
+                .map_or(Ok(()), Err);
+        }
+        let (mut runner, catalog) = (self.runner.clone(), self.change.snapshot_so_far());
+        if let Some((_, path)) = function
+            .settings
+            .iter()
+            .find(|(name, _)| name == "search_path")
+        {
+            Arc::make_mut(&mut runner.values).set_search_path(path);
+        }
+        routine?.check(&Environment::new(runner, catalog))
     }
 
     /// The result of OR REPLACE.
@@ -312,8 +326,18 @@ impl Ddl {
         self.rights()
             .check_owner(&Securable::Function(Arc::clone(old)))?;
         let hint = format!("Use DROP FUNCTION {} first.", old.signature(self));
-        if old.result != new.result {
+        if (old.result, old.returns_set) != (new.result, new.returns_set) {
             return Err(invalid("cannot change return type of existing function").with_hint(hint));
+        }
+        if old.result == Oid::RECORD && old.outputs != new.outputs {
+            return Err(invalid("cannot change return type of existing function")
+                .with_detail("Row type defined by OUT parameters is different.")
+                .with_hint(hint));
+        }
+        if old.defaults.len() > new.defaults.len() {
+            return Err(
+                invalid("cannot remove parameter defaults from existing function").with_hint(hint),
+            );
         }
         let mut names = old.parameter_names.iter().zip(&new.parameter_names);
         if let Some((name, _)) = names.find(|(old, new)| !old.is_empty() && old != new) {
@@ -340,6 +364,12 @@ impl Ddl {
         match action {
             AlterType::Rename(name) => function.name.clone_from(name),
             AlterType::SetSchema(schema) => {
+                if function.schema == TEMPORARY || crate::parse::is_temporary(schema) {
+                    return Err(SqlError::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "cannot move objects into or out of temporary schemas",
+                    ));
+                }
                 function.schema = self.schema(schema)?.oid;
                 check_user_schema(function.schema, schema, &function.name)?;
             }

@@ -38,6 +38,7 @@ mod expression;
 mod extension;
 mod foreign_key;
 mod function;
+mod function_heading;
 mod grant;
 mod index;
 mod index_build;

@@ -10,6 +10,7 @@ use crate::catalog::names;
 use crate::catalog::temporary::TEMPORARY;
 use crate::engine::run::Runner;
 use crate::error::{SqlError, SqlState};
+use crate::parse::function::FunctionChange;
 use crate::parse::statement::{Name, ObjectKind, SchemaChange};
 use crate::parse::{OnCommit, TEMPORARY_SCHEMA_NAME};
 use crate::types::Oid;
@@ -25,10 +26,10 @@ pub(crate) fn is_repeatable(
     catalog: &CatalogSnapshot,
     path: &[String],
 ) -> bool {
-    use SchemaChange::{CreateIndex, CreateTable, CreateTableAs, CreateView, Drop};
+    use SchemaChange::{CreateIndex, CreateTable, CreateTableAs, CreateView, Drop, Function};
     matches!(
         statement,
-        CreateTable(_) | CreateTableAs(_) | CreateView(_) | CreateIndex(_) | Drop(_)
+        CreateTable(_) | CreateTableAs(_) | CreateView(_) | CreateIndex(_) | Drop(_) | Function(_)
     ) && changes_only_temporary(statement, catalog, path)
 }
 
@@ -67,6 +68,13 @@ pub(super) fn changes_only_temporary(
                     | ObjectKind::Collation
             ) && s.names.iter().all(is_temporary)
         }
+        SchemaChange::Function(change) => match &**change {
+            FunctionChange::Create(create) => creates_temporary(&create.signature.name),
+            FunctionChange::Drop { signatures, .. } => signatures
+                .iter()
+                .all(|own| own.name.0.len() > 1 && creates_temporary(&own.name)),
+            FunctionChange::Alter(..) | FunctionChange::SetOptions(..) => false,
+        },
         SchemaChange::Cluster(table, _) => table.as_ref().is_some_and(is_temporary),
         SchemaChange::CreateSchema(_)
         | SchemaChange::CreateEnum(..)
@@ -84,7 +92,6 @@ pub(super) fn changes_only_temporary(
         | SchemaChange::Refresh(_)
         | SchemaChange::Reindex(_)
         | SchemaChange::Undrop(_)
-        | SchemaChange::Function(_)
         | SchemaChange::Access(_)
         | SchemaChange::Comment(_) => false,
     }

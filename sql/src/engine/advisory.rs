@@ -268,6 +268,23 @@ impl AdvisoryLocks {
         }
     }
 
+    /// Makes a retry take again the transaction-level locks from the call `from` on, which a rollback has released.
+    pub(crate) fn forget_transaction_calls_from(&self, from: usize) {
+        if let Some(mut state) = self.state() {
+            let from = from.min(state.calls.len());
+            let is_released = |(call, _): &mut (AdvisoryCall, bool)| {
+                matches!(
+                    call,
+                    AdvisoryCall::Take {
+                        in_transaction: true,
+                        ..
+                    }
+                )
+            };
+            state.calls.extract_if(from.., is_released).for_each(drop);
+        }
+    }
+
     /// Whether the transaction's snapshot predates a lock it now holds, and so may miss the previous holder's
     /// writes. Clears the flag.
     pub(crate) fn take_snapshot_stale(&self) -> bool {

@@ -2,6 +2,11 @@
 //! ([`crate::interrupt`]). Also lets synchronous SQL functions block on a future ([`wait_blocking`]).
 
 use std::future::Future;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 
 use crate::error::SqlError;
 use crate::interrupt::{cancelled, timed_out};
@@ -63,8 +68,32 @@ pub(crate) fn wait_blocking<F: Future>(future: F) -> F::Output {
         Ok(handle) if handle.runtime_flavor() == RuntimeFlavor::MultiThread => {
             tokio::task::block_in_place(|| handle.block_on(future))
         }
-        _ => futures::executor::block_on(future),
+        _ => park_until_ready(future),
     })
+}
+
+/// A blocked thread, and whether its future was woken.
+struct ParkedThread(Thread, AtomicBool);
+
+impl Wake for ParkedThread {
+    fn wake(self: Arc<Self>) {
+        self.1.store(true, Ordering::Release);
+        self.0.unpark();
+    }
+}
+
+/// Polls a future on this thread. The future may block in turn, for which `futures::executor::block_on` panics.
+fn park_until_ready<F: Future>(future: F) -> F::Output {
+    let parked = Arc::new(ParkedThread(thread::current(), AtomicBool::new(false)));
+    let (waker, mut future) = (Waker::from(Arc::clone(&parked)), pin!(future));
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return output;
+        }
+        while !parked.1.swap(false, Ordering::Acquire) {
+            thread::park();
+        }
+    }
 }
 
 #[cfg(test)]

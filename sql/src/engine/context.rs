@@ -16,7 +16,8 @@ use super::advisory::{self, AdvisoryLocks};
 use super::cancel::{CancelHandle, Interrupts, wait_blocking};
 use super::channels::Channels;
 use super::cursor_keys::CursorKeys;
-use super::identity::is_role_variable;
+use super::identity::{check_role_may_change, is_role_variable};
+use super::lock_log::STATEMENT_LOG;
 use super::sequences::{Position, Sequences};
 use super::table_lock::MarkedTables;
 use super::termination::Termination;
@@ -28,7 +29,7 @@ use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::type_scope::TypeScope;
 use crate::engine::node::Engine;
 use crate::engine::temporary::TemporaryObjects;
-use crate::error::{SqlError, SqlState};
+use crate::error::{Severity, SqlError, SqlState};
 use crate::exec::integrity::Deferred;
 use crate::exec::remote::{BackendsRequest, ForgetSequenceRequest, StatisticsRequest};
 use crate::exec::write::table_lock::WrittenTables;
@@ -193,9 +194,16 @@ impl SharedSession {
     /// Queues a notice or warning for the client, subject to `client_min_messages`.
     pub(crate) fn notice(&self, notice: SqlError) {
         let values = self.values();
+        let level = || values.value("client_min_messages").unwrap_or_default();
         let wanted = match notice.severity {
-            crate::error::Severity::Notice => values.notices,
-            _ => values.warnings,
+            Severity::Info => true,
+            Severity::Notice => values.notices,
+            Severity::Debug => level().starts_with("debug"),
+            Severity::Log => {
+                tracing::info!(target: STATEMENT_LOG, pid = self.pid, "{}", notice.message);
+                values.notices && level() != "notice"
+            }
+            Severity::Warning | Severity::Error | Severity::Fatal => values.warnings,
         };
         if wanted {
             self.messages.lock().push(SideMessage::Notice(notice));
@@ -255,6 +263,10 @@ impl SharedSession {
                 .or_default()
                 .push_back(value);
         }
+        self.message_count()
+    }
+
+    pub(crate) fn message_count(&self) -> usize {
         self.messages.lock().len()
     }
 
@@ -278,6 +290,13 @@ pub(crate) fn now_micros() -> i64 {
         .unwrap_or(0)
 }
 
+/// Implements the methods of [`EvalContext`] for user-defined functions, whose statements need a session.
+pub(crate) trait FunctionRunner: Send + Sync {
+    fn call(&self, cx: &StatementContext, args: &[Datum]) -> Result<Vec<Datum>, SqlError>;
+
+    fn is_changed_by_caller(&self, table: Oid) -> bool;
+}
+
 /// The evaluation context of one statement.
 #[derive(Clone)]
 pub(crate) struct StatementContext {
@@ -293,6 +312,7 @@ pub(crate) struct StatementContext {
     pub(crate) read_only: bool,
     /// `None` where values are only converted, as the parameters and results of the extended protocol are.
     pub(crate) txn: Option<Txn>,
+    pub(crate) functions: Option<Arc<dyn FunctionRunner>>,
 }
 
 /// The id of the transaction that started at a timestamp. Ids ascend with timestamps.
@@ -304,7 +324,7 @@ fn transaction_id(start: Timestamp) -> Result<i64, SqlError> {
 }
 
 impl StatementContext {
-    fn txn(&self) -> Result<&Txn, SqlError> {
+    pub(crate) fn txn(&self) -> Result<&Txn, SqlError> {
         let txn = self.txn.as_ref();
         txn.ok_or_else(|| SqlError::unsupported("a function of the transaction here"))
     }
@@ -425,6 +445,7 @@ impl EvalContext for StatementContext {
         value: Option<&str>,
         local: bool,
     ) -> Result<String, SqlError> {
+        check_role_may_change(&self.values.identity, name)?;
         self.shared.assign(name, value, local, &self.catalog)?;
         Ok(self.show(name).unwrap_or_default())
     }
@@ -635,6 +656,19 @@ impl EvalContext for StatementContext {
 
     fn advisory(&self, call: AdvisoryCall) -> Result<bool, SqlError> {
         wait_blocking(self.interrupts.run(advisory::call(&self.shared, call)))
+    }
+
+    fn call_function(&self, args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
+        let functions = self.functions.as_ref();
+        functions
+            .ok_or_else(|| SqlError::unsupported("a user-defined function here"))?
+            .call(self, args)
+    }
+
+    fn is_changed_by_caller(&self, table: Oid) -> bool {
+        self.functions
+            .as_ref()
+            .is_some_and(|own| own.is_changed_by_caller(table))
     }
 
     fn notify(&self, channel: &str, payload: &str) -> Result<(), SqlError> {

@@ -77,6 +77,8 @@ impl Engine {
             modes: DeclaredModes::default(),
             read_only: true,
             source_as_of: None,
+            functions: None,
+            variables: None,
             txn,
         })
     }

@@ -26,6 +26,19 @@ pub(crate) fn is_role_variable(name: &str) -> bool {
         .any(|own| own.eq_ignore_ascii_case(name))
 }
 
+/// Code that runs in the name of its owner must not return to the session's own role.
+pub(super) fn check_role_may_change(
+    identity: &SessionRoles,
+    variable: &str,
+) -> Result<(), SqlError> {
+    if identity.definer.is_some() && is_role_variable(variable) {
+        return Err(denied(format!(
+            "cannot set parameter \"{variable}\" within security-definer function"
+        )));
+    }
+    Ok(())
+}
+
 /// Whether the catalog decides if a session may set a variable.
 pub(crate) fn is_guarded_variable(name: &str) -> bool {
     is_role_variable(name) || needs_superuser(name)
@@ -63,6 +76,7 @@ impl SharedSession {
         catalog: &CatalogSnapshot,
     ) -> Result<(), SqlError> {
         let mut settings = self.settings.lock();
+        check_role_may_change(&settings.current().identity, variable)?;
         let (start, session) = (
             settings.start_identity(),
             &settings.current().identity.session,
@@ -101,6 +115,7 @@ impl SharedSession {
             &SessionRoles {
                 session,
                 role,
+                definer: None,
                 is_superuser,
             },
             local,
@@ -135,9 +150,8 @@ impl Runner {
     pub(crate) fn as_role(&self, role: Oid, catalog: &CatalogSnapshot) -> Self {
         let mut values = SettingValues::clone(&self.values);
         values.set_identity(&SessionRoles {
-            session: values.identity.session.clone(),
-            role: Some((role, catalog.roles.name_of(role))),
-            is_superuser: catalog.rights(role).is_superuser(),
+            definer: Some((role, catalog.roles.name_of(role))),
+            ..self.values.identity.clone()
         });
         Self {
             values: with_usable_path(Arc::new(values), catalog),

@@ -10,13 +10,14 @@
 //! * `statistics`: the data of `pg_stat_statements`. `lock_log`: implements `log_lock_waits`.
 //! * `advisory`, `temporary`: a session's advisory locks and temporary objects.
 //! * `channels`: a session's LISTEN and NOTIFY. `notifier`: carries notifications between nodes.
-//! * `identity`: the roles that a session assumes.
+//! * `identity`: the roles that a session assumes. `binding`: caches the bound form of a statement.
 //! * `cursor_keys`: the rows that a session's cursors are on.
 //! * `table_lock`: keeps writers out of a table while a schema change reads its rows.
 //! * `sizes`: measures tables, indexes and databases. `SessionStart`: a session's startup parameters.
 //! * `STATEMENT_LOG`: the tracing target of the log lines that users enable through settings.
 
 pub(crate) mod advisory;
+pub(crate) mod binding;
 pub(crate) mod cancel;
 pub(crate) mod channels;
 pub(crate) mod context;

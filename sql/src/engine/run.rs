@@ -10,11 +10,13 @@ use pontoon_kv::{Key, LockWait, Timestamp, Txn};
 use super::cancel::Interrupts;
 use crate::bind::policy::PolicyScope;
 use crate::bind::tree::{BoundStatement, OutputColumn};
+use crate::bind::user_function::FunctionCalls;
+use crate::bind::variable::Variables;
 use crate::bind::{BindContext, Binder, ViewText};
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::rights::Rights;
 use crate::catalog::rows::RowKind;
-use crate::engine::context::{SharedSession, StatementContext};
+use crate::engine::context::{FunctionRunner, SharedSession, StatementContext};
 use crate::engine::node::virtual_table;
 use crate::error::SqlError;
 use crate::exec::{self, ExecContext, Executable};
@@ -40,6 +42,10 @@ pub(crate) struct Runner {
     pub(crate) read_only: bool,
     /// The AS OF SYSTEM TIME at which a schema change, such as CREATE TABLE AS or UNDROP, reads its rows.
     pub(crate) source_as_of: Option<Timestamp>,
+    /// `None` for a plan fragment.
+    pub(crate) functions: Option<Arc<dyn FunctionRunner>>,
+    /// For a statement of a function, its variables.
+    pub(crate) variables: Option<Arc<Variables>>,
 }
 
 /// The keys of the catalog rows that a statement depends on: those of `tables`, of `types` (and extensions),
@@ -81,6 +87,7 @@ impl Runner {
             modes: self.modes,
             read_only: self.read_only,
             txn: Some(self.txn.clone()),
+            functions: self.functions.clone(),
         })
     }
 
@@ -92,6 +99,7 @@ impl Runner {
     ) -> ExecContext {
         ExecContext {
             txn: self.txn.clone(),
+            reader: None,
             catalog: Arc::clone(catalog),
             eval: self.eval(catalog),
             params,
@@ -138,6 +146,7 @@ impl Runner {
     ) -> Result<BoundExecutable, SqlError> {
         self.with_bind_context(catalog, |cx| {
             let mut binder = Binder::new(&BindContext { params, ..*cx });
+            binder.variables.clone_from(&self.variables);
             let bound = binder.statement(statement)?;
             if let Some(when) = as_of {
                 // Bound only to infer its parameter types.
@@ -254,6 +263,7 @@ pub(crate) struct BoundExecutable {
     pub(crate) dependencies: Option<Arc<[Key]>>,
     /// It calls a potentially slow function, and so runs on the thread pool for long statements.
     pub(crate) is_long: bool,
+    pub(crate) calls: FunctionCalls,
     /// If it uses a table with row-level security, the state of the session for which it is valid.
     pub(crate) policy_scope: Option<PolicyScope>,
 }
@@ -276,6 +286,7 @@ impl BoundExecutable {
             .and_then(|source| crate::bind::constant_error(source, binder.cx.eval));
         Ok(Self {
             is_long: binder.has_long_call.get(),
+            calls: binder.function_calls,
             params: binder.parameter_types()?,
             policy_scope: binder.policy_scope,
             statement: Arc::new(executable),

@@ -36,6 +36,8 @@ use super::write::table_lock::{ContendedTables, WrittenTables};
 pub struct ExecContext {
     /// The transaction.
     pub txn: Txn,
+    /// The transaction without the writes of the statement and of its functions, if its queries could see those.
+    pub reader: Option<Txn>,
     /// The transaction's catalog snapshot.
     pub catalog: Arc<CatalogSnapshot>,
     /// The evaluation context for SQL functions.

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::time::Instant;
 
 use crate::bind::tree::{BoundStatement, ColId, Expr, SetOp, SortKey};
+use crate::bind::user_function::as_user_call;
 use crate::error::SqlError;
 use crate::exec::point::PointPlan;
 use crate::parse::depth::with_ample_stack;
@@ -15,7 +16,7 @@ use crate::plan::build;
 use crate::plan::node::{Access, InvertedAccess, KeyAccess, Op, Plan};
 use crate::plan::prune::children;
 use crate::result::Outcome;
-use crate::types::registry::registry;
+use crate::types::registry::{Function, registry};
 use crate::types::{Datum, io};
 
 use super::context::ExecContext;
@@ -25,6 +26,17 @@ use super::prepared::Executable;
 use super::remote::FragmentStats;
 use super::rows::Executor;
 use super::vector::explain_fragments::assign_fragments;
+
+/// The name and the arguments of a call as the statement has them.
+fn as_written<'e>(function: &Function, args: &'e [Expr]) -> (&'e str, &'e [Expr]) {
+    match as_user_call(function, args) {
+        Some((stored, args)) => (
+            stored.split_once('.').map_or(stored, |(_, name)| name),
+            args,
+        ),
+        None => (function.name, function.written_args(args)),
+    }
+}
 
 /// Options of EXPLAIN.
 #[derive(Clone, Copy, Debug, Default)]
@@ -58,7 +70,7 @@ pub async fn explain(
     options: ExplainOptions,
     settings: Option<String>,
 ) -> Result<Vec<String>, SqlError> {
-    executable.check_runnable(&cx)?;
+    executable.check_runnable(&cx.catalog, &*cx.eval)?;
     if options.dist {
         cx.fragment_stats = Some(FragmentStats::new(!options.analyze));
         cx.txn.count_requests();
@@ -430,11 +442,11 @@ impl Printer<'_> {
                 );
             }
             Op::Values(_) => self.line(depth, "Values Scan", rows),
-            Op::Function { function, .. } => {
+            Op::Function { function, args, .. } => {
                 self.scan(
                     (depth, plan.rows),
                     "Function Scan",
-                    ("Function Name", function.name),
+                    ("Function Name", as_written(function, args).0),
                     None,
                 );
             }
@@ -584,7 +596,6 @@ impl Printer<'_> {
     }
 
     /// An expression, roughly as PostgreSQL writes it.
-    #[expect(clippy::too_many_lines, reason = "one arm for each expression")]
     fn expr(&self, expr: &Expr) -> String {
         match expr {
             Expr::Const(value, ty) => self.constant(value, *ty),
@@ -594,21 +605,7 @@ impl Printer<'_> {
                 .get(id)
                 .cloned()
                 .unwrap_or_else(|| format!("c{}", id.0)),
-            Expr::Call { function, args, .. } => {
-                let operator = registry()
-                    .operators()
-                    .find(|o| o.function == *function)
-                    .map(|o| o.name);
-                match (operator, args.as_slice()) {
-                    (Some(op), [a, b]) => format!("({} {op} {})", self.expr(a), self.expr(b)),
-                    (Some(op), [a]) => format!("({op} {})", self.expr(a)),
-                    _ => format!(
-                        "{}({})",
-                        function.name,
-                        self.list(function.written_args(args))
-                    ),
-                }
-            }
+            Expr::Call { function, args, .. } => self.call(function, args),
             Expr::Cast { arg, ty, .. } => {
                 format!(
                     "({})::{}",
@@ -693,6 +690,18 @@ impl Printer<'_> {
             Expr::Row(items, _) => format!("ROW({})", self.list(items)),
             Expr::Field { record, index, .. } => format!("({}).f{}", self.expr(record), index + 1),
             Expr::Subquery(_) => "(SubPlan)".to_owned(),
+        }
+    }
+
+    fn call(&self, function: &Function, args: &[Expr]) -> String {
+        let operator = registry().operators().find(|o| o.function == function);
+        match (operator.map(|o| o.name), args) {
+            (Some(op), [a, b]) => format!("({} {op} {})", self.expr(a), self.expr(b)),
+            (Some(op), [a]) => format!("({op} {})", self.expr(a)),
+            _ => {
+                let (name, args) = as_written(function, args);
+                format!("{name}({})", self.list(args))
+            }
         }
     }
 

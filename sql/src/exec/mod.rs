@@ -61,7 +61,7 @@ use crate::error::SqlError;
 /// An error for which [`is_rerun`] holds asks the caller to run the whole statement again: its
 /// transaction has moved to a newer snapshot. Nothing was written then.
 pub async fn execute(executable: &Executable, mut cx: ExecContext) -> Result<Outcome, SqlError> {
-    executable.check_runnable(&cx)?;
+    executable.check_runnable(&cx.catalog, &*cx.eval)?;
     if let Some(table) = executable.target_table() {
         cx.collect_events(table);
     }

@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock};
 use crate::bind::access::{self, Requirement};
 use crate::bind::tree::{BoundStatement, Column, Expr, Rel};
 use crate::bind::walk::{any_expr, every_expr_mut, is_volatile};
-use crate::catalog::desc::TableDesc;
+use crate::catalog::desc::{CatalogSnapshot, TableDesc};
 use crate::error::SqlError;
 use crate::exec::point::PointPlan;
 use crate::plan::build;
 use crate::plan::node::Plan;
 use crate::types::Datum;
+use crate::types::registry::EvalContext;
 
 use super::context::ExecContext;
 use crate::eval::{NoRow, eval};
@@ -50,8 +51,12 @@ impl From<BoundStatement> for Executable {
 
 impl Executable {
     /// Fails unless the current role may run it, and its constants have values.
-    pub(super) fn check_runnable(&self, cx: &ExecContext) -> Result<(), SqlError> {
-        access::check(&self.requirements, &cx.catalog, cx.eval.current_role())?;
+    pub(crate) fn check_runnable(
+        &self,
+        catalog: &CatalogSnapshot,
+        eval: &dyn EvalContext,
+    ) -> Result<(), SqlError> {
+        access::check(&self.requirements, catalog, eval.current_role())?;
         self.constant_error.clone().map_or(Ok(()), Err)
     }
 

@@ -8,6 +8,8 @@ use futures::future::BoxFuture;
 
 use super::write::Returned;
 use crate::bind::tree::{BoundQuery, Column, Expr};
+use crate::bind::user_function::calls_user_function;
+use crate::bind::walk::is_volatile;
 use crate::error::SqlError;
 use crate::plan::node::{Access, Op, Plan};
 use crate::plan::prune::children;
@@ -74,6 +76,8 @@ pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool
             limit: Some(Expr::Param(..)),
             ..
         } if is_scan(input) => false,
+        // DataFusion would call the function for a whole batch.
+        Op::Limit { input, .. } if filters_by_volatile_function(input) => false,
         Op::Join {
             lateral: true,
             left,
@@ -83,6 +87,19 @@ pub fn is_worth_vectorizing(plan: &Plan, node_resources: &NodeResources) -> bool
             .into_iter()
             .any(|p| is_worth_vectorizing(p, node_resources)),
     }
+}
+
+/// Whether the last filter of a plan calls a volatile user-defined function.
+fn filters_by_volatile_function(plan: &Plan) -> bool {
+    let conditions = match &plan.op {
+        Op::Project { input, .. } => return filters_by_volatile_function(input),
+        Op::Filter { conditions, .. } => conditions,
+        Op::Scan(scan) => &scan.filter,
+        _ => return false,
+    };
+    conditions
+        .iter()
+        .any(|own| is_volatile(own) && calls_user_function(own))
 }
 
 /// A LIMIT up to this many rows over a plain scan is run by the row engine.

@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use pontoon_kv::{Key, Txn};
+use pontoon_kv::Key;
 
 use super::context::ExecContext;
 use super::error::is_rerun;
@@ -35,8 +35,6 @@ const CONSTANT_ROWS_MAX: usize = 100;
 
 /// What the steps of one execution share.
 pub struct StepState {
-    /// The transaction without the statement's writes.
-    pub(super) reader: Txn,
     /// The rows of finished steps, by CTE.
     results: Mutex<HashMap<u32, Arc<Vec<Values>>>>,
     /// The keys of the written rows, for each table (by storage id) that several steps write.
@@ -53,7 +51,6 @@ impl StepState {
         let written = steps.target_tables().flat_map(with_descendants);
         let repeated = written.filter(|table| !seen.insert(table.storage));
         Self {
-            reader: cx.txn.with_current_writes(),
             results: Mutex::default(),
             written: Mutex::new(
                 repeated
@@ -163,11 +160,13 @@ async fn run_each(
     changes: &mut VecDeque<Option<Arc<Events>>>,
 ) -> Result<Returned, SqlError> {
     let state = Arc::new(StepState::new(steps, cx));
+    let reader = cx.txn.with_current_writes();
     let mut for_client = Returned::default();
     for step in &steps.steps {
         scheduling::yield_if_long().await;
         let is_merge_action = steps.command == MERGE && step.cte.is_none();
         let mut cx = ExecContext {
+            reader: Some(reader.clone()),
             step: Some(CurrentStep {
                 state: Arc::clone(&state),
                 is_merge_action,

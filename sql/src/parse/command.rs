@@ -51,7 +51,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parse<Statement> {
             utility::declare(p)
         }
         "grant" | "revoke" => grant::grant(p),
-        "do" => Ok(skip_unsupported(p, "DO")),
+        "do" => super::function::code_block(p),
         "call" => Ok(skip_unsupported(p, "CALL")),
         "reindex" => index::reindex(p),
         "cluster" => object::cluster(p),

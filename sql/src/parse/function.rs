@@ -1,22 +1,60 @@
-//! The syntax of CREATE, ALTER and DROP FUNCTION, and of the signature by which a statement names a function.
+//! The syntax of DO, of CREATE, ALTER and DROP FUNCTION, and of the signature by which a statement names a function.
 
-use sqlparser::ast::{DataType, Ident};
+use serde::{Deserialize, Serialize};
+use sqlparser::ast::{DataType, Expr};
 use sqlparser::tokenizer::Token;
 
 use super::cursor::{Parse, Parser};
 use super::keywords;
-use super::statement::{Name, SchemaChange, Statement};
+use super::statement::{Name, SchemaChange, SetValue, Statement};
 use super::table::{cascade, refuse};
 use super::type_name::type_name;
 use super::user_type::{AlterType, common_action};
 use crate::error::{SqlError, SqlState};
 
+/// The type of a parameter, a result or a variable.
+#[derive(Debug, Clone)]
+pub(crate) enum WrittenType {
+    Named(DataType),
+    /// `relation.column%TYPE`, or `relation%ROWTYPE`.
+    OfRelation(Name, Option<String>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ParameterMode {
+    In,
+    Out,
+    InOut,
+    Variadic,
+    /// A column of RETURNS TABLE.
+    Table,
+}
+
+impl ParameterMode {
+    pub(crate) fn is_input(self) -> bool {
+        !matches!(self, Self::Out | Self::Table)
+    }
+
+    pub(crate) fn is_output(self) -> bool {
+        !matches!(self, Self::In | Self::Variadic)
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct WrittenParameter {
+    pub(crate) mode: ParameterMode,
+    /// Empty if it has none.
+    pub(crate) name: String,
+    pub(crate) ty: WrittenType,
+    pub(crate) default: Option<Expr>,
+}
+
 /// A function as a statement names it.
 #[derive(Debug, Clone)]
 pub struct FunctionSignature {
     pub(crate) name: Name,
-    /// The name, if any, and the type of each parameter. `None` without parentheses.
-    pub(crate) parameters: Option<Vec<(Option<Ident>, DataType)>>,
+    /// `None` without parentheses.
+    pub(crate) parameters: Option<Vec<WrittenParameter>>,
 }
 
 /// A clause of CREATE or ALTER FUNCTION.
@@ -36,8 +74,12 @@ pub enum FunctionOption {
     Parallel(String),
     /// COST.
     Cost(f32),
-    /// SECURITY INVOKER.
-    Invoker,
+    /// ROWS.
+    Rows(f32),
+    /// SECURITY DEFINER, or INVOKER.
+    Definer(bool),
+    /// SET of a variable, or RESET if it has no values; `None` for RESET ALL.
+    Set(Option<(String, Option<Vec<SetValue>>)>),
 }
 
 /// CREATE FUNCTION.
@@ -45,7 +87,8 @@ pub enum FunctionOption {
 pub struct CreateFunction {
     pub(crate) signature: FunctionSignature,
     pub(crate) replace: bool,
-    pub(crate) result: Option<DataType>,
+    pub(crate) result: Option<WrittenType>,
+    pub(crate) returns_set: bool,
     pub(crate) options: Vec<FunctionOption>,
 }
 
@@ -83,40 +126,134 @@ impl FunctionChange {
     }
 }
 
-fn mode(p: &mut Parser<'_>) -> Parse<()> {
-    p.eat(&["in"]);
-    match p.word() {
-        Some("out" | "inout" | "variadic") => refuse(p, "an OUT or VARIADIC parameter"),
-        _ => Ok(()),
+fn mode(p: &mut Parser<'_>) -> Option<ParameterMode> {
+    let modes: [(&[&str], _); 5] = [
+        (&["in", "out"], ParameterMode::InOut),
+        (&["inout"], ParameterMode::InOut),
+        (&["in"], ParameterMode::In),
+        (&["out"], ParameterMode::Out),
+        (&["variadic"], ParameterMode::Variadic),
+    ];
+    modes
+        .into_iter()
+        .find(|(words, _)| p.eat(words))
+        .map(|(_, mode)| mode)
+}
+
+pub(super) fn written_type(p: &mut Parser<'_>) -> Parse<WrittenType> {
+    let before_percent = |p: &mut Parser<'_>| {
+        let name = p.qualified()?;
+        if p.eat_token(&Token::Mod) {
+            Ok(name)
+        } else {
+            p.unexpected()
+        }
+    };
+    let Some(mut name) = p.attempt(before_percent) else {
+        return type_name(p).map(WrittenType::Named);
+    };
+    if p.eat(&["rowtype"]) {
+        return Ok(WrittenType::OfRelation(name, None));
+    }
+    let column = name
+        .0
+        .pop()
+        .and_then(|part| Some(part.as_ident()?.value.clone()));
+    match !name.0.is_empty() && p.eat(&["type"]) {
+        true => Ok(WrittenType::OfRelation(name, column)),
+        false => p.unexpected(),
     }
 }
 
-fn function_type(p: &mut Parser<'_>) -> Parse<DataType> {
-    if matches!(p.word(), Some("setof" | "table")) {
-        return refuse(p, "a user-defined function that returns a set");
-    }
-    let ty = type_name(p)?;
-    match p.word_at(1) {
-        Some("type") if p.peek().token.to_string() == "%" => refuse(p, "%TYPE"),
-        _ => Ok(ty),
-    }
-}
-
-fn parameter(p: &mut Parser<'_>) -> Parse<(Option<Ident>, DataType)> {
-    mode(p)?;
-    let start = p.index();
+fn parameter(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
+    let (first_mode, start) = (mode(p), p.index());
     let is_unnamed =
-        type_name(p).is_ok() && (p.at(&["default"]) || !matches!(p.ahead(0), Token::Word(_)));
+        written_type(p).is_ok() && (p.at(&["default"]) || !matches!(p.ahead(0), Token::Word(_)));
     while p.index() > start {
         p.back();
     }
-    let name = (!is_unnamed).then(|| p.label()).transpose()?;
-    mode(p)?;
-    let ty = function_type(p)?;
-    if p.at(&["default"]) || *p.ahead(0) == Token::Eq {
-        return refuse(p, "the default of a parameter");
+    let name = if is_unnamed {
+        String::new()
+    } else {
+        p.label()?.value
+    };
+    let mode = first_mode.or_else(|| mode(p)).unwrap_or(ParameterMode::In);
+    let ty = written_type(p)?;
+    let has_default = p.eat(&["default"]) || p.eat_token(&Token::Eq);
+    Ok(WrittenParameter {
+        mode,
+        name,
+        ty,
+        default: has_default.then(|| super::expr::expr(p)).transpose()?,
+    })
+}
+
+fn table_column(p: &mut Parser<'_>) -> Parse<WrittenParameter> {
+    Ok(WrittenParameter {
+        mode: ParameterMode::Table,
+        name: p.label()?.value,
+        ty: written_type(p)?,
+        default: None,
+    })
+}
+
+fn language(p: &mut Parser<'_>) -> Parse<String> {
+    p.string().or_else(|_| Ok(p.label()?.value))
+}
+
+pub(crate) fn no_language(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("language \"{name}\" does not exist"),
+    )
+}
+
+/// DO.
+pub(super) fn code_block(p: &mut Parser<'_>) -> Parse<Statement> {
+    p.advance();
+    let clause = |p: &mut Parser<'_>| p.eat(&["language"]).then(|| language(p));
+    let (before, body) = (clause(p), p.string()?);
+    match before.or_else(|| clause(p)).transpose()?.as_deref() {
+        None | Some("plpgsql") => Ok(Statement::Do(body)),
+        Some(name @ ("sql" | "c" | "internal")) => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("language \"{name}\" does not support inline code execution"),
+        )
+        .into()),
+        Some(name) => Err(no_language(name).into()),
     }
-    Ok((name, ty))
+}
+
+fn signed_number(p: &mut Parser<'_>) -> Parse<f32> {
+    let sign = if p.eat_token(&Token::Minus) {
+        -1.0
+    } else {
+        1.0
+    };
+    let number = p.eat_number().and_then(|number| number.parse::<f32>().ok());
+    number.map_or_else(|| p.unexpected(), |number| Ok(sign * number))
+}
+
+/// SET or RESET.
+fn setting(p: &mut Parser<'_>) -> Parse<FunctionOption> {
+    if p.word_at(2) == Some("from") {
+        return refuse(p, "this option of a function");
+    }
+    let parse = if p.at(&["set"]) {
+        super::utility::set
+    } else {
+        super::utility::reset
+    };
+    p.advance();
+    Ok(FunctionOption::Set(match parse(p)? {
+        Statement::Set(set)
+            if !set.local && !matches!(&*set.name, "role" | "session_authorization") =>
+        {
+            Some((set.name, set.values))
+        }
+        Statement::Reset(name) => name.map(|name| (name, None)),
+        _ => return refuse(p, "this option of a function"),
+    }))
 }
 
 pub(super) fn signature(p: &mut Parser<'_>) -> Parse<FunctionSignature> {
@@ -151,15 +288,15 @@ const KEYWORD_OPTIONS: [(&[&str], FunctionOption); 10] = [
     ),
     (&["leakproof"], FunctionOption::Leakproof(true)),
     (&["not", "leakproof"], FunctionOption::Leakproof(false)),
-    (&["security", "invoker"], FunctionOption::Invoker),
-    (
-        &["external", "security", "invoker"],
-        FunctionOption::Invoker,
-    ),
+    (&["security", "invoker"], FunctionOption::Definer(false)),
+    (&["security", "definer"], FunctionOption::Definer(true)),
 ];
 
 /// Parses an option. Only a new function takes AS and LANGUAGE.
 fn option(p: &mut Parser<'_>, is_new: bool) -> Parse<FunctionOption> {
+    if p.at(&["external", "security"]) {
+        p.advance();
+    }
     if let Some((_, option)) = KEYWORD_OPTIONS.into_iter().find(|(words, _)| p.eat(words)) {
         return Ok(option);
     }
@@ -171,30 +308,21 @@ fn option(p: &mut Parser<'_>, is_new: bool) -> Parse<FunctionOption> {
         };
     }
     if is_new && p.eat(&["language"]) {
-        return p
-            .string()
-            .or_else(|_| Ok(p.label()?.value))
-            .map(FunctionOption::Language);
+        return language(p).map(FunctionOption::Language);
     }
     if p.eat(&["parallel"]) {
         return Ok(FunctionOption::Parallel(p.column_id()?.value));
     }
     if p.eat(&["cost"]) {
-        let sign = if p.eat_token(&Token::Minus) {
-            -1.0
-        } else {
-            1.0
-        };
-        let cost = p.eat_number().and_then(|number| number.parse::<f32>().ok());
-        return cost.map_or_else(
-            || p.unexpected(),
-            |cost| Ok(FunctionOption::Cost(sign * cost)),
-        );
+        return signed_number(p).map(FunctionOption::Cost);
+    }
+    if p.eat(&["rows"]) {
+        return signed_number(p).map(FunctionOption::Rows);
     }
     match p.word() {
         Some("return" | "begin") => refuse(p, "a function body that is not a string"),
-        Some("security" | "external") => refuse(p, "SECURITY DEFINER"),
-        Some("set" | "reset" | "rows" | "support" | "transform" | "window" | "depends" | "no") => {
+        Some("set" | "reset") => setting(p),
+        Some("support" | "transform" | "window" | "depends" | "no") => {
             refuse(p, "this option of a function")
         }
         _ => p.unexpected(),
@@ -205,9 +333,10 @@ fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
     let mut all = Vec::new();
     while !p.finished() && !p.at(&["restrict"]) {
         let (position, next) = (p.position(), option(p, is_new)?);
-        if all
-            .iter()
-            .any(|earlier| std::mem::discriminant(earlier) == std::mem::discriminant(&next))
+        if !matches!(next, FunctionOption::Set(_))
+            && all
+                .iter()
+                .any(|earlier| std::mem::discriminant(earlier) == std::mem::discriminant(&next))
         {
             let error = SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
             return Err(error.at(position).into());
@@ -219,17 +348,29 @@ fn options(p: &mut Parser<'_>, is_new: bool) -> Parse<Vec<FunctionOption>> {
 
 /// The rest of CREATE FUNCTION.
 pub(super) fn create(p: &mut Parser<'_>, replace: bool) -> Parse<Statement> {
-    let signature = signature(p)?;
-    if signature.parameters.is_none() {
+    let mut signature = signature(p)?;
+    let Some(parameters) = &mut signature.parameters else {
         return p.unexpected();
+    };
+    let (mut result, mut returns_set) = (None, p.eat(&["returns", "table"]));
+    if returns_set {
+        if parameters.iter().any(|own| own.mode.is_output()) {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "OUT and INOUT arguments aren't allowed in TABLE functions",
+            )
+            .into());
+        }
+        parameters.extend(p.parens(|p| p.commas(table_column))?);
+    } else if !p.at(&["returns", "null"]) && p.eat(&["returns"]) {
+        (returns_set, result) = (p.eat(&["setof"]), Some(written_type(p)?));
     }
-    let has_result = !p.at(&["returns", "null"]) && p.eat(&["returns"]);
-    let result = has_result.then(|| function_type(p)).transpose()?;
     let options = options(p, true)?;
     Ok(FunctionChange::Create(CreateFunction {
         signature,
         replace,
         result,
+        returns_set,
         options,
     })
     .into_statement())

@@ -14,6 +14,9 @@ use crate::memory_limit;
 /// Longest identifier in bytes (NAMEDATALEN - 1).
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
 
+/// The token `..`, which only PL/pgSQL has.
+pub(super) const DOT_DOT: Token = Token::Char('.');
+
 /// A token with the bytes that it covers.
 #[derive(Clone, Debug)]
 pub(crate) struct Lexed {
@@ -252,7 +255,7 @@ impl Lexer<'_> {
             ';' => self.one(Token::SemiColon),
             '.' if next == Some('.') => {
                 self.at += 2;
-                return Err(syntax("syntax error at or near \"..\"".into(), start));
+                DOT_DOT
             }
             '.' => self.one(Token::Period),
             ':' if next == Some(':') => {

@@ -39,6 +39,7 @@ mod marker;
 pub(crate) mod merge;
 pub(crate) mod normal;
 mod object;
+pub(crate) mod plpgsql;
 pub mod policy;
 mod primary;
 mod query;

@@ -144,6 +144,8 @@ pub enum Statement {
     Notify(String, String),
     /// UNLISTEN; `None` for `*`.
     Unlisten(Option<String>),
+    /// DO, with its body in PL/pgSQL.
+    Do(String),
     /// CHECKPOINT.
     Checkpoint,
     /// An unsupported PostgreSQL statement, by name ("CREATE TRIGGER").
@@ -203,6 +205,7 @@ impl Statement {
             | Self::Maintenance(..)
             | Self::Discard(..)
             | Self::Lock(..)
+            | Self::Do(..)
             | Self::Checkpoint
             | Self::Unsupported(..) => StatementClass::Long,
         }

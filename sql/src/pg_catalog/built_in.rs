@@ -17,7 +17,12 @@ use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid};
 
 /// The OID and the name of each language.
-pub(super) const LANGUAGES: [(u32, &str); 3] = [(12, "internal"), (13, "c"), (14, "sql")];
+pub(super) const LANGUAGES: [(u32, &str); 4] = [(12, "internal"), (13, "c"), SQL, PLPGSQL];
+pub(super) const SQL: (u32, &str) = (14, "sql");
+pub(super) const PLPGSQL: (u32, &str) = (13_563, "plpgsql");
+/// The functions that stand for the calls, the blocks and the validation of PL/pgSQL.
+pub(super) const PLPGSQL_HANDLERS: [u32; 3] = [13_560, 13_561, 13_562];
+pub(super) const PG_LANGUAGE: u32 = 2612;
 
 /// The catalog and the comment of each built-in object, whose OID is unique across the catalogs.
 pub(super) static COMMENTS: LazyLock<BTreeMap<Oid, (u32, Cow<'static, str>)>> =
@@ -32,6 +37,10 @@ pub(super) static COMMENTS: LazyLock<BTreeMap<Oid, (u32, Cow<'static, str>)>> =
         });
         let of_search = super::text_search::comments().into_iter();
         existing
+            .chain([(
+                Oid(PLPGSQL.0),
+                (PG_LANGUAGE, "PL/pgSQL procedural language".into()),
+            )])
             .chain(of_search.map(|(oid, class, text)| (oid, (class, text.into()))))
             .collect()
     });
@@ -42,8 +51,14 @@ pub(super) fn pg_language(_: &CatalogSnapshot, _: &dyn EvalContext) -> Result<Ve
         .zip(2246..)
         .map(|((oid, name), validator)| {
             let mut row = vec![fixed_oid(oid), Datum::text(name), Datum::Oid(POSTGRES_ROLE)];
-            row.extend([false, name == "sql"].map(Datum::Bool));
-            row.extend([INVALID_OID, INVALID_OID, fixed_oid(validator), NULL]);
+            let is_procedural = oid == PLPGSQL.0;
+            row.extend([is_procedural, is_procedural || oid == SQL.0].map(Datum::Bool));
+            let handlers = if is_procedural {
+                PLPGSQL_HANDLERS
+            } else {
+                [0, 0, validator]
+            };
+            row.extend(handlers.map(fixed_oid).into_iter().chain([NULL]));
             row
         });
     Ok(rows.collect())

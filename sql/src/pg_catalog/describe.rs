@@ -161,6 +161,9 @@ pub fn describe(
             Some("pg_authid") => s.roles.get(oid(0)).and_then(|role| role.comment.as_deref()),
             _ => None,
         }),
+        "pg_get_function_arg_default" => {
+            text_or_null(super::functions::default_text(s, cx, oid(0), args.get(1)))
+        }
         name if name.starts_with("pg_get_function") => {
             text_or_null(super::functions::describe(s, cx, name, oid(0)))
         }

@@ -5,6 +5,7 @@
 //! its functions.
 
 use super::access_methods::{PG_OPCLASS, PG_OPFAMILY};
+use super::built_in::{PG_LANGUAGE, PLPGSQL, PLPGSQL_HANDLERS};
 use super::constraints::PG_NAMESPACE;
 use super::functions::PG_PROC;
 use super::registered::PG_TYPE;
@@ -12,7 +13,9 @@ use super::relations::PG_CLASS;
 use super::row::*;
 use super::tables::TABLES;
 use crate::catalog::desc::{CatalogSnapshot, PONTOON_INTERNAL};
-use crate::catalog::extension::{ExtensionDesc, PONTOON_EXTENSION, all_extensions};
+use crate::catalog::extension::{
+    ExtensionDesc, PLPGSQL_EXTENSION, PONTOON_EXTENSION, all_extensions,
+};
 use crate::error::SqlError;
 use crate::types::extension::Extension;
 use crate::types::opclass::OperatorClass;
@@ -33,7 +36,7 @@ pub(super) fn pg_extension(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::text(extension.name),
             Datum::Oid(installed.owner),
             Datum::Oid(installed.schema),
-            Datum::Bool(!extension.is_preinstalled()),
+            Datum::Bool(!extension.is_built_in()),
             Datum::text(extension.version),
             NULL,
             NULL,
@@ -42,16 +45,12 @@ pub(super) fn pg_extension(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(s.installed_extensions().map(row).collect())
 }
 
-fn is_installed(s: &CatalogSnapshot, extension: &Extension) -> bool {
-    s.schema_of_built_in(extension.oid).is_some()
-}
-
 pub(super) fn pg_available_extensions(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |extension: &Extension| {
         vec![
             Datum::text(extension.name),
             Datum::text(extension.version),
-            text_or_null(is_installed(s, extension).then_some(extension.version)),
+            text_or_null(s.has_extension(extension.oid).then_some(extension.version)),
             Datum::text(extension.comment),
         ]
     };
@@ -60,10 +59,18 @@ pub(super) fn pg_available_extensions(s: &CatalogSnapshot, _: &dyn EvalContext) 
 
 pub(super) fn pg_available_extension_versions(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     let row = |extension: &Extension| {
-        let is_optional = !extension.is_preinstalled();
+        let is_optional = !extension.is_built_in();
         let mut row = vec![Datum::text(extension.name), Datum::text(extension.version)];
         // installed, superuser, trusted, relocatable
-        row.extend([is_installed(s, extension), true, is_optional, is_optional].map(Datum::Bool));
+        row.extend(
+            [
+                s.has_extension(extension.oid),
+                true,
+                is_optional,
+                is_optional,
+            ]
+            .map(Datum::Bool),
+        );
         row.extend([NULL, NULL, Datum::text(extension.comment)]);
         row
     };
@@ -80,6 +87,7 @@ pub(super) fn members(s: &CatalogSnapshot) -> impl Iterator<Item = (u32, Oid, Oi
         .map(|view| (PG_CLASS, view.oid))
         .chain(functions.map(|function| (PG_PROC, function.oid)))
         .chain([(PG_NAMESPACE, PONTOON_INTERNAL)])
+        .filter(|_| s.has_extension(PONTOON_EXTENSION))
         .map(|(class, oid)| (class, oid, PONTOON_EXTENSION));
     let built_in = registry()
         .extension_types()
@@ -101,5 +109,12 @@ pub(super) fn members(s: &CatalogSnapshot) -> impl Iterator<Item = (u32, Oid, Oi
         );
     let of_others = built_in
         .filter_map(|(class, oid)| Some((class, oid, s.extensions.get(&oid.extension()?)?.oid)));
-    of_pontoon.chain(of_others)
+    let of_language = PLPGSQL_HANDLERS
+        .map(|oid| (PG_PROC, oid))
+        .into_iter()
+        .chain([(PG_LANGUAGE, PLPGSQL.0)]);
+    of_language
+        .map(|(class, oid)| (class, Oid(oid), PLPGSQL_EXTENSION))
+        .chain(of_pontoon)
+        .chain(of_others)
 }

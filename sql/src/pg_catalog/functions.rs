@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::built_in::{PLPGSQL, SQL};
 use super::definitions::{qualified, quoted};
 use super::domains::full_name;
 use super::grants::acl_array;
@@ -11,55 +12,100 @@ use super::registered::arguments;
 use super::row::*;
 use super::tables::sparse_row;
 use super::type_shape::shape;
+use crate::bind::literal;
+use crate::bind::user_function::variadic_element;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::securable::Securable;
+use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;
+use crate::parse::function::ParameterMode;
+use crate::settings::variables::split_names;
 use crate::types::acl::Privileges;
 use crate::types::load::cataloged_function;
 use crate::types::registry::{EvalContext, Function, FunctionBody};
-use crate::types::user_function::DEFAULT_COST;
+use crate::types::user_function::{DEFAULT_COST, DEFAULT_ROWS, Language, Parameter};
 use crate::types::{Datum, FunctionDesc, NoUserTypes, Oid, PgType, format_type};
 
 /// The OID of pg_proc.
 pub(super) const PG_PROC: u32 = 1255;
-/// The OID of `sql` in pg_language.
-const SQL_LANGUAGE: Oid = Oid(14);
 
 type Rows = Result<Vec<Row>, SqlError>;
 
+/// The OID and the name of a function's language.
+fn language(f: &FunctionDesc) -> (u32, &'static str) {
+    match f.language {
+        Language::Sql => SQL,
+        Language::Plpgsql => PLPGSQL,
+    }
+}
+
+/// A mode in `proargmodes`, in a definition, and in information_schema.
+fn mode_names(mode: ParameterMode) -> (&'static str, &'static str, &'static str) {
+    match mode {
+        ParameterMode::In => ("i", "", "IN"),
+        ParameterMode::Out => ("o", "OUT ", "OUT"),
+        ParameterMode::InOut => ("b", "INOUT ", "INOUT"),
+        ParameterMode::Variadic => ("v", "VARIADIC ", "IN"),
+        ParameterMode::Table => ("t", "", "OUT"),
+    }
+}
+
 pub(super) fn pg_proc_row(s: &CatalogSnapshot, f: &FunctionDesc) -> Row {
+    let variadic = f.parameter_types.last().filter(|_| f.is_variadic());
+    let variadic = variadic
+        .and_then(|ty| variadic_element(*ty))
+        .unwrap_or_default();
     let mut row = vec![Datum::Oid(f.oid), Datum::text(&*f.name)];
-    row.extend([f.schema, f.owner, SQL_LANGUAGE].map(Datum::Oid));
-    row.extend([
-        Datum::Float4(f.cost),
-        Datum::Float4(0.0),
-        INVALID_OID,
-        INVALID_OID,
-        Datum::text("f"),
-    ]);
-    row.extend([false, f.is_leakproof, f.is_strict, false].map(Datum::Bool));
-    row.extend([f.volatility, f.parallel].map(|letter| Datum::text(letter.to_string())));
-    row.extend([
-        count_int2(f.parameter_types.len()),
-        Datum::Int2(0),
-        Datum::Oid(f.result),
-    ]);
-    let types = vector(
-        Oid::OID,
-        f.parameter_types.iter().copied().map(Datum::Oid).collect(),
+    row.extend([f.schema, f.owner, Oid(language(f).0)].map(Datum::Oid));
+    row.extend([f.cost, f.rows].map(Datum::Float4));
+    row.extend([Datum::Oid(variadic), INVALID_OID, Datum::text("f")]);
+    row.extend(
+        [
+            f.is_security_definer,
+            f.is_leakproof,
+            f.is_strict,
+            f.returns_set,
+        ]
+        .map(Datum::Bool),
     );
-    let names = match f.parameter_names.iter().all(String::is_empty) {
-        true => NULL,
-        false => array(
-            Oid::TEXT,
-            f.parameter_names
-                .iter()
-                .map(|name| Datum::text(&**name))
-                .collect(),
-        ),
+    row.extend([f.volatility, f.parallel].map(|letter| Datum::text(letter.to_string())));
+    row.extend([f.parameter_types.len(), f.defaults.len()].map(count_int2));
+    let inputs = f.parameter_types.iter().copied().map(Datum::Oid);
+    let of_all = |is_shown: bool, element, item: fn(Parameter<'_>) -> Datum| match is_shown {
+        true => array(element, f.parameters().map(item).collect()),
+        false => NULL,
     };
-    row.extend([types, NULL, NULL, names, NULL, NULL, Datum::text(&*f.body)]);
-    row.extend([NULL, NULL, NULL, acl_array(s, f.grants.acl.as_ref())]);
+    let (has_modes, has_names) = (
+        !f.modes.is_empty(),
+        f.parameters().any(|own| !own.name.is_empty()),
+    );
+    row.extend([
+        Datum::Oid(f.result),
+        vector(Oid::OID, inputs.collect()),
+        of_all(has_modes, Oid::OID, |own| Datum::Oid(own.ty)),
+        of_all(has_modes, Oid::CHAR, |own| {
+            Datum::text(mode_names(own.mode).0)
+        }),
+        of_all(has_names, Oid::TEXT, |own| Datum::text(own.name)),
+        text_or_null((!f.defaults.is_empty()).then(|| f.defaults.join(", "))),
+    ]);
+    let settings = f
+        .settings
+        .iter()
+        .map(|(name, value)| Datum::text(format!("{name}={value}")));
+    let settings = if f.settings.is_empty() {
+        NULL
+    } else {
+        array(Oid::TEXT, settings.collect())
+    };
+    row.extend([
+        NULL,
+        Datum::text(&*f.body),
+        NULL,
+        NULL,
+        settings,
+        acl_array(s, f.grants.acl.as_ref()),
+    ]);
     row
 }
 
@@ -90,6 +136,16 @@ pub(super) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let row = |f: &Arc<FunctionDesc>| {
         let (schema, text) = (schema_name(s, f), Datum::text);
         let body = text_or_null(rights.has_privileges_of(f.owner).then_some(&*f.body));
+        let kind = if f.language == Language::Sql {
+            "SQL"
+        } else {
+            "EXTERNAL"
+        };
+        let security = if f.is_security_definer {
+            "DEFINER"
+        } else {
+            "INVOKER"
+        };
         sparse_row(
             ("information_schema", "routines"),
             &[
@@ -106,13 +162,16 @@ pub(super) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                     &[Datum::text(shape(PgType::new(f.result)).data_type)],
                 ),
                 ("type_udt_catalog", &full_name(s, f.result)),
-                ("dtd_identifier", &[text("0"), text("SQL"), body]),
-                ("external_language", &[text("SQL"), text("GENERAL")]),
+                ("dtd_identifier", &[text("0"), text(kind), body]),
+                (
+                    "external_language",
+                    &[Datum::text(language(f).1.to_uppercase()), text("GENERAL")],
+                ),
                 ("is_deterministic", &[yes_or_no(f.volatility == 'i')]),
                 ("sql_data_access", &[text("MODIFIES")]),
                 ("is_null_call", &[yes_or_no(f.is_strict)]),
                 ("schema_level_routine", &[yes_or_no(true), Datum::Int4(0)]),
-                ("security_type", &[text("INVOKER")]),
+                ("security_type", &[text(security)]),
                 ("as_locator", &[yes_or_no(false)]),
                 ("is_udt_dependent", &[yes_or_no(false)]),
             ],
@@ -125,7 +184,16 @@ pub(super) fn routines(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
 pub(super) fn parameters(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
     for f in accessible(s, cx) {
-        for (number, (name, ty)) in (1..).zip(f.parameter_names.iter().zip(&f.parameter_types)) {
+        for (
+            number,
+            Parameter {
+                mode,
+                name,
+                ty,
+                default,
+            },
+        ) in (1..).zip(f.parameters())
+        {
             rows.push(sparse_row(
                 ("information_schema", "parameters"),
                 &[
@@ -134,22 +202,62 @@ pub(super) fn parameters(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
                         &[catalog(s), Datum::text(schema_name(s, f)), specific_name(f)],
                     ),
                     ("ordinal_position", &[Datum::Int4(number)]),
-                    ("parameter_mode", &["IN", "NO", "NO"].map(Datum::text)),
+                    (
+                        "parameter_mode",
+                        &[mode_names(mode).2, "NO", "NO"].map(Datum::text),
+                    ),
                     (
                         "parameter_name",
-                        &[text_or_null((!name.is_empty()).then_some(&**name))],
+                        &[text_or_null((!name.is_empty()).then_some(name))],
                     ),
                     (
                         "data_type",
-                        &[Datum::text(shape(PgType::new(*ty)).data_type)],
+                        &[Datum::text(shape(PgType::new(ty)).data_type)],
                     ),
-                    ("udt_catalog", &full_name(s, *ty)),
+                    ("udt_catalog", &full_name(s, ty)),
                     ("dtd_identifier", &[Datum::text(number.to_string())]),
+                    (
+                        "parameter_default",
+                        &[text_or_null(default.map(|sql| with_type_names(sql, cx)))],
+                    ),
                 ],
             ));
         }
     }
     Ok(rows)
+}
+
+/// The parameters and the result of a function, as in its definition.
+fn heading(f: &FunctionDesc, with_defaults: bool, cx: &dyn EvalContext) -> (String, String) {
+    let type_name = |ty| format_type::without_typmod(ty, cx.types());
+    let text = |own: Parameter<'_>| {
+        let name = (!own.name.is_empty()).then(|| format!("{} ", quoted(own.name)));
+        let default = own
+            .default
+            .filter(|_| with_defaults)
+            .map(|sql| format!(" DEFAULT {}", with_type_names(sql, cx)));
+        [
+            mode_names(own.mode).1,
+            &name.unwrap_or_default(),
+            &type_name(own.ty),
+            &default.unwrap_or_default(),
+        ]
+        .concat()
+    };
+    let [parameters, columns] = [false, true].map(|of_table| {
+        Vec::from_iter(
+            f.parameters()
+                .filter(|own| (own.mode == ParameterMode::Table) == of_table)
+                .map(text),
+        )
+        .join(", ")
+    });
+    let result = match f.returns_set {
+        true if columns.is_empty() => format!("SETOF {}", type_name(f.result)),
+        true => format!("TABLE({columns})"),
+        false => type_name(f.result),
+    };
+    (parameters, result)
 }
 
 /// Evaluates `pg_get_functiondef` or one of `pg_get_function_*`.
@@ -159,20 +267,10 @@ pub(super) fn describe(
     inquiry: &str,
     oid: Oid,
 ) -> Option<String> {
-    let type_name = |ty: &Oid| format_type::without_typmod(*ty, cx.types());
-    let (arguments, result) =
-        match s.functions.get(&oid) {
-            Some(f) => {
-                let parameters = f.parameter_names.iter().zip(&f.parameter_types).map(
-                    |(name, ty)| match &**name {
-                        "" => type_name(ty),
-                        name => format!("{} {}", quoted(name), type_name(ty)),
-                    },
-                );
-                (Vec::from_iter(parameters).join(", "), type_name(&f.result))
-            }
-            None => cataloged_function(oid).map(|f| (function_arguments(f), function_result(f)))?,
-        };
+    let (arguments, result) = match s.functions.get(&oid) {
+        Some(f) => heading(f, inquiry != "pg_get_function_identity_arguments", cx),
+        None => cataloged_function(oid).map(|f| (function_arguments(f), function_result(f)))?,
+    };
     match inquiry {
         "pg_get_function_arguments" | "pg_get_function_identity_arguments" => Some(arguments),
         "pg_get_function_result" => Some(result),
@@ -184,6 +282,20 @@ pub(super) fn describe(
     }
 }
 
+/// The default of the parameter with a number, from 1.
+pub(super) fn default_text(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    function: Oid,
+    number: Option<&Datum>,
+) -> Option<String> {
+    let at = usize::try_from(number?.as_i64()? - 1).ok()?;
+    Some(with_type_names(
+        s.functions.get(&function)?.parameters().nth(at)?.default?,
+        cx,
+    ))
+}
+
 fn options_and_body(f: &FunctionDesc) -> String {
     let options = [
         (f.volatility == 'i', " IMMUTABLE"),
@@ -191,8 +303,13 @@ fn options_and_body(f: &FunctionDesc) -> String {
         (f.parallel == 's', " PARALLEL SAFE"),
         (f.parallel == 'r', " PARALLEL RESTRICTED"),
         (f.is_strict, " STRICT"),
+        (f.is_security_definer, " SECURITY DEFINER"),
         (f.is_leakproof, " LEAKPROOF"),
         (f.cost != DEFAULT_COST, &format!(" COST {}", f.cost)),
+        (
+            f.returns_set && f.rows != DEFAULT_ROWS,
+            &format!(" ROWS {}", f.rows),
+        ),
     ];
     let mut options = String::from_iter(
         options
@@ -200,11 +317,23 @@ fn options_and_body(f: &FunctionDesc) -> String {
             .filter_map(|(is_set, text)| is_set.then_some(text)),
     );
     options.extend((!options.is_empty()).then_some('\n'));
+    for (name, value) in &f.settings {
+        let values = split_names(value)
+            .into_iter()
+            .find(|_| name == "search_path")
+            .unwrap_or_else(|| vec![value.clone()]);
+        let values = Vec::from_iter(values.iter().map(|value| literal(value))).join(", ");
+        options.push_str(&format!(" SET {} TO {values}\n", quoted(name)));
+    }
     let mut quote = "$function".to_owned();
     while f.body.contains(&quote) {
         quote.push('x');
     }
-    format!(" LANGUAGE sql\n{options}AS {quote}${}{quote}$\n", f.body)
+    format!(
+        " LANGUAGE {}\n{options}AS {quote}${}{quote}$\n",
+        language(f).1,
+        f.body
+    )
 }
 
 fn type_text(ty: Oid) -> String {

@@ -111,7 +111,7 @@ fn schemata(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         ];
         names.into_iter().chain([NULL; 4]).collect()
     };
-    Ok(s.schemas.values().filter(is_shown).map(row).collect())
+    Ok(s.shown_schemas().filter(is_shown).map(row).collect())
 }
 
 /// `of_type` is the relation of a typed table's type.
@@ -144,7 +144,7 @@ fn table_row(
 
 pub(super) fn tables(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let mut rows: Vec<Row> = listing
-        .among(&TABLES)
+        .among(s, &TABLES)
         .map(|v| table_row(s, (v.schema, v.name), v.kind == 'v', false, None))
         .collect();
     for x in standard_tables(s, listing, &s.rights(cx.current_role())) {
@@ -178,7 +178,7 @@ struct RelationColumn<'a> {
 pub(super) fn columns(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let search_path = cx.catalog().search_path(false);
     let mut rows = Vec::new();
-    for v in listing.among(&TABLES) {
+    for v in listing.among(s, &TABLES) {
         let mut described = system_table(v.oid)
             .into_iter()
             .flat_map(|table| &table.columns);
@@ -365,7 +365,9 @@ fn views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         row.resize(10, yes_or_no(false));
         row
     };
-    let computed = TABLES.iter().filter(|v| v.kind == 'v');
+    let computed = TABLES
+        .iter()
+        .filter(|v| v.kind == 'v' && s.lists_virtual(v));
     let mut rows: Vec<Row> = computed.map(|v| row(v.schema, v.name, None)).collect();
     let own = s.tables.values().filter(|x| x.kind == RelationKind::View);
     rows.extend(own.map(|x| row(&x.schema_name, &x.name, Some(x))));

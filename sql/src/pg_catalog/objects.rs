@@ -63,7 +63,11 @@ pub(super) fn pg_init_privs(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             acl_array(s, Some(&initial)),
         ]
     };
-    Ok([(PG_CATALOG, "i"), (PONTOON_INTERNAL, "e")].map(row).into())
+    let schemas = [(PG_CATALOG, "i"), (PONTOON_INTERNAL, "e")].into_iter();
+    Ok(schemas
+        .filter(|(schema, _)| s.lists_schema(*schema))
+        .map(row)
+        .collect())
 }
 
 pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -75,7 +79,7 @@ pub(super) fn pg_namespace(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             acl_array(s, schema.grants.acl.as_ref()),
         ]
     };
-    Ok(s.schemas.values().map(|x| row(x)).collect())
+    Ok(s.shown_schemas().map(|x| row(x)).collect())
 }
 
 pub(super) fn pg_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
@@ -113,7 +117,7 @@ pub(super) fn pg_description(s: &CatalogSnapshot, listing: &Listing, _: &dyn Eva
     };
     let built_in = COMMENTS.iter().filter(|(oid, _)| listing.has(**oid, ""));
     let mut rows = Vec::from_iter(built_in.map(|(oid, (class, text))| row(*oid, *class, 0, text)));
-    for schema in s.schemas.values() {
+    for schema in s.shown_schemas() {
         if let Some(text) = &schema.comment {
             rows.push(row(schema.oid, PG_NAMESPACE, 0, text));
         }

@@ -234,6 +234,7 @@ pub(super) fn pg_proc(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
     Ok(registry()
         .functions()
         .chain(&*SUPPORT_FUNCTIONS)
+        .filter(|f| f.qualified().0.is_none() || s.lists_schema(PONTOON_INTERNAL))
         .filter_map(|f| Some(function_row(f, s.schema_of_built_in(f.oid)?)))
         .chain(
             s.functions

@@ -215,7 +215,7 @@ impl<'a> Class<'a> {
 
 pub(super) fn pg_class(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for v in listing.among(&TABLES) {
+    for v in listing.among(s, &TABLES) {
         rows.push(class_row(&Class {
             oid: v.oid,
             name: v.name,
@@ -424,7 +424,7 @@ const SYSTEM_COLUMNS: &[(i16, &str, u32)] = &[
 
 pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     let mut rows = Vec::new();
-    for v in listing.among(&TABLES) {
+    for v in listing.among(s, &TABLES) {
         if let Some(table) = system_table(v.oid) {
             rows.extend(
                 table
@@ -439,7 +439,7 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalC
         }
     }
     let catalogs = listing
-        .among(&TABLES)
+        .among(s, &TABLES)
         .filter(|v| v.kind == 'r')
         .map(|v| v.oid);
     let tables = listing.tables(s).into_iter();
@@ -669,7 +669,9 @@ pub(super) fn pg_tables(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 pub(super) fn pg_views(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
-    let computed = TABLES.iter().filter(|v| v.kind == 'v');
+    let computed = TABLES
+        .iter()
+        .filter(|v| v.kind == 'v' && s.lists_virtual(v));
     let mut rows: Vec<Row> = computed
         .map(|v| {
             vec![

@@ -238,6 +238,7 @@ impl Engine {
         let (session, is_superuser) = ((role.oid, role.name.clone()), role.is_superuser);
         settings.assume(
             &SessionRoles {
+                definer: None,
                 session,
                 role: None,
                 is_superuser,

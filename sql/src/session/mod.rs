@@ -9,11 +9,12 @@
 //! * `constraints`: SET CONSTRAINTS and deferred checks. `maintenance`: VACUUM and ANALYZE.
 //! * `extended`: the extended protocol. `state`: `Session` itself, and the retries of statements.
 //! * `temporary`: ON COMMIT of temporary tables, and DISCARD TEMP.
-//! * `notify`: LISTEN and NOTIFY.
+//! * `notify`: LISTEN and NOTIFY. `calls`: statements that call functions. `nested`: the statements of functions.
 //! * `login`: admits a client and opens its session. `redact`: hides values in its errors.
 //! * `databases`: checks cluster-wide which sessions use one.
 
 mod activity;
+mod calls;
 mod constraints;
 mod copy;
 mod cursor;
@@ -23,6 +24,7 @@ mod extended;
 mod lock_table;
 mod login;
 mod maintenance;
+mod nested;
 mod notify;
 mod operator;
 mod past;

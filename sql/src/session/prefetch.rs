@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 
 use super::prepared::{Prepared, is_query_or_dml};
 use super::state::Session;
+use crate::bind::user_function::FunctionCalls;
 use crate::engine::run::Runner;
 use crate::exec::{self, ExecContext, Executable};
 use crate::result::WireValue;
@@ -77,7 +78,10 @@ impl Session {
             .pipelined_statements
             .iter()
             .map_while(|(prepared, params)| {
-                let bound = prepared.bound(runner, &cx.catalog).ok()?;
+                let bound = prepared
+                    .bound(runner, &cx.catalog)
+                    .ok()
+                    .filter(|bound| bound.calls == FunctionCalls::None)?;
                 let cx = runner.context(&cx.catalog, Arc::clone(params));
                 exec::rows_to_prefetch(&bound.statement, &cx)
             });

@@ -4,12 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-
 use super::state::Session;
-use crate::bind::policy::PolicyScope;
 use crate::bind::tree::OutputColumn;
 use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::binding::BindCache;
 use crate::engine::context::now_micros;
 use crate::engine::run::{BoundExecutable, Runner, output_of};
 use crate::error::{STALE_STATEMENT_ROUTINE, SqlError, SqlState};
@@ -17,14 +15,6 @@ use crate::parse::statement::StatementClass;
 use crate::parse::{Parsed, Statement};
 use crate::types::Oid;
 use crate::types::backend::ListedStatement;
-
-/// The result of binding.
-struct Cached {
-    /// Versions of the shared catalog and of the session's temporary objects.
-    versions: (u64, u64),
-    search_path: Arc<[String]>,
-    bound: BoundExecutable,
-}
 
 /// A prepared statement.
 pub(crate) struct Prepared {
@@ -35,7 +25,7 @@ pub(crate) struct Prepared {
     pub(crate) output: Option<Arc<[OutputColumn]>>,
     /// The statement inside DECLARE or EXPLAIN, which takes the parameters.
     pub(crate) inner: Option<Arc<Prepared>>,
-    cache: Mutex<Option<Cached>>,
+    cache: BindCache,
     /// Shared with its row of `pg_prepared_statements`.
     executions: Arc<AtomicU64>,
 }
@@ -81,7 +71,7 @@ impl Prepared {
                 .map_or_else(Vec::new, |inner| inner.params.clone()),
             output,
             inner: inner.map(Arc::new),
-            cache: Mutex::new(None),
+            cache: BindCache::default(),
             executions: Arc::default(),
         }
     }
@@ -94,28 +84,24 @@ impl Prepared {
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<Self, SqlError> {
         let as_of = parsed.as_of.as_ref();
-        let bound = runner.bind_as_of(catalog, &parsed.statement, as_of, declared)?;
-        let output = output_of(&bound.statement);
-        let params = bound.params.clone();
-        let cached = Cached {
-            versions: catalog.versions(),
-            search_path: Arc::clone(&runner.values.search_path),
-            bound,
-        };
+        let cache = BindCache::default();
+        let bound = cache.get_or_bind(runner, catalog, || {
+            runner.bind_as_of(catalog, &parsed.statement, as_of, declared)
+        })?;
+        let (output, params) = (output_of(&bound.statement), bound.params);
         Ok(Self {
             parsed,
             params,
             output,
             inner: None,
-            cache: Mutex::new(Some(cached)),
+            cache,
             executions: Arc::default(),
         })
     }
 
     /// Whether it contains a potentially slow function call.
     pub(crate) fn is_long(&self) -> bool {
-        let cache = self.cache.lock();
-        cache.as_ref().is_some_and(|cached| cached.bound.is_long)
+        self.cache.is_long()
     }
 
     /// The statement as it is bound under this catalog.
@@ -125,18 +111,15 @@ impl Prepared {
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<BoundExecutable, SqlError> {
         self.executions.fetch_add(1, Ordering::Relaxed);
-        let mut cache = self.cache.lock();
-        if let Some(cached) = cache.as_ref()
-            && cached.versions == catalog.versions()
-            && (Arc::ptr_eq(&cached.search_path, &runner.values.search_path)
-                || cached.search_path == runner.values.search_path)
-            && cached
-                .bound
-                .policy_scope
-                .is_none_or(|scope| scope == PolicyScope::of(catalog, &*runner.eval(catalog)))
-        {
-            return Ok(cached.bound.clone());
-        }
+        self.cache
+            .get_or_bind(runner, catalog, || self.bind_again(runner, catalog))
+    }
+
+    fn bind_again(
+        &self,
+        runner: &Runner,
+        catalog: &Arc<CatalogSnapshot>,
+    ) -> Result<BoundExecutable, SqlError> {
         let as_of = self.parsed.as_of.as_ref();
         let bound = runner.bind_as_of(catalog, &self.parsed.statement, as_of, &self.params)?;
         let same = match (&self.output, output_of(&bound.statement)) {
@@ -152,11 +135,6 @@ impl Prepared {
             error.0.routine = Some(STALE_STATEMENT_ROUTINE);
             return Err(error);
         }
-        *cache = Some(Cached {
-            versions: catalog.versions(),
-            search_path: Arc::clone(&runner.values.search_path),
-            bound: bound.clone(),
-        });
         Ok(bound)
     }
 }

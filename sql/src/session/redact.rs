@@ -47,7 +47,7 @@ impl Session {
     pub fn redacted(&self, mut error: SqlError) -> SqlError {
         let shows_values = error.state.code().starts_with("23")
             || error.state == SqlState::WITH_CHECK_OPTION_VIOLATION;
-        if shows_values && error.detail.is_some() {
+        if shows_values && error.detail.is_some() && !error.is_raised() {
             let (role, catalog) = &self.last_rights;
             let catalog = catalog
                 .clone()

@@ -221,12 +221,12 @@ impl Session {
         work: &StatementToRun<'_>,
         params: Arc<[Datum]>,
         values: &Arc<SettingValues>,
-        outcome: Outcome,
+        (outcome, may_write): (Outcome, bool),
     ) -> Outcome {
         // A query outside a block usually ends its transaction, so it is not logged.
-        let is_loggable = self.in_block() || matches!(outcome, Outcome::Done(_));
+        let is_loggable = self.in_block() || may_write;
         let prepared = match work {
-            StatementToRun::Unprepared(_) => None,
+            StatementToRun::Unprepared(_) | StatementToRun::Embedded(..) => None,
             StatementToRun::Prepared(prepared) => Some(prepared),
         };
         if let Some(tx) = self.transaction.as_mut().filter(|_| !is_loggable) {
@@ -377,7 +377,10 @@ impl Session {
                         self.source_as_of = as_of;
                         Outcome::Done(tag?)
                     }
-                    statement if is_query_or_dml(statement) => {
+                    statement
+                        if is_query_or_dml(statement)
+                            || matches!(statement, parse::Statement::Do(_)) =>
+                    {
                         let work = StatementToRun::Unprepared(statement);
                         self.run_with_retries(&work, params, false).await?
                     }
@@ -395,19 +398,16 @@ fn has_order_by(work: &StatementToRun<'_>) -> bool {
         query.order_by.is_some()
             || matches!(&*query.body, SetExpr::Query(inner) if is_sorted(inner))
     }
-    let statement = match work {
-        StatementToRun::Unprepared(statement) => *statement,
-        StatementToRun::Prepared(prepared) => &prepared.parsed.statement,
-    };
-    matches!(statement, parse::Statement::Query(query) if is_sorted(query))
+    matches!(work.statement(), parse::Statement::Query(query) if is_sorted(query))
 }
 
 /// Whether an error is a serialization failure or a deadlock.
 pub(super) fn is_conflict(error: &SqlError) -> bool {
-    matches!(
-        error.state,
-        SqlState::SERIALIZATION_FAILURE | SqlState::DEADLOCK_DETECTED
-    )
+    !error.is_raised()
+        && matches!(
+            error.state,
+            SqlState::SERIALIZATION_FAILURE | SqlState::DEADLOCK_DETECTED
+        )
 }
 
 #[cfg(test)]

@@ -20,16 +20,20 @@ use datafusion::common::HashMap;
 use futures::FutureExt;
 use pontoon_kv::Timestamp;
 
+use super::calls::{Caller, Nesting, StateBeforeCalls};
 use super::cursor::Cursor;
 use super::extended::Portal;
 use super::prepared::Prepared;
 use super::transaction::Transaction;
 use crate::bind::tree::BoundStatement;
+use crate::bind::user_function::FunctionCalls;
+use crate::bind::variable::Variables;
 use crate::catalog::desc::CatalogSnapshot;
 use crate::catalog::temporary::TEMPORARY;
 use crate::ddl;
+use crate::engine::binding::EmbeddedBinding;
 use crate::engine::cancel::{CancelHandle, Interrupts};
-use crate::engine::context::{SharedSession, now_micros};
+use crate::engine::context::{SharedSession, StatementContext, now_micros};
 use crate::engine::identity::with_usable_path;
 use crate::engine::lock_log::LockLog;
 use crate::engine::registry::Registration;
@@ -60,13 +64,22 @@ pub(crate) enum StatementToRun<'a> {
     Unprepared(&'a Statement),
     /// A prepared one.
     Prepared(Arc<Prepared>),
+    /// One of a function.
+    Embedded(&'a Statement, &'a EmbeddedBinding),
 }
 
 impl StatementToRun<'_> {
+    pub(super) fn statement(&self) -> &Statement {
+        match self {
+            Self::Unprepared(statement) | Self::Embedded(statement, _) => statement,
+            Self::Prepared(prepared) => &prepared.parsed.statement,
+        }
+    }
+
     /// The `statement` nested in this DECLARE or EXPLAIN, in its prepared form if it has one.
     pub(super) fn inner<'s>(&self, statement: &'s Statement) -> StatementToRun<'s> {
         let prepared = match self {
-            Self::Unprepared(_) => None,
+            Self::Unprepared(_) | Self::Embedded(..) => None,
             Self::Prepared(prepared) => prepared.inner.clone(),
         };
         prepared.map_or(
@@ -83,6 +96,7 @@ impl StatementToRun<'_> {
         match self {
             Self::Unprepared(statement) => runner.bind(catalog, statement, &[]),
             Self::Prepared(prepared) => prepared.bound(runner, catalog),
+            Self::Embedded(statement, binding) => binding.bound(statement, runner, catalog),
         }
     }
 }
@@ -119,15 +133,37 @@ pub struct Session {
     pub(super) statistics_key: Option<(i64, Arc<str>)>,
     /// Statements that the client has sent ahead, next to run first, so that their rows can be prefetched.
     pub(super) pipelined_statements: VecDeque<PipelinedStatement>,
-    /// Keeps the session in this node's list of open sessions.
-    _registration: Registration,
+    /// Runs the functions of a statement that cannot keep their effects.
+    pub(super) caller: Arc<Caller>,
+    /// The variables of a function, while a utility statement of it runs.
+    pub(super) variables: Option<Arc<Variables>>,
+    /// Keeps a client's session in this node's list of open sessions.
+    _registration: Option<Registration>,
 }
 
 impl Session {
     pub(crate) fn new(shared: SharedSession) -> Self {
         let shared = Arc::new(shared);
         Self {
-            _registration: Registration::of(&shared),
+            _registration: Some(Registration::of(&shared)),
+            ..Self::unregistered(shared, Nesting::default())
+        }
+    }
+
+    /// The session for the statements of a function that the statement of `cx` calls.
+    pub(super) fn within(cx: &StatementContext, nesting: Nesting) -> Self {
+        Self {
+            statement_time: cx.statement_time,
+            deadline: cx.interrupts.deadline,
+            ..Self::unregistered(Arc::clone(&cx.shared), nesting)
+        }
+    }
+
+    fn unregistered(shared: Arc<SharedSession>, nesting: Nesting) -> Self {
+        Self {
+            _registration: None,
+            caller: Arc::new(Caller::within(nesting)),
+            variables: None,
             last_rights: (shared.login_role, None),
             shared,
             transaction: None,
@@ -265,7 +301,7 @@ impl Session {
             }) => Arc::clone(catalog),
             _ => fallback.unwrap_or_else(|| self.shared.catalog.latest()),
         };
-        Arc::new(crate::engine::context::StatementContext {
+        Arc::new(StatementContext {
             shared: Arc::clone(&self.shared),
             catalog,
             values: self.shared.values(),
@@ -275,6 +311,7 @@ impl Session {
             modes: DeclaredModes::default(),
             read_only: false,
             txn: None,
+            functions: None,
         })
     }
 
@@ -344,6 +381,7 @@ impl Session {
             txn.observe_waits(LockLog::of(&shared));
         }
         let source_as_of = self.source_as_of;
+        let (caller, variables) = (Arc::clone(&self.caller), self.variables.clone());
         let tx = self.transaction();
         if tx.statements == 0 && !tx.block {
             tx.start_time = statement_time;
@@ -362,6 +400,8 @@ impl Session {
             modes: tx.modes,
             read_only: tx.read_only,
             source_as_of,
+            functions: Some(caller),
+            variables,
         }
     }
 
@@ -506,16 +546,11 @@ impl Session {
             // Bind again: slow calls are constant-folded only on the pool, where they block no other session.
             bound = work.bound(&runner, &catalog)?;
         }
-        let BoundExecutable {
-            statement: bound,
-            dependencies,
-            ..
-        } = bound;
-        let writes = bound.target_table().is_some();
+        self.caller.nesting.check(&bound.statement)?;
         if runner.read_only {
-            check_read_only(&bound)?;
+            check_read_only(&bound.statement)?;
         }
-        if let Some(table) = bound.target_table() {
+        if let Some(table) = bound.statement.target_table() {
             if runner.is_contended(table)
                 && interrupts
                     .run(runner.wait_for_schema_change(table).boxed())
@@ -525,25 +560,22 @@ impl Session {
             }
             self.shared.catalog.require_unchanged(&runner.txn);
         }
-        if let Some(rows) = &dependencies {
+        if let Some(rows) = bound
+            .dependencies
+            .as_ref()
+            .filter(|_| !self.shares_snapshot())
+        {
             runner.txn.narrow_catalog_dependencies(rows);
         }
-        let context = runner.context(&catalog, Arc::clone(&params));
-        if self.shared.engine.db.has_peers()
-            && let Some(prefetch) = self.prefetch(&bound, &context, &runner)
-        {
-            interrupts.run(prefetch.map(Ok).boxed()).await?;
+        let before =
+            (bound.calls != FunctionCalls::None).then(|| StateBeforeCalls::of(&self.shared));
+        let outcome = self
+            .execute_bound((work, &bound), (&runner, &catalog), params, is_whole_txn)
+            .await;
+        if let Some(before) = before.filter(|_| outcome.as_ref().is_err_and(is_conflict)) {
+            before.restore(&self.shared);
         }
-        let mut outcome = interrupts
-            .run(Box::pin(exec::execute(&bound, context)))
-            .await?;
-        if writes && is_whole_txn {
-            self.commit_sole_statement().await?;
-        } else {
-            self.transaction().statements += 1;
-            outcome = self.record_for_replay(work, params, &runner.values, outcome);
-        }
-        Ok(match outcome {
+        Ok(match outcome? {
             Outcome::Rows {
                 columns,
                 source,
@@ -558,6 +590,40 @@ impl Session {
             },
             other => other,
         })
+    }
+
+    /// Runs a bound statement, and then commits it or logs it for a replay.
+    async fn execute_bound(
+        &mut self,
+        (work, bound): (&StatementToRun<'_>, &BoundExecutable),
+        (runner, catalog): (&Runner, &Arc<CatalogSnapshot>),
+        params: Arc<[Datum]>,
+        is_whole_txn: bool,
+    ) -> Result<Outcome, SqlError> {
+        let running = if bound.calls == FunctionCalls::None || self.shares_snapshot() {
+            let context = runner.context(catalog, Arc::clone(&params));
+            if self.shared.engine.db.has_peers()
+                && bound.calls == FunctionCalls::None
+                && let Some(prefetch) = self.prefetch(&bound.statement, &context, runner)
+            {
+                runner.interrupts.run(prefetch.map(Ok).boxed()).await?;
+            }
+            exec::execute(&bound.statement, context).boxed()
+        } else {
+            self.execute_with_calls(bound, runner.clone(), catalog, Arc::clone(&params))
+                .boxed()
+        };
+        let mut outcome = runner.interrupts.run(running).await?;
+        if let Statement::Do(_) = work.statement() {
+            outcome = Outcome::Done("DO".to_owned());
+        }
+        let may_write =
+            bound.statement.target_table().is_some() || bound.calls == FunctionCalls::Volatile;
+        if may_write && is_whole_txn {
+            return self.commit_sole_statement().await.map(|()| outcome);
+        }
+        self.transaction().statements += 1;
+        Ok(self.record_for_replay(work, params, &runner.values, (outcome, may_write)))
     }
 
     /// Runs a schema change, with a restart or replay after a conflict.

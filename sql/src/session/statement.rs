@@ -63,6 +63,10 @@ impl Session {
             | Statement::Delete(..)
             | Statement::Merge(..)
             | Statement::WithWrites(..) => self.run_bound(&work, params, is_whole_txn).await,
+            Statement::Do(_) => {
+                self.run_bound(&StatementToRun::Unprepared(statement), params, is_whole_txn)
+                    .await
+            }
             Statement::Ddl(change) => self.change_schema(change, is_whole_txn).await,
             Statement::Empty => Ok(Outcome::Empty),
             Statement::Begin(modes, tag) => {

@@ -18,6 +18,8 @@ mod catalog_cache;
 mod catalog_keys;
 mod concurrent;
 mod copy_input;
+mod extensions;
+mod functions;
 mod indexes;
 mod inverted;
 mod limits;
@@ -35,11 +37,15 @@ async fn engine() -> Arc<Engine> {
 }
 
 fn connect(engine: &Arc<Engine>) -> Client {
+    connect_to(engine, "postgres")
+}
+
+fn connect_to(engine: &Arc<Engine>, database: &str) -> Client {
     // Sessions that share a pid would deadlock whenever one waits for the other.
     static NEXT_PID: AtomicI32 = AtomicI32::new(100);
     let start = SessionStart {
         user: "postgres".into(),
-        database: "postgres".into(),
+        database: database.into(),
         settings: Vec::new(),
         pid: NEXT_PID.fetch_add(1, Ordering::Relaxed),
         endpoints: Some(loopback()),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use pontoon_kv::{IsolationLevel, Timestamp, Txn, TxnOptions};
 
+use super::calls::CallEffects;
 use super::cursor::Cursor;
 use super::state::Session;
 use crate::catalog::desc::CatalogSnapshot;
@@ -69,6 +70,8 @@ pub(crate) struct Transaction {
     pub(crate) statements: u32,
     /// The replay log; `None` once replay is impossible.
     pub(super) replay_log: Option<ReplayLog>,
+    /// A function has run a statement that a replay cannot repeat.
+    pub(super) prevents_replay: bool,
     /// Number of savepoints ever set in it, including released ones.
     pub(super) savepoints_set: u64,
     savepoints: Vec<SavepointEntry>,
@@ -101,6 +104,24 @@ pub(super) fn warning(state: SqlState, message: &'static str) -> SqlError {
 }
 
 impl Transaction {
+    pub(super) fn call_effects(&self) -> Result<CallEffects, SqlError> {
+        Ok(CallEffects {
+            catalog: self
+                .catalog
+                .clone()
+                .ok_or_else(|| SqlError::internal("a call outside a statement"))?,
+            has_changed_catalog: self.has_changed_catalog,
+            prevents_replay: self.prevents_replay,
+        })
+    }
+
+    pub(super) fn take_over(&mut self, effects: &CallEffects) {
+        self.catalog = Some(Arc::clone(&effects.catalog));
+        self.has_changed_catalog = effects.has_changed_catalog;
+        self.prevents_replay = effects.prevents_replay;
+        self.replay_log.take_if(|_| effects.prevents_replay);
+    }
+
     /// Whether it has run a query, a write or a schema change, or holds a savepoint.
     pub(super) fn has_begun(&self) -> bool {
         self.statements > 0 || !self.savepoints.is_empty()
@@ -158,6 +179,7 @@ impl Session {
                 start_time: now_micros(),
                 statements: 0,
                 replay_log: (!values.read_only).then(ReplayLog::default),
+                prevents_replay: false,
                 savepoints_set: 0,
                 savepoints: Vec::new(),
                 settings: settings.save(),
@@ -174,6 +196,15 @@ impl Session {
     pub(crate) async fn begin_kv_statement(
         &mut self,
     ) -> Result<(Txn, Arc<CatalogSnapshot>), SqlError> {
+        if self.shares_snapshot()
+            && let Some(Transaction {
+                txn: Some(txn),
+                catalog: Some(catalog),
+                ..
+            }) = &self.transaction
+        {
+            return Ok((txn.clone(), Arc::clone(catalog)));
+        }
         let interrupts = self.interrupts();
         interrupts.run(self.begin_uninterrupted()).await
     }
@@ -555,7 +586,9 @@ impl Session {
         }
         let (txn, _) = self.begin_kv_statement().await?;
         // Declares that no catalog change conflicts with this statement.
-        txn.narrow_catalog_dependencies(&[]);
+        if !self.shares_snapshot() {
+            txn.narrow_catalog_dependencies(&[]);
+        }
         let settings = self.shared.settings.lock().save();
         let advisory = self.shared.advisory.transaction_hold_count();
         let deferred = self.shared.deferred.mark();

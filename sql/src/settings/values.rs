@@ -24,6 +24,8 @@ pub(crate) struct SessionRoles {
     pub(crate) session: (Oid, String),
     /// The role of SET ROLE.
     pub(crate) role: Option<(Oid, String)>,
+    /// The role as which the running function acts, whatever SET ROLE says.
+    pub(crate) definer: Option<(Oid, String)>,
     /// What the variable `is_superuser` reports. The catalog decides about rights.
     pub(crate) is_superuser: bool,
 }
@@ -33,6 +35,7 @@ impl Default for SessionRoles {
         Self {
             session: (POSTGRES_ROLE, "postgres".to_owned()),
             role: None,
+            definer: None,
             is_superuser: true,
         }
     }
@@ -41,7 +44,14 @@ impl Default for SessionRoles {
 impl SessionRoles {
     /// `current_user`.
     pub(crate) fn current(&self) -> Oid {
-        self.role.as_ref().unwrap_or(&self.session).0
+        self.acting().0
+    }
+
+    fn acting(&self) -> &(Oid, String) {
+        self.definer
+            .as_ref()
+            .or(self.role.as_ref())
+            .unwrap_or(&self.session)
     }
 }
 
@@ -204,6 +214,21 @@ impl SettingValues {
         }
     }
 
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        self.changed == other.changed && self.identity == other.identity
+    }
+
+    /// Sets the parsed copy of `search_path`.
+    pub(crate) fn set_search_path(&mut self, canonical: &str) {
+        let (_, user) = self.identity.acting();
+        let names = variables::split_names(canonical)
+            .unwrap_or_default()
+            .into_iter();
+        self.search_path = names
+            .map(|name| if name == "$user" { user.clone() } else { name })
+            .collect();
+    }
+
     /// Updates the parsed copy of `variable`.
     fn derive(&mut self, variable: &Variable, canonical: &str) {
         let number = || canonical.parse().unwrap_or(0);
@@ -241,19 +266,7 @@ impl SettingValues {
             "default_transaction_deferrable" => self.modes.is_deferrable = canonical == "on",
             "default_transaction_read_only" => self.read_only = canonical == "on",
             "session_replication_role" => self.is_replica = canonical == "replica",
-            "search_path" => {
-                let (_, user) = self
-                    .identity
-                    .role
-                    .as_ref()
-                    .unwrap_or(&self.identity.session);
-                let names = variables::split_names(canonical)
-                    .unwrap_or_default()
-                    .into_iter();
-                self.search_path = names
-                    .map(|name| if name == "$user" { user.clone() } else { name })
-                    .collect();
-            }
+            "search_path" => self.set_search_path(canonical),
             "pontoon.broadcast_max" => {
                 let bytes = number().saturating_mul(1_024);
                 self.broadcast_max_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);

@@ -198,6 +198,14 @@ pub trait EvalContext: Send + Sync {
     fn advisory(&self, _call: AdvisoryCall) -> Result<bool, SqlError> {
         Err(SqlError::unsupported("an advisory lock here"))
     }
+    /// Runs a user-defined function for the arguments of an internal call. Returns its value, or one for each row.
+    fn call_function(&self, _args: &[Datum]) -> Result<Vec<Datum>, SqlError> {
+        Err(SqlError::unsupported("a user-defined function here"))
+    }
+    /// Whether a statement that has called the running function holds old rows of a table.
+    fn is_changed_by_caller(&self, _table: Oid) -> bool {
+        false
+    }
     /// Sends a notification when the transaction commits.
     fn notify(&self, _channel: &str, _payload: &str) -> Result<(), SqlError> {
         Err(SqlError::unsupported("pg_notify here"))

@@ -1,18 +1,78 @@
-//! [`FunctionDesc`]: a user-defined function. Its body is one SQL query, which the binder expands in each call.
+//! [`FunctionDesc`]: a user-defined function. [`CallSignature`]: its types in one call.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::acl::Grants;
+use super::body::array_of;
+use super::datum::Datum;
 use super::format_type::without_typmod;
 use super::oid::Oid;
 use super::user::UserTypes;
+use crate::parse::function::ParameterMode;
 use crate::parse::keywords::quoted;
 
 /// The COST of a function that declares none.
 pub(crate) const DEFAULT_COST: f32 = 100.0;
 
-/// A function in `LANGUAGE sql`.
+/// The ROWS of a set-returning function that declares none.
+pub(crate) const DEFAULT_ROWS: f32 = 1_000.0;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Language {
+    #[default]
+    Sql,
+    Plpgsql,
+}
+
+/// A parameter of any mode.
+pub(crate) struct Parameter<'a> {
+    pub(crate) mode: ParameterMode,
+    pub(crate) name: &'a str,
+    pub(crate) ty: Oid,
+    pub(crate) default: Option<&'a str>,
+}
+
+/// The types of a function in one call, none of them polymorphic.
+#[derive(Default)]
+pub(crate) struct CallSignature {
+    pub(crate) function: Oid,
+    pub(crate) result: Oid,
+    pub(crate) inputs: Vec<Oid>,
+    /// The types of the output parameters, or of the call's column definition list.
+    pub(crate) columns: Vec<Oid>,
+}
+
+impl CallSignature {
+    pub(crate) fn to_datum(&self) -> Datum {
+        let all = [&self.function, &self.result]
+            .into_iter()
+            .chain(&self.inputs)
+            .chain(&self.columns);
+        array_of(Oid::OID, all.copied().map(Datum::Oid))
+    }
+
+    pub(crate) fn from_datum(array: &Datum, inputs: usize) -> Option<Self> {
+        let mut all = array.elements().iter().map_while(|item| {
+            if let Datum::Oid(oid) = item {
+                Some(*oid)
+            } else {
+                None
+            }
+        });
+        Some(Self {
+            function: all.next()?,
+            result: all.next()?,
+            inputs: all.by_ref().take(inputs).collect(),
+            columns: all.collect(),
+        })
+    }
+}
+
+/// A function in SQL or PL/pgSQL.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct FunctionDesc {
     pub(crate) oid: Oid,
     pub(crate) name: String,
@@ -20,12 +80,12 @@ pub struct FunctionDesc {
     pub(crate) owner: Oid,
     pub(crate) comment: Option<String>,
     pub(crate) grants: Grants,
-    /// The types of the parameters. Like `result`, they can be domains.
+    /// The types of the input parameters. Like `result`, they can be domains.
     pub(crate) parameter_types: Vec<Oid>,
-    /// The name of each parameter; empty if it has none.
+    /// The name of each input parameter; empty if it has none.
     pub(crate) parameter_names: Vec<String>,
     pub(crate) result: Oid,
-    /// The query as it was written. Its names resolve by the caller's search path.
+    /// The body as it was written. Its names resolve by the caller's search path.
     pub(crate) body: String,
     /// provolatile.
     pub(crate) volatility: char,
@@ -34,13 +94,93 @@ pub struct FunctionDesc {
     pub(crate) is_strict: bool,
     pub(crate) is_leakproof: bool,
     pub(crate) cost: f32,
+    pub(crate) rows: f32,
+    pub(crate) language: Language,
+    /// The defaults of the last input parameters, as stored SQL.
+    pub(crate) defaults: Vec<String>,
+    /// The name and the type of each output parameter.
+    pub(crate) outputs: Vec<(String, Oid)>,
+    /// The mode of each parameter, in the written order; empty if all are IN.
+    pub(crate) modes: Vec<ParameterMode>,
+    pub(crate) returns_set: bool,
+    pub(crate) is_security_definer: bool,
+    /// The variables and values of its SET clauses.
+    pub(crate) settings: Vec<(String, String)>,
 }
 
 impl FunctionDesc {
-    /// The user-defined types and extensions without which it cannot exist.
-    pub(crate) fn required_types(&self) -> impl Iterator<Item = Oid> {
-        let types = self.parameter_types.iter().chain([&self.result]);
-        types.filter_map(|ty| ty.defining_object())
+    /// The function that DO runs.
+    pub(crate) fn code_block(body: &str) -> Self {
+        Self {
+            name: "inline_code_block".to_owned(),
+            result: Oid::VOID,
+            body: body.to_owned(),
+            volatility: 'v',
+            language: Language::Plpgsql,
+            ..Self::default()
+        }
+    }
+
+    /// The types of its parameters and its result.
+    pub(crate) fn types(&self) -> impl Iterator<Item = Oid> {
+        self.parameters().map(|own| own.ty).chain([self.result])
+    }
+
+    pub(crate) fn is_variadic(&self) -> bool {
+        self.modes.contains(&ParameterMode::Variadic)
+    }
+
+    /// The default of the input parameter with this index.
+    pub(crate) fn default_of(&self, input: usize) -> Option<&str> {
+        let at = (input + self.defaults.len()).checked_sub(self.parameter_types.len())?;
+        self.defaults.get(at).map(String::as_str)
+    }
+
+    /// All parameters, in the written order.
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = Parameter<'_>> {
+        let mut inputs = self
+            .parameter_names
+            .iter()
+            .zip(&self.parameter_types)
+            .enumerate();
+        let mut outputs = self.outputs.iter();
+        let modes = self
+            .modes
+            .iter()
+            .copied()
+            .chain(std::iter::repeat(ParameterMode::In));
+        modes.map_while(move |mode| {
+            let output = mode.is_output().then(|| outputs.next()).flatten();
+            let (name, &ty, default) = match mode.is_input() {
+                true => inputs
+                    .next()
+                    .map(|(at, (name, ty))| (name, ty, self.default_of(at)))?,
+                false => output.map(|(name, ty)| (name, ty, None))?,
+            };
+            Some(Parameter {
+                mode,
+                name,
+                ty,
+                default,
+            })
+        })
+    }
+
+    /// The parameters that its body can name.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = Parameter<'_>> {
+        self.parameters()
+            .filter(|own| own.mode.is_input() || self.language == Language::Plpgsql)
+    }
+
+    /// The name of the result's column for each output parameter.
+    pub(crate) fn output_names(&self) -> impl Iterator<Item = Arc<str>> {
+        self.outputs
+            .iter()
+            .zip(1..)
+            .map(|((name, _), number)| match name.as_str() {
+                "" => format!("column{number}").into(),
+                name => name.into(),
+            })
     }
 
     /// Its name as SQL, after its schema unless the name alone finds it.

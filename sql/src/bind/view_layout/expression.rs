@@ -8,14 +8,14 @@ use sqlparser::ast::{
 };
 
 use super::record::{ViewLayout, address};
-use crate::bind::call::{CallParts, split};
+use crate::bind::call::{CallParts, split_among};
 use crate::bind::context::BindContext;
 use crate::bind::deparse::{Deparser, identifier};
 use crate::bind::expr::row_items;
 use crate::bind::names::Level;
 use crate::bind::position::{of_operator, strip_parens};
 use crate::bind::tree::{CastKind, ColId, Expr};
-use crate::bind::user_function::UNEXPANDED;
+use crate::bind::user_function::{as_user_call, is_user_call};
 use crate::bind::view_text::table_of;
 use crate::catalog::pretty::pretty;
 use crate::error::SqlError;
@@ -80,7 +80,7 @@ impl QueryPrinter<'_> {
                 (_, Expr::Case { .. }) => self.case(e, None),
                 (_, Expr::Column(..) | Expr::Row(_, Some(_))) => None,
                 (_, Expr::Call { function, .. })
-                    if function.name.starts_with("pontoon") && function.name != UNEXPANDED =>
+                    if function.name.starts_with("pontoon") && !is_user_call(function.name) =>
                 {
                     None
                 }
@@ -234,7 +234,7 @@ impl QueryPrinter<'_> {
         if let FunctionArguments::Subquery(query) = &call.args {
             return Some(Some(format!("ARRAY{}", self.subquery(query)?)));
         }
-        let parts = split(call).ok()?;
+        let parts = split_among(call, &[]).ok()?;
         Some(Some(match (parts.name.as_str(), bound) {
             (name, _) if matches!(call.args, FunctionArguments::None) => name.to_uppercase(),
             ("pg_typeof" | "pg_collation_for", _) => return None,
@@ -282,6 +282,9 @@ impl QueryPrinter<'_> {
             .chain(windows)
             .chain(sets)
             .find(|(.., column)| column.id == id)?;
+        if let Some((name, args)) = as_user_call(function, args) {
+            return Some(format!("{name}({})", self.arguments(args)?));
+        }
         let mut out = catalog_text::built_in_name(function.oid, identifier(function.name));
         out.push_str(if parts.distinct { "(DISTINCT " } else { "(" });
         append(

@@ -91,7 +91,9 @@ impl Executor {
         };
         let listing = Listing::of(&self.cx.catalog, kind, &values);
         let rows = self.computed_table(table, positions, &listing).await?;
-        self.filter(rows, scan, conditions, outer).await.map(Some)
+        self.filter(rows, scan, conditions, outer, None)
+            .await
+            .map(Some)
     }
 
     /// The rows of a virtual table, with the columns at these positions.

@@ -78,8 +78,8 @@ impl Executor {
         exchange_inputs: Vec<ExchangeInput>,
         depth: usize,
     ) -> Arc<Self> {
-        if let Some(step) = &cx.step {
-            cx.txn = step.state.reader.clone();
+        if let Some(reader) = &cx.reader {
+            cx.txn = reader.clone();
         }
         Arc::new(Self {
             cx,
@@ -236,7 +236,7 @@ impl Executor {
             Op::ProjectSet { input, sets } => self.project_set(input, sets, outer).await,
             Op::Filter { input, conditions } => {
                 let rows = self.run(input, outer, None).await?;
-                self.filter(rows, input, conditions, outer).await
+                self.filter(rows, input, conditions, outer, wanted).await
             }
             Op::Join { .. } => self.join(plan, outer).await,
             Op::Aggregate { .. } => self.aggregate(plan, outer).await,
@@ -302,17 +302,18 @@ impl Executor {
         }
     }
 
-    /// Those of `rows`, which have the columns of `input`, that satisfy all conditions.
+    /// The first `wanted` of `rows`, which have the columns of `input`, that satisfy all conditions.
     pub(super) async fn filter(
         &self,
         mut rows: Vec<Values>,
         input: &Plan,
         conditions: &[Expr],
         outer: Option<&Env<'_>>,
+        wanted: Option<u64>,
     ) -> Result<Vec<Values>, SqlError> {
         let slots = Slots::new(&input.columns);
         let subqueries = Subqueries::of(conditions);
-        if subqueries.is_empty() {
+        if subqueries.is_empty() && wanted.is_none() {
             let (mut failed, mut n) = (None, 0);
             rows.retain(|row| {
                 let env = Env::new(&slots, row, outer);
@@ -333,6 +334,9 @@ impl Executor {
         let (heavy, light): (Vec<_>, Vec<_>) = conditions.iter().partition(|c| c.has_subquery());
         let mut out = Vec::new();
         'rows: for (n, row) in rows.into_iter().enumerate() {
+            if wanted == Some(out.len() as u64) {
+                break;
+            }
             self.check_interrupt(n)?;
             let env = Env::new(&slots, &row, outer);
             for condition in &light {

@@ -130,6 +130,7 @@ impl Database {
 
     pub(crate) async fn context(&self, params: Vec<Datum>) -> ExecContext {
         ExecContext {
+            reader: None,
             txn: self.db.begin(TxnOptions::default()).await.expect("begin"),
             catalog: Arc::new(CatalogSnapshot::default()),
             eval: Arc::new(FixedContext::UTC),

@@ -513,8 +513,9 @@ pub(super) async fn prepare_exprs(
             let env = Env::new(&slots, &[], None);
             match executor.subquery(query, &env).await {
                 Ok(rows) => results.push((query.id, rows)),
-                // The row engine raises the error only if a row needs the subquery.
-                Err(e) if e.is_data_error() => return Ok(None),
+                // The row engine raises the error only if a row needs the subquery. A context shows that
+                // the error comes from a function.
+                Err(e) if e.is_data_error() || e.context.is_some() => return Ok(None),
                 Err(e) => return Err(e),
             }
         }

@@ -246,6 +246,7 @@ pub async fn apply(
     changes: &[RowChange],
     cx: &ExecContext,
 ) -> Result<(), SqlError> {
+    check_not_changed_by_caller(table, cx)?;
     cx.written_tables.note(&cx.txn, table.oid);
     let locked = (cx.catalog.database, table.oid);
     if cx.node_resources.contended_tables.contains(locked) {
@@ -322,6 +323,17 @@ pub async fn apply(
         Some(events) => events.note(table, changes, cx).await,
         None => Ok(()),
     }
+}
+
+/// The calling statement would later remove the index entries of rows that are no longer there.
+fn check_not_changed_by_caller(table: &TableDesc, cx: &ExecContext) -> Result<(), SqlError> {
+    if !cx.eval.is_changed_by_caller(table.oid) {
+        return Ok(());
+    }
+    Err(SqlError::unsupported(
+        "a function that writes a table which its caller updates or deletes from",
+    )
+    .with_table(&table.schema_name, &table.name))
 }
 
 /// Fails if a key that must be unique is added twice, or is among the `taken` ones.

@@ -47,18 +47,14 @@ impl Extension {
         &AVAILABLE
     }
 
-    pub(crate) fn named(name: &str) -> Option<&'static Self> {
-        AVAILABLE.iter().find(|extension| extension.name == name)
-    }
-
     /// The extension with this OID, or with a member of this OID.
     pub(crate) fn of(oid: Oid) -> Option<&'static Self> {
         let oid = oid.extension()?;
         AVAILABLE.iter().find(|extension| extension.oid == oid)
     }
 
-    /// Whether every database has it from the start.
-    pub(crate) fn is_preinstalled(&self) -> bool {
+    /// Whether its members work without it.
+    pub(crate) fn is_built_in(&self) -> bool {
         self.oid.extension().is_none()
     }
 

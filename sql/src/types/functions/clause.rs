@@ -3,7 +3,8 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use crate::error::{SqlError, SqlState};
-use crate::types::body::{Args, DatumResult, Scalar};
+use crate::memory_limit::collect_rows;
+use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
 use crate::types::record::{Field, failing_row};
 use crate::types::registry::EvalContext;
@@ -87,10 +88,14 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pontoon_cursor_key", cursor_key),
     ("pontoon_check_option", check_option),
     ("pontoon_deny", deny),
-    ("pontoon_call", |_, _| {
-        Err(SqlError::internal(
-            "a call of a user-defined function is not expanded",
-        ))
+    ("pontoon_call", |cx, a| {
+        Ok(cx.call_function(a)?.pop().unwrap_or_default())
     }),
     ("pontoon_sample", sample),
 ];
+
+pub(super) const SET_FUNCTIONS: &[SetReturning] = &[(
+    "pontoon_call_set",
+    |cx, a| collect_rows(cx.call_function(a)?.into_iter().map(|value| vec![value])),
+    &[],
+)];

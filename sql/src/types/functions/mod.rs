@@ -71,6 +71,7 @@ pub(super) fn scalars() -> Vec<Scalar> {
 pub(super) fn sets() -> Vec<SetReturning> {
     [
         access::SET_FUNCTIONS,
+        clause::SET_FUNCTIONS,
         notify::SET_FUNCTIONS,
         sequence::SET_FUNCTIONS,
         series::SET_FUNCTIONS,

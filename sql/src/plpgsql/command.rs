@@ -1,0 +1,256 @@
+//! Evaluates the expressions of a body and runs its SQL statements.
+
+use std::sync::Arc;
+
+use super::assign::{TypedValue, Variable, row_value};
+use super::frame::Frame;
+use super::host::StatementResult;
+use crate::bind::tree::{BoundStatement, Expr, Rel};
+use crate::bind::user_function::FunctionCalls;
+use crate::bind::variable::DeclaredType;
+use crate::bind::walk::is_volatile;
+use crate::engine::binding::EmbeddedBinding;
+use crate::engine::run::BoundExecutable;
+use crate::error::{SqlError, SqlState};
+use crate::eval::{NoRow, eval};
+use crate::parse::Statement;
+use crate::parse::plpgsql::dynamic_statements;
+use crate::parse::plpgsql::tree::{Command, Embedded, IntoClause};
+use crate::parse::statement::StatementClass;
+use crate::types::user_function::Language;
+use crate::types::{Datum, Oid, io};
+
+/// The only expression of a query that needs no snapshot: it reads no table, and runs no function's body.
+fn simple_expression(bound: &BoundExecutable) -> Option<&Expr> {
+    let BoundStatement::Query(query) = &bound.statement.statement else {
+        return None;
+    };
+    let Rel::Project { input, exprs } = &query.rel else {
+        return None;
+    };
+    match (&**input, exprs.as_slice()) {
+        (Rel::Unit, [(value, _)])
+            if bound.calls == FunctionCalls::None && !value.has_subquery() =>
+        {
+            Some(value)
+        }
+        _ => None,
+    }
+}
+
+fn parameters<'v>(
+    sql: &Embedded,
+    all: &'v [Variable],
+) -> impl Iterator<Item = &'v Variable> + Clone {
+    sql.slots.iter().filter_map(|slot| all.get(*slot))
+}
+
+fn values(sql: &Embedded, all: &[Variable]) -> Vec<Datum> {
+    parameters(sql, all).map(|own| own.value.clone()).collect()
+}
+
+impl Frame<'_> {
+    fn binding(&self, sql: &Embedded) -> Result<Arc<EmbeddedBinding>, SqlError> {
+        self.routine
+            .binding(sql, parameters(sql, &self.variables).map(|own| &own.actual))
+    }
+
+    /// Names the statement in its error.
+    fn failure_of(&self, sql: &Embedded, mut error: SqlError) -> SqlError {
+        let expression = sql
+            .parsed
+            .text
+            .strip_prefix("SELECT ")
+            .filter(|_| sql.is_expression);
+        let text = expression.unwrap_or(&sql.parsed.text);
+        if let Some(position) = &mut error.0.position {
+            *position = position
+                .saturating_sub(sql.parsed.text.len() - text.len())
+                .max(1);
+            return error.within(text);
+        }
+        match (self.routine.function.language, expression) {
+            (Language::Sql, _) => error,
+            (_, Some(_)) if error.context.is_some() => error,
+            (_, Some(_)) => error.called_from(format!("SQL expression \"{text}\"")),
+            (_, None) => error.called_from(format!("SQL statement \"{text}\"")),
+        }
+    }
+
+    fn run_with(
+        &mut self,
+        sql: &Embedded,
+        binding: &EmbeddedBinding,
+        values: Vec<Datum>,
+        rows_max: usize,
+    ) -> Result<StatementResult, SqlError> {
+        let result = self
+            .host
+            .run((&sql.parsed.statement, binding), values.into(), rows_max);
+        let result = result.map_err(|error| self.failure_of(sql, error))?;
+        self.renew_environment().map(|()| result)
+    }
+
+    /// Runs a statement of the body, and keeps its first `rows_max` rows.
+    pub(super) fn query(
+        &mut self,
+        sql: &Embedded,
+        rows_max: usize,
+    ) -> Result<StatementResult, SqlError> {
+        self.run_with(
+            sql,
+            &*self.binding(sql)?,
+            values(sql, &self.variables),
+            rows_max,
+        )
+    }
+
+    pub(super) fn value(&mut self, sql: &Embedded) -> Result<TypedValue, SqlError> {
+        let env = &self.env;
+        let bound = self
+            .binding(sql)?
+            .bound(&sql.parsed.statement, &env.runner, &env.catalog);
+        let bound = bound.map_err(|error| self.failure_of(sql, error))?;
+        if let Some(expr) = simple_expression(&bound) {
+            bound.statement.check_runnable(&env.catalog, &*env.eval)?;
+            let value = eval(expr, &NoRow, &*env.eval, &values(sql, &self.variables))?;
+            // It may have called `set_config`.
+            if is_volatile(expr) {
+                self.renew_environment()?;
+            }
+            return Ok((value, expr.ty()));
+        }
+        let StatementResult {
+            columns,
+            rows,
+            count,
+        } = self.query(sql, 1)?;
+        match columns.as_deref().unwrap_or_default() {
+            [_] if count > 1 => Err(SqlError::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "query returned more than one row",
+            )),
+            [column] => Ok((
+                rows.into_iter().flatten().next().unwrap_or_default(),
+                column.ty,
+            )),
+            all => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("query returned {} columns", all.len()),
+            )),
+        }
+    }
+
+    pub(super) fn value_as(&mut self, sql: &Embedded, ty: Oid) -> Result<Datum, SqlError> {
+        let value = self.value(sql)?;
+        self.env.convert(value, DeclaredType::plain(ty))
+    }
+
+    /// Whether a condition is true, or absent.
+    pub(super) fn holds(&mut self, condition: Option<&Embedded>) -> Result<bool, SqlError> {
+        condition.map_or(Ok(true), |sql| {
+            Ok(self.value_as(sql, Oid::BOOL)?.as_bool() == Some(true))
+        })
+    }
+
+    /// The value of an expression as a client sees it; `None` for NULL.
+    pub(super) fn text(&mut self, sql: &Embedded) -> Result<Option<String>, SqlError> {
+        let ((value, ty), mut text) = (self.value(sql)?, String::new());
+        io::output(&value, ty, &*self.env.eval, &mut text);
+        Ok((!value.is_null()).then_some(text))
+    }
+
+    /// Runs a command. The result of several statements is that of the last.
+    pub(super) fn command(
+        &mut self,
+        command: &Command,
+        rows_max: usize,
+    ) -> Result<StatementResult, SqlError> {
+        let (text, using) = match command {
+            Command::Static(sql) => return self.query(sql, rows_max),
+            Command::Dynamic(text, using) => (self.text(text)?, using),
+        };
+        let text = text.ok_or_else(|| {
+            SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "query string argument of EXECUTE is null",
+            )
+        })?;
+        let (mut given, mut result) = (Vec::new(), StatementResult::default());
+        for sql in using {
+            let (value, base) = self.value(sql)?;
+            given.push(Variable::new(
+                DeclaredType { base, domain: None },
+                value,
+                &self.env,
+            ));
+        }
+        for sql in &dynamic_statements(&text, given.len())? {
+            let types = parameters(sql, &given)
+                .map(|own| own.actual.clone())
+                .collect();
+            let binding = EmbeddedBinding::new(self.routine.variables(sql, types));
+            result = self.run_with(sql, &binding, values(sql, &given), rows_max)?;
+        }
+        Ok(result)
+    }
+
+    /// Sets ROW_COUNT and FOUND.
+    pub(super) fn note_rows(&mut self, count: usize) -> Result<(), SqlError> {
+        self.row_count = count;
+        self.set_found(count > 0)
+    }
+
+    /// A step that is an SQL statement or EXECUTE.
+    pub(super) fn run_command(
+        &mut self,
+        command: &Command,
+        into: Option<&IntoClause>,
+    ) -> Result<(), SqlError> {
+        let StatementResult {
+            columns,
+            mut rows,
+            count,
+        } = self.command(command, 1)?;
+        let written = match command {
+            Command::Static(sql) => Some(&sql.parsed.statement),
+            Command::Dynamic(..) => None,
+        };
+        let is_write = matches!(
+            written,
+            Some(Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_))
+        );
+        // SELECT INTO takes one row.
+        self.row_count = if written.is_some() && into.is_some() {
+            count.min(1)
+        } else {
+            count
+        };
+        if written.is_some_and(|statement| statement.class() == StatementClass::Bindable) {
+            self.set_found(count > 0)?;
+        }
+        let syntax = |message| SqlError::new(SqlState::SYNTAX_ERROR, message);
+        match (into, columns) {
+            (None, Some(_)) if is_write => Err(syntax("query has no destination for result data")),
+            (None, Some(_)) if written.is_some() => Err(syntax(
+                "query has no destination for result data",
+            )
+            .with_hint("If you want to discard the results of a SELECT, use PERFORM instead.")),
+            (None, _) => Ok(()),
+            (Some(_), None) => Err(syntax("INTO used with a command that cannot return data")),
+            (Some(into), _) if count == 0 && into.is_strict => Err(SqlError::new(
+                SqlState::NO_DATA_FOUND,
+                "query returned no rows",
+            )),
+            (Some(into), _) if count > 1 && (into.is_strict || is_write) => Err(SqlError::new(
+                SqlState::TOO_MANY_ROWS,
+                "query returned more than one row",
+            )
+            .with_hint("Make sure the query returns a single row, or use LIMIT 1.")),
+            (Some(into), Some(columns)) => self.assign_row(
+                &into.targets,
+                row_value(&columns, rows.pop().unwrap_or_default()),
+            ),
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! [`Frame`]: the state of one call.
+
+use std::sync::Arc;
+
+use super::assign::{TypedValue, Variable};
+use super::host::{Environment, Host};
+use super::result::ResultType;
+use super::routine::Routine;
+use crate::bind::variable::DeclaredType;
+use crate::error::SqlError;
+use crate::parse::plpgsql::tree::{Embedded, Slot, TypeOfVariable, VariableDef};
+use crate::types::composite::attributes;
+use crate::types::user_function::{CallSignature, Language};
+use crate::types::{Datum, Oid, UserTypes};
+
+/// The line and the name of a step.
+pub(super) type StepPlace = (usize, &'static str);
+
+pub(super) struct Frame<'a> {
+    pub(super) routine: &'a Routine,
+    pub(super) host: &'a mut dyn Host,
+    /// Renewed after each statement.
+    pub(super) env: Environment,
+    /// By slot.
+    pub(super) variables: Vec<Variable>,
+    /// The slots of the OUT parameters.
+    pub(super) outputs: Vec<Slot>,
+    found: Slot,
+    pub(super) row_count: usize,
+    pub(super) result_type: ResultType,
+    pub(super) results: Vec<Datum>,
+    /// The running step. Line 0 is outside the body.
+    pub(super) place: StepPlace,
+    /// The error whose handler runs, and its origin.
+    pub(super) handled: Option<(SqlError, StepPlace)>,
+}
+
+fn no_slot() -> SqlError {
+    SqlError::internal("a variable has no slot")
+}
+
+/// Whether the rows within a value of a type have other fields under the second catalog. A dropped type has none
+/// that could be read.
+fn is_reshaped(ty: Oid, catalogs: [&dyn UserTypes; 2]) -> bool {
+    let [Some(old), Some(new)] =
+        catalogs.map(|types| attributes(ty.underlying_user_type()?, types))
+    else {
+        return false;
+    };
+    old != new || old.iter().any(|field| is_reshaped(field.ty.oid, catalogs))
+}
+
+impl<'a> Frame<'a> {
+    pub(super) fn new(
+        routine: &'a Routine,
+        signature: &CallSignature,
+        arguments: &[Datum],
+        host: &'a mut dyn Host,
+    ) -> Result<Self, SqlError> {
+        let (env, mut variables, mut outputs) = (host.environment()?, Vec::new(), Vec::new());
+        let (mut inputs, mut columns) = (
+            signature.inputs.iter().zip(arguments),
+            signature.columns.iter(),
+        );
+        for parameter in routine.function.variables() {
+            let input = parameter.mode.is_input().then(|| inputs.next()).flatten();
+            let output = parameter.mode.is_output().then(|| columns.next()).flatten();
+            outputs.extend(output.map(|_| variables.len()));
+            let (ty, value) = input
+                .or(output.zip(Some(&Datum::Null)))
+                .ok_or_else(no_slot)?;
+            variables.push(Variable::new(
+                DeclaredType::of(*ty, env.eval.types()),
+                value.clone(),
+                &env,
+            ));
+        }
+        let result_type = ResultType::new(
+            &routine.function,
+            signature.result,
+            &signature.columns,
+            &env,
+        );
+        variables.push(Variable::new(result_type.declared, Datum::Null, &env));
+        let found = variables.len();
+        // Every other variable gets its type from the step that declares it.
+        let like_found = Variable::new(DeclaredType::plain(Oid::BOOL), Datum::Bool(false), &env);
+        variables.resize(routine.program.variables.len().max(found + 1), like_found);
+        Ok(Self {
+            routine,
+            host,
+            env,
+            variables,
+            outputs,
+            found,
+            row_count: 0,
+            result_type,
+            results: Vec::new(),
+            place: (0, ""),
+            handled: None,
+        })
+    }
+
+    pub(super) fn run(mut self) -> Result<Vec<Datum>, SqlError> {
+        match self
+            .steps(&self.routine.program.steps)
+            .and_then(|_| self.finish())
+        {
+            Ok(()) => Ok(self.results),
+            Err(error) => Err(error.called_from(self.context_at(self.place))),
+        }
+    }
+
+    /// Takes the settings and the catalog that a statement has left.
+    pub(super) fn renew_environment(&mut self) -> Result<(), SqlError> {
+        let new = self.host.environment()?;
+        if !Arc::ptr_eq(&new.catalog, &self.env.catalog) {
+            let held = self
+                .variables
+                .iter()
+                .filter(|own| !own.value.is_null())
+                .map(|own| &own.actual);
+            let held = held.flat_map(|own| {
+                own.fields
+                    .iter()
+                    .flat_map(|all| all.iter().map(|(_, ty)| *ty))
+                    .chain([own.ty])
+            });
+            let mut types = held.chain([self.result_type.declared.base]);
+            if types.any(|ty| is_reshaped(ty.oid, [self.env.eval.types(), new.eval.types()])) {
+                return Err(SqlError::unsupported(
+                    "a change of a row type while a function holds or returns its rows",
+                ));
+            }
+        }
+        self.env = new;
+        Ok(())
+    }
+
+    /// This call's line in the context of an error.
+    pub(super) fn context_at(&self, (line, step): StepPlace) -> String {
+        let function = &self.routine.function;
+        let name = match function.oid {
+            Oid::INVALID => function.name.clone(),
+            _ => function.signature(self.env.eval.types()),
+        };
+        match (function.language, line) {
+            (Language::Sql, _) => format!("SQL function \"{}\" statement {line}", function.name),
+            (Language::Plpgsql, 0) => format!("PL/pgSQL function {name}"),
+            (Language::Plpgsql, _) => format!("PL/pgSQL function {name} line {line} {step}"),
+        }
+    }
+
+    pub(super) fn definition(&self, slot: Slot) -> Result<&'a VariableDef, SqlError> {
+        self.routine.program.variables.get(slot).ok_or_else(no_slot)
+    }
+
+    pub(super) fn variable(&self, slot: Slot) -> Result<&Variable, SqlError> {
+        self.variables.get(slot).ok_or_else(no_slot)
+    }
+
+    pub(super) fn variable_mut(&mut self, slot: Slot) -> Result<&mut Variable, SqlError> {
+        self.variables.get_mut(slot).ok_or_else(no_slot)
+    }
+
+    /// Gives a variable a type, and a value of that type.
+    pub(super) fn reset(
+        &mut self,
+        slot: Slot,
+        declared: DeclaredType,
+        value: Datum,
+    ) -> Result<(), SqlError> {
+        *self.variable_mut(slot)? = Variable::new(declared, value, &self.env);
+        Ok(())
+    }
+
+    pub(super) fn set_found(&mut self, is_found: bool) -> Result<(), SqlError> {
+        self.variable_mut(self.found)?.value = Datum::Bool(is_found);
+        Ok(())
+    }
+
+    pub(super) fn declare(
+        &mut self,
+        slot: Slot,
+        default: Option<&Embedded>,
+    ) -> Result<(), SqlError> {
+        let declared = match self.definition(slot)?.ty.as_ref().ok_or_else(no_slot)? {
+            TypeOfVariable::SameAs(other) => self.variable(*other)?.declared,
+            TypeOfVariable::Written(ty) => self
+                .env
+                .binder()
+                .declared_type(ty)
+                .map_err(|error| error.within(&self.routine.function.body))?,
+        };
+        self.reset(slot, declared, Datum::Null)?;
+        let value: TypedValue =
+            default.map_or(Ok((Datum::Null, declared.base)), |sql| self.value(sql))?;
+        self.store(slot, value)
+    }
+}

@@ -1,0 +1,70 @@
+//! [`Host`]: what the interpreter needs from the session in which it runs.
+
+use std::sync::Arc;
+
+use crate::bind::tree::OutputColumn;
+use crate::bind::{BindContext, Binder};
+use crate::catalog::desc::CatalogSnapshot;
+use crate::engine::binding::EmbeddedBinding;
+use crate::engine::node::virtual_table;
+use crate::engine::run::Runner;
+use crate::error::SqlError;
+use crate::parse::Statement;
+use crate::types::Datum;
+use crate::types::registry::EvalContext;
+
+/// The settings and the catalog between two statements.
+pub(crate) struct Environment {
+    pub(super) runner: Runner,
+    pub(super) catalog: Arc<CatalogSnapshot>,
+    pub(super) eval: Arc<dyn EvalContext>,
+}
+
+impl Environment {
+    pub(crate) fn new(runner: Runner, catalog: Arc<CatalogSnapshot>) -> Self {
+        Self {
+            eval: runner.eval(&catalog),
+            runner,
+            catalog,
+        }
+    }
+
+    pub(super) fn binder(&self) -> Binder<'_> {
+        Binder::new(&BindContext {
+            catalog: &self.catalog,
+            search_path: &self.runner.values.search_path,
+            params: &[],
+            eval: &*self.eval,
+            virtual_table,
+        })
+    }
+}
+
+/// What a statement has returned.
+#[derive(Default)]
+pub(crate) struct StatementResult {
+    /// `None` for a statement without rows.
+    pub(crate) columns: Option<Arc<[OutputColumn]>>,
+    pub(crate) rows: Vec<Vec<Datum>>,
+    /// The number of rows that it has returned or written.
+    pub(crate) count: usize,
+}
+
+/// Runs the statements of one call, in the transaction of the calling statement. Each method blocks.
+pub(crate) trait Host {
+    fn environment(&mut self) -> Result<Environment, SqlError>;
+
+    /// Runs a statement to its end, and keeps its first `rows_max` rows.
+    fn run(
+        &mut self,
+        statement: (&Statement, &EmbeddedBinding),
+        values: Arc<[Datum]>,
+        rows_max: usize,
+    ) -> Result<StatementResult, SqlError>;
+
+    /// Sets a savepoint.
+    fn begin_block(&mut self) -> Result<(), SqlError>;
+
+    /// Releases the latest savepoint, after a rollback to it if the block `has_failed`.
+    fn end_block(&mut self, has_failed: bool) -> Result<(), SqlError>;
+}

@@ -1,0 +1,22 @@
+//! Runs the bodies of functions: PL/pgSQL, and the SQL that the binder does not inline.
+//!
+//! A body is parsed once for each session ([`Routine`]). Its SQL is bound at first use, with the variables as
+//! parameters, and runs through a [`Host`] as a client's does. The interpreter is synchronous, and knows nothing
+//! of snapshots and retries.
+//!
+//! * `frame`: one call and its variables. `control`: runs steps and loops. `command`: runs SQL.
+//! * `assign`: converts and stores values. `part`: assigns to fields and elements.
+//! * `result`: the forms of RETURN. `exception`: RAISE and handlers.
+
+mod assign;
+mod command;
+mod control;
+mod exception;
+mod frame;
+mod host;
+mod part;
+mod result;
+mod routine;
+
+pub(crate) use host::{Environment, Host, StatementResult};
+pub(crate) use routine::{Routine, Routines};

@@ -1,0 +1,235 @@
+//! Replaces a part of a variable: a field of a row, an element of an array, or a member of a `jsonb` value.
+
+use std::sync::Arc;
+
+use super::assign::{RowType, TypedValue, Variable, fields_of};
+use super::frame::Frame;
+use crate::bind::element_of;
+use crate::bind::tree::Expr;
+use crate::bind::variable::{DeclaredType, no_field, unassigned_record};
+use crate::error::{SqlError, SqlState};
+use crate::eval::{NoRow, eval};
+use crate::memory_limit;
+use crate::parse::plpgsql::tree::{Slot, TargetPart};
+use crate::types::registry::registry;
+use crate::types::{ArrayValue, Datum, Oid, PgType, call, check_dimensions, format_type};
+
+/// A [`TargetPart`] with the values of its subscripts.
+pub(super) enum PathPart<'p> {
+    Field(&'p str),
+    Element(Vec<TypedValue>),
+}
+
+impl Frame<'_> {
+    pub(super) fn evaluated<'p>(
+        &mut self,
+        path: &'p [TargetPart],
+    ) -> Result<Vec<PathPart<'p>>, SqlError> {
+        let parts = path.iter().map(|part| match part {
+            TargetPart::Field(name) => Ok(PathPart::Field(name)),
+            TargetPart::Element(subscripts) => subscripts
+                .iter()
+                .map(|sql| self.value(sql))
+                .collect::<Result<_, _>>()
+                .map(PathPart::Element),
+        });
+        parts.collect()
+    }
+
+    /// Replaces or appends an element without a copy of the array, so that a loop fills one in linear time.
+    /// Returns false if the assignment needs more than that.
+    pub(super) fn set_in_place(
+        &mut self,
+        slot: Slot,
+        index: i32,
+        value: &TypedValue,
+    ) -> Result<bool, SqlError> {
+        let Some(Variable {
+            declared: DeclaredType { base, domain: None },
+            value: Datum::Array(array),
+            ..
+        }) = self.variables.get_mut(slot)
+        else {
+            return Ok(false);
+        };
+        let ArrayValue {
+            element,
+            dims,
+            items,
+        } = Arc::make_mut(array);
+        let [(length, lower)] = dims.as_mut_slice() else {
+            return Ok(false);
+        };
+        let Ok(at) = usize::try_from(i64::from(index) - i64::from(*lower)) else {
+            return Ok(false);
+        };
+        let ty = DeclaredType {
+            base: PgType::with_typmod(*element, base.typmod),
+            domain: None,
+        };
+        let value = self.env.convert(value.clone(), ty)?;
+        let bytes = value.estimated_memory();
+        if let Some(item) = items.get_mut(at) {
+            *item = value;
+        } else if at == items.len() && index.max(*length) < i32::MAX {
+            memory_limit::push(items, value, bytes)?;
+            *length += 1;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// The value of `old`, which has a name for messages, with the part at `path` replaced.
+    pub(super) fn with_part(
+        &self,
+        (name, old): (&str, Variable),
+        path: &[PathPart<'_>],
+        value: TypedValue,
+    ) -> Result<TypedValue, SqlError> {
+        let ty = old.actual.ty;
+        let new = match path {
+            [] => self.env.convert(value, old.declared)?,
+            [PathPart::Field(field), rest @ ..] => {
+                self.with_field((name, old), field, rest, value)?
+            }
+            [PathPart::Element(keys)] if ty.oid == Oid::JSONB => {
+                self.with_member(old.value, keys, value)?
+            }
+            [PathPart::Element(indexes), rest @ ..] => {
+                self.with_element((name, old), indexes, rest, value)?
+            }
+        };
+        Ok((new, ty))
+    }
+
+    fn with_field(
+        &self,
+        (name, old): (&str, Variable),
+        field: &str,
+        rest: &[PathPart<'_>],
+        value: TypedValue,
+    ) -> Result<Datum, SqlError> {
+        let ty = match (&old.actual.fields, old.actual.ty.oid) {
+            (Some(fields), oid) => {
+                let fields = fields
+                    .iter()
+                    .cloned()
+                    .map(|(name, base)| (name, DeclaredType { base, domain: None }));
+                RowType {
+                    oid,
+                    fields: fields.collect(),
+                }
+            }
+            (None, Oid::RECORD) => return Err(unassigned_record(name)),
+            (None, oid) => {
+                RowType::of_composite(oid, &self.env).ok_or_else(|| no_field(name, field))?
+            }
+        };
+        let mut values = match &old.value {
+            Datum::Record(row) => Vec::from_iter(fields_of(row)),
+            _ => Vec::from_iter(ty.fields.iter().map(|(_, ty)| (Datum::Null, ty.base))),
+        };
+        let found = ty
+            .fields
+            .iter()
+            .zip(&mut values)
+            .find(|((own, _), _)| **own == *field);
+        let ((_, declared), place) = found.ok_or_else(|| no_field(name, field))?;
+        let part = Variable::new(*declared, place.0.clone(), &self.env);
+        let new = self.with_part((field, part), rest, value)?;
+        *place = (self.env.convert(new, *declared)?, declared.base);
+        ty.unchecked().row(values.into_iter(), &self.env)
+    }
+
+    fn with_element(
+        &self,
+        (name, old): (&str, Variable),
+        indexes: &[TypedValue],
+        rest: &[PathPart<'_>],
+        value: TypedValue,
+    ) -> Result<Datum, SqlError> {
+        let ty = old.actual.ty;
+        let Some(element) =
+            element_of(ty.oid).map(|element| PgType::with_typmod(element, ty.typmod))
+        else {
+            let message = format!(
+                "cannot subscript type {} because it does not support subscripting",
+                format_type(ty, self.env.eval.types())
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        };
+        check_dimensions(indexes.len())?;
+        let indexes: Vec<_> = indexes
+            .iter()
+            .map(|index| {
+                self.env
+                    .convert(index.clone(), DeclaredType::plain(Oid::INT4))
+            })
+            .collect::<Result<_, _>>()?;
+        let array = match old.value {
+            Datum::Null => Datum::Array(ArrayValue::empty(element.oid).into()),
+            array => array,
+        };
+        let bounds = indexes
+            .iter()
+            .map(|index| {
+                (
+                    None,
+                    Some(Expr::Const(index.clone(), PgType::new(Oid::INT4))),
+                )
+            })
+            .collect();
+        let part = Expr::Subscript {
+            array: Box::new(Expr::Const(array.clone(), ty)),
+            bounds,
+            slice: false,
+            ty: element,
+        };
+        let part = eval(&part, &NoRow, &*self.env.eval, &[])?;
+        let part = Variable::new(
+            DeclaredType {
+                base: element,
+                domain: None,
+            },
+            part,
+            &self.env,
+        );
+        let (new, _) = self.with_part((name, part), rest, value)?;
+        let path = Datum::record(
+            indexes
+                .into_iter()
+                .map(|index| (Oid::INT4, index))
+                .collect(),
+        );
+        call(
+            registry().sole_function("pontoon_set_element")?,
+            &[array, new, path],
+            &*self.env.eval,
+        )
+    }
+
+    fn with_member(
+        &self,
+        mut json: Datum,
+        keys: &[TypedValue],
+        value: TypedValue,
+    ) -> Result<Datum, SqlError> {
+        let mut path = Vec::new();
+        for key in keys.iter().cloned() {
+            if json.is_null() {
+                json = Datum::Json(if key.0.as_i64().is_some() { "[]" } else { "{}" }.into());
+            }
+            path.push((
+                Oid::TEXT,
+                self.env.convert(key, DeclaredType::plain(Oid::TEXT))?,
+            ));
+        }
+        let new = self.env.convert(value, DeclaredType::plain(Oid::JSONB))?;
+        call(
+            registry().sole_function("pontoon_set_member")?,
+            &[json, new, Datum::record(path)],
+            &*self.env.eval,
+        )
+    }
+}

@@ -1,0 +1,166 @@
+//! [`Routine`]: a parsed body with its bound statements, and the check of a new function's body.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::frame::Frame;
+use super::host::{Environment, Host};
+use super::result::ResultType;
+use crate::bind::is_polymorphic;
+use crate::bind::variable::{DeclaredType, VariableType, Variables};
+use crate::engine::binding::EmbeddedBinding;
+use crate::error::SqlError;
+use crate::parse::depth::with_ample_stack;
+use crate::parse::plpgsql::tree::{Embedded, Program, StepKind, TypeOfVariable};
+use crate::parse::plpgsql::{Heading, parse_plpgsql, parse_sql};
+use crate::parse::statement::StatementClass;
+use crate::types::user_function::{CallSignature, Language};
+use crate::types::{Datum, FunctionDesc, Oid};
+
+/// The number of parsed bodies at which a session forgets them.
+const ROUTINES_MAX: usize = 1_000;
+
+/// The functions that a session has called.
+#[derive(Default)]
+pub(crate) struct Routines(Mutex<HashMap<Oid, Arc<Routine>>>);
+
+impl Routines {
+    pub(crate) fn of(&self, function: &Arc<FunctionDesc>) -> Result<Arc<Routine>, SqlError> {
+        let mut all = self.0.lock();
+        if let Some(known) = all
+            .get(&function.oid)
+            .filter(|known| Arc::ptr_eq(&known.function, function))
+        {
+            return Ok(Arc::clone(known));
+        }
+        if all.len() == ROUTINES_MAX {
+            all.clear();
+        }
+        let parsed = Arc::new(Routine::parse(Arc::clone(function))?);
+        all.insert(function.oid, Arc::clone(&parsed));
+        Ok(parsed)
+    }
+}
+
+pub(crate) struct Routine {
+    pub(crate) function: Arc<FunctionDesc>,
+    pub(super) program: Program,
+    /// By the id of the statement.
+    bindings: Mutex<Vec<Option<Arc<EmbeddedBinding>>>>,
+}
+
+impl Routine {
+    pub(crate) fn parse(function: Arc<FunctionDesc>) -> Result<Self, SqlError> {
+        let heading = Heading {
+            name: &function.name,
+            parameters: function.variables().map(|own| own.name).collect(),
+            has_outputs: !function.outputs.is_empty(),
+            returns_set: function.returns_set,
+            returns_void: function.result == Oid::VOID,
+        };
+        let program = match function.language {
+            Language::Sql => parse_sql(&function.body, &heading)?,
+            Language::Plpgsql => parse_plpgsql(&function.body, &heading)?,
+        };
+        Ok(Self {
+            bindings: Mutex::new(vec![None; program.embedded_count]),
+            function,
+            program,
+        })
+    }
+
+    /// Runs the body. The result has one value, or one for each row of a set.
+    pub(crate) fn call(
+        &self,
+        signature: &CallSignature,
+        arguments: &[Datum],
+        host: &mut dyn Host,
+    ) -> Result<Vec<Datum>, SqlError> {
+        with_ample_stack(|| Frame::new(self, signature, arguments, host)?.run())
+    }
+
+    pub(super) fn variables(&self, sql: &Embedded, types: Vec<VariableType>) -> Variables {
+        Variables {
+            references: Arc::clone(&sql.references),
+            types,
+            conflict: self.program.conflict,
+            constants: None,
+        }
+    }
+
+    /// The binding of one of its statements for variables of these types.
+    pub(super) fn binding<'t>(
+        &self,
+        sql: &Embedded,
+        types: impl Iterator<Item = &'t VariableType> + Clone,
+    ) -> Result<Arc<EmbeddedBinding>, SqlError> {
+        let mut all = self.bindings.lock();
+        let known = all
+            .get_mut(sql.id)
+            .ok_or_else(|| SqlError::internal("a statement of another function"))?;
+        known.take_if(|known| !known.variables.types.iter().eq(types.clone()));
+        let new = || {
+            Arc::new(EmbeddedBinding::new(
+                self.variables(sql, types.cloned().collect()),
+            ))
+        };
+        Ok(Arc::clone(known.get_or_insert_with(new)))
+    }
+
+    /// Checks what PostgreSQL does for a new function: the types of variables, and the statements of a body in SQL.
+    pub(crate) fn check(&self, env: &Environment) -> Result<(), SqlError> {
+        let function = &self.function;
+        for variable in &self.program.variables {
+            if let Some(TypeOfVariable::Written(ty)) = &variable.ty {
+                env.binder()
+                    .declared_type(ty)
+                    .map_err(|error| error.within(&function.body))?;
+            }
+        }
+        if function.language == Language::Plpgsql
+            || function
+                .parameter_types
+                .iter()
+                .any(|ty| is_polymorphic(*ty))
+        {
+            return Ok(());
+        }
+        self.check_statements(env)
+            .map_err(|error| error.called_from(format!("SQL function \"{}\"", function.name)))
+    }
+
+    fn check_statements(&self, env: &Environment) -> Result<(), SqlError> {
+        let (function, mut columns) = (&self.function, None);
+        for step in &self.program.steps {
+            columns = None;
+            if let StepKind::Perform(sql) | StepKind::FinalStatement(sql) = &step.kind
+                && sql.parsed.statement.class() == StatementClass::Bindable
+            {
+                let types = sql
+                    .slots
+                    .iter()
+                    .filter_map(|slot| function.parameter_types.get(*slot));
+                let types = types.map(|ty| VariableType {
+                    ty: DeclaredType::of(*ty, env.eval.types()).base,
+                    fields: None,
+                });
+                let mut binder = env.binder().without_policies().without_folding();
+                binder.variables = Some(Arc::new(self.variables(sql, types.collect())));
+                let bound = binder.statement(&sql.parsed.statement);
+                columns = bound
+                    .map_err(|error| error.within(&sql.parsed.text))?
+                    .output()
+                    .cloned();
+            }
+        }
+        let outputs = Vec::from_iter(function.outputs.iter().map(|(_, ty)| *ty));
+        match function.result {
+            Oid::VOID => Ok(()),
+            result => ResultType::new(function, result, &outputs, env)
+                .check_final(columns.as_deref(), env)
+                .map(drop),
+        }
+    }
+}

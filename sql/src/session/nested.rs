@@ -1,0 +1,286 @@
+//! [`NestedSession`]: runs the statements of one call of a function as a client's, in a transaction block that it
+//! cannot end. It retries only a single statement; any other conflict goes to the client's session.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use pontoon_kv::Txn;
+
+use super::calls::{CallEffects, Nesting};
+use super::prepared::is_query_or_dml;
+use super::state::{Session, StatementToRun};
+use crate::bind::variable::Variables;
+use crate::engine::binding::EmbeddedBinding;
+use crate::engine::cancel::wait_blocking;
+use crate::engine::context::{SharedSession, StatementContext};
+use crate::engine::run::rows_of;
+use crate::error::{SqlError, SqlState};
+use crate::memory_limit;
+use crate::parse::Statement;
+use crate::plpgsql::{Environment, Host, StatementResult};
+use crate::result::Outcome;
+use crate::settings::values::{SavedSettings, SessionRoles, SettingValues};
+use crate::types::{Datum, FunctionDesc};
+
+/// The name of every savepoint of a block. The latest one hides the others.
+const BLOCK: &str = "block";
+
+pub(super) struct NestedSession {
+    session: Session,
+    txn: Txn,
+    /// For each open block, the number of earlier calls on advisory locks.
+    advisory_calls: Vec<usize>,
+}
+
+/// Reads an outcome to its end, and keeps the first `rows_max` rows.
+pub(super) async fn collected(
+    outcome: Outcome,
+    rows_max: usize,
+) -> Result<StatementResult, SqlError> {
+    let mut result = StatementResult::default();
+    match outcome {
+        Outcome::Rows {
+            columns,
+            mut source,
+            ..
+        } => {
+            while let Some(batch) = source.next().await? {
+                result.count += batch.len();
+                let wanted = rows_max - result.rows.len();
+                for row in (wanted > 0)
+                    .then(|| rows_of(batch, &columns))
+                    .into_iter()
+                    .flatten()
+                    .take(wanted)
+                {
+                    memory_limit::track_allocation(row.iter().map(Datum::estimated_memory).sum())?;
+                    memory_limit::push_row(&mut result.rows, row)?;
+                }
+            }
+            result.columns = Some(columns);
+        }
+        Outcome::Done(tag) => {
+            result.count = tag
+                .rsplit(' ')
+                .next()
+                .and_then(|count| count.parse().ok())
+                .unwrap_or(0)
+        }
+        Outcome::Empty | Outcome::CopyIn(_) | Outcome::CopyOut(_) => {}
+    }
+    Ok(result)
+}
+
+/// Refuses a utility statement that a function cannot run.
+fn check_utility(statement: &Statement, nesting: &Nesting) -> Result<(), SqlError> {
+    let command = match statement {
+        Statement::Show(_) | Statement::Unsupported(_) => return Ok(()),
+        Statement::Ddl(_) if nesting.is_in_write => {
+            return Err(SqlError::unsupported(
+                "a schema change in a function that a write calls",
+            ));
+        }
+        Statement::Ddl(change) => change.name(),
+        Statement::Set(set) if !set.name.starts_with("transaction_") => "SET",
+        Statement::Reset(_) => "RESET",
+        Statement::SetConstraints { .. } => "SET CONSTRAINTS",
+        Statement::Do(_) => "DO",
+        Statement::Explain(_) => "EXPLAIN",
+        Statement::Maintenance(statement) => statement.command(),
+        Statement::Lock(_) => "LOCK TABLE",
+        Statement::Listen(_) => "LISTEN",
+        Statement::Unlisten(_) => "UNLISTEN",
+        Statement::Notify(..) => "NOTIFY",
+        Statement::Commit { .. } | Statement::Rollback { .. } => {
+            return Err(SqlError::unsupported(
+                "the end of a transaction in a function or in DO",
+            ));
+        }
+        _ => return Err(SqlError::unsupported("this statement in a function")),
+    };
+    nesting.check_access(command)
+}
+
+impl NestedSession {
+    /// `has_open_readers`: earlier statements of `txn` may still read.
+    pub(super) fn new(
+        cx: &StatementContext,
+        nesting: Nesting,
+        (txn, has_open_readers): (&Txn, bool),
+        effects: &CallEffects,
+    ) -> Self {
+        let mut session = Session::within(cx, nesting);
+        session.has_open_readers = has_open_readers;
+        let tx = session.transaction();
+        (tx.modes, tx.read_only, tx.start_time) = (cx.modes, cx.read_only, cx.transaction_time);
+        // After its first statement and without a log, a transaction is neither restarted nor replayed.
+        (tx.txn, tx.block, tx.statements, tx.replay_log) = (Some(txn.clone()), true, 1, None);
+        tx.take_over(effects);
+        Self {
+            session,
+            txn: txn.clone(),
+            advisory_calls: Vec::new(),
+        }
+    }
+
+    pub(super) fn effects(&mut self) -> Result<CallEffects, SqlError> {
+        self.session.transaction().call_effects()
+    }
+}
+
+impl Host for NestedSession {
+    fn environment(&mut self) -> Result<Environment, SqlError> {
+        Ok(Environment::new(
+            self.session.runner(self.txn.clone()),
+            self.effects()?.catalog,
+        ))
+    }
+
+    fn run(
+        &mut self,
+        (statement, binding): (&Statement, &EmbeddedBinding),
+        values: Arc<[Datum]>,
+        rows_max: usize,
+    ) -> Result<StatementResult, SqlError> {
+        let (interrupts, session) = (self.session.interrupts(), &mut self.session);
+        let work = StatementToRun::Embedded(statement, binding);
+        session.transaction().statements = 1;
+        let running = if is_query_or_dml(statement) {
+            session.run_with_retries(&work, values, false).boxed()
+        } else {
+            check_utility(statement, &session.caller.nesting)?;
+            session.transaction().prevents_replay |= !matches!(statement, Statement::Notify(..));
+            session.variables = Some(Arc::new(Variables {
+                constants: Some(values),
+                ..Variables::clone(&binding.variables)
+            }));
+            async {
+                let outcome = session
+                    .dispatch(statement, work, Arc::default(), false)
+                    .await?;
+                if let Statement::Ddl(_) = statement {
+                    // Brings a change of temporary objects into the catalog of the next expression.
+                    session.catalog_for_lookup().await?;
+                }
+                Ok(outcome)
+            }
+            .boxed()
+        };
+        let result =
+            wait_blocking(interrupts.run(async { collected(running.await?, rows_max).await }));
+        session.variables = None;
+        // A handler can read the error's detail.
+        result.map_err(|error| session.redacted(error))
+    }
+
+    fn begin_block(&mut self) -> Result<(), SqlError> {
+        wait_blocking(self.session.savepoint(BLOCK).boxed())?;
+        self.advisory_calls
+            .push(self.session.shared.advisory.call_count());
+        Ok(())
+    }
+
+    fn end_block(&mut self, has_failed: bool) -> Result<(), SqlError> {
+        if let Some(calls) = self.advisory_calls.pop().filter(|_| has_failed) {
+            wait_blocking(self.session.rollback_to(BLOCK).boxed())?;
+            self.session
+                .shared
+                .advisory
+                .forget_transaction_calls_from(calls);
+        }
+        self.session.release(BLOCK)
+    }
+}
+
+/// The role and the SET clauses of a running function. Dropping it restores those of the caller.
+pub(super) struct FunctionSettings<'a> {
+    shared: &'a SharedSession,
+    function: &'a FunctionDesc,
+    before: (SavedSettings, Arc<SettingValues>),
+    /// The values with which the body starts; `None` if no change that it makes may stay.
+    entered: Option<Arc<SettingValues>>,
+}
+
+impl<'a> FunctionSettings<'a> {
+    /// `None` if the function runs with the settings of the session.
+    pub(super) fn enter(
+        function: &'a FunctionDesc,
+        cx: &'a StatementContext,
+    ) -> Result<Option<Self>, SqlError> {
+        let (shared, values, caller) = (
+            &*cx.shared,
+            cx.shared.values(),
+            cx.values.identity.current(),
+        );
+        // The statement acts for another role than the session's, as REFRESH MATERIALIZED VIEW does.
+        let is_restricted = cx.values.identity != values.identity;
+        let role = function
+            .is_security_definer
+            .then_some(function.owner)
+            .or(is_restricted.then_some(caller));
+        if role.is_none() && function.settings.is_empty() {
+            return Ok(None);
+        }
+        // Its body or its owner may have been changed for a reason.
+        if let Some(present) = cx
+            .catalog
+            .present
+            .as_ref()
+            .filter(|_| function.is_security_definer)
+            && present
+                .functions
+                .get(&function.oid)
+                .is_none_or(|now| **now != *function)
+        {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied for function {}", function.name),
+            )
+            .with_detail(
+                "It has been dropped or redefined since the time that the transaction reads.",
+            ));
+        }
+        let saved = shared.settings.lock().save();
+        let mut own = Self {
+            shared,
+            function,
+            before: (saved, Arc::clone(&values)),
+            entered: None,
+        };
+        if let Some(role) = role {
+            let definer = Some((role, cx.catalog.roles.name_of(role)));
+            shared.settings.lock().assume(
+                &SessionRoles {
+                    definer,
+                    ..values.identity.clone()
+                },
+                true,
+            );
+        }
+        for (name, value) in &function.settings {
+            shared.assign(name, Some(value), true, &cx.catalog)?;
+        }
+        own.entered = (!is_restricted).then(|| shared.values());
+        Ok(Some(own))
+    }
+}
+
+impl Drop for FunctionSettings<'_> {
+    fn drop(&mut self) {
+        let (mut settings, (saved, values)) = (self.shared.settings.lock(), &self.before);
+        if self
+            .entered
+            .as_ref()
+            .is_none_or(|entered| Arc::ptr_eq(entered, settings.current()))
+        {
+            return settings.restore(saved);
+        }
+        if self.function.is_security_definer {
+            settings.assume(&values.identity, true);
+        }
+        for (name, _) in &self.function.settings {
+            // The variable has had this value, so it accepts it.
+            let _ = settings.assign(name, values.value(name), true, false);
+        }
+    }
+}
