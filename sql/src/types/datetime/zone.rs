@@ -1,6 +1,6 @@
 //! Time zones: names, abbreviations, offsets at an instant and for a wall-clock time.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
 use chrono::{DateTime, NaiveDateTime, Offset, TimeZone};
@@ -9,6 +9,7 @@ use chrono_tz::OffsetComponents;
 use super::civil::{check_timestamp, civil_from_days, days_from_civil, is_leap, weekday};
 use super::{DAY, HOUR, INFINITY, NEG_INFINITY, SECOND};
 use crate::error::{SqlError, SqlState};
+use crate::types::load::rows;
 use crate::types::{Datum, Interval};
 
 /// A time zone of a session.
@@ -130,19 +131,27 @@ impl Zone {
     pub fn catalog_rows(utc_micros: i64) -> Vec<Vec<Datum>> {
         let row = |tz: &chrono_tz::Tz| {
             let zone = Self::Named(*tz);
-            let offset = Interval {
-                months: 0,
-                days: 0,
-                micros: i64::from(zone.offset_at(utc_micros)) * SECOND,
-            };
             vec![
                 Datum::text(tz.name()),
                 Datum::text(zone.abbreviation_at(utc_micros)),
-                Datum::Interval(offset),
+                offset_interval(zone.offset_at(utc_micros)),
                 Datum::Bool(zone.is_dst_at(utc_micros)),
             ]
         };
         chrono_tz::TZ_VARIANTS.iter().map(row).collect()
+    }
+
+    /// The rows of `pg_timezone_abbrevs`.
+    pub fn abbreviation_rows() -> Vec<Vec<Datum>> {
+        let all = ABBREVIATIONS.iter();
+        all.map(|(name, (offset, is_dst))| {
+            vec![
+                Datum::text(*name),
+                offset_interval(*offset),
+                Datum::Bool(*is_dst),
+            ]
+        })
+        .collect()
     }
 
     /// Seconds east of UTC for a local time. A time that a clock change skips gets the offset before the
@@ -259,91 +268,23 @@ pub fn parse_hms(text: &str) -> Option<i32> {
     (h <= 167 && m < 60 && s < 60).then(|| h * 3600 + m * 60 + s)
 }
 
-/// PostgreSQL's default abbreviations (those in wide use), in seconds east of UTC.
+/// PostgreSQL's default abbreviations, each with its seconds east of UTC and whether that is summer time.
+static ABBREVIATIONS: LazyLock<BTreeMap<&'static str, (i32, bool)>> = LazyLock::new(|| {
+    let all = rows(include_str!("abbreviations.tsv"));
+    all.filter_map(|[name, offset, is_dst]| Some((name, (offset.parse().ok()?, is_dst == "t"))))
+        .collect()
+});
+
+/// The seconds east of UTC that an abbreviation means.
 pub fn abbreviation(name: &str) -> Option<i32> {
-    // Offsets are written as hhmm: 1030 is +10:30.
-    const TABLE: &[(&str, i32)] = &[
-        ("acdt", 1030),
-        ("acst", 930),
-        ("adt", -300),
-        ("aedt", 1100),
-        ("aest", 1000),
-        ("akdt", -800),
-        ("akst", -900),
-        ("art", -300),
-        ("ast", -400),
-        ("awst", 800),
-        ("azt", 400),
-        ("bdt", 600),
-        ("bot", -400),
-        ("brst", -200),
-        ("brt", -300),
-        ("bst", 100),
-        ("cadt", 1030),
-        ("cast", 930),
-        ("cct", 800),
-        ("cdt", -500),
-        ("cest", 200),
-        ("cet", 100),
-        ("cetdst", 200),
-        ("chadt", 1345),
-        ("chast", 1245),
-        ("clst", -300),
-        ("clt", -400),
-        ("cot", -500),
-        ("cst", -600),
-        ("eat", 300),
-        ("edt", -400),
-        ("eest", 300),
-        ("eet", 200),
-        ("eetdst", 300),
-        ("est", -500),
-        ("fjt", 1200),
-        ("gmt", 0),
-        ("hkt", 800),
-        ("hst", -1000),
-        ("ict", 700),
-        ("idt", 300),
-        ("ist", 200),
-        ("jst", 900),
-        ("kst", 900),
-        ("mdt", -600),
-        ("mest", 200),
-        ("met", 100),
-        ("metdst", 200),
-        ("msd", 400),
-        ("msk", 300),
-        ("mst", -700),
-        ("myt", 800),
-        ("ndt", -230),
-        ("npt", 545),
-        ("nst", -330),
-        ("nzdt", 1300),
-        ("nzst", 1200),
-        ("pdt", -700),
-        ("pet", -500),
-        ("pht", 800),
-        ("pkt", 500),
-        ("pst", -800),
-        ("sast", 200),
-        ("sgt", 800),
-        ("tot", 1300),
-        ("uct", 0),
-        ("ut", 0),
-        ("utc", 0),
-        ("uyt", -300),
-        ("uzt", 500),
-        ("vet", -400),
-        ("wadt", 800),
-        ("wast", 700),
-        ("wat", 100),
-        ("west", 100),
-        ("wet", 0),
-        ("wetdst", 100),
-        ("z", 0),
-        ("zulu", 0),
-    ];
-    let lower = name.to_ascii_lowercase();
-    let (_, hhmm) = TABLE.iter().find(|(n, _)| *n == lower)?;
-    Some(hhmm / 100 * 3600 + hhmm % 100 * 60)
+    let found = ABBREVIATIONS.get(name.to_ascii_uppercase().as_str());
+    found.map(|(offset, _)| *offset)
+}
+
+fn offset_interval(seconds: i32) -> Datum {
+    Datum::Interval(Interval {
+        months: 0,
+        days: 0,
+        micros: i64::from(seconds) * SECOND,
+    })
 }
