@@ -15,6 +15,7 @@ use super::named_argument::WrittenArguments;
 use super::names::{Clause, Level};
 use super::position_of;
 use super::resolve::{ResolvedCall, undefined_function};
+use super::system_column::check_age;
 use super::tree::Expr;
 use crate::error::{SqlError, SqlState};
 use crate::parse::lexer::char_position;
@@ -280,7 +281,7 @@ impl Binder<'_> {
     }
 
     /// A scalar or set-returning function on bound arguments.
-    fn plain_call(
+    pub(super) fn plain_call(
         &mut self,
         name: &str,
         mut args: Vec<Expr>,
@@ -305,6 +306,7 @@ impl Binder<'_> {
                     args = expand_variadic(args, position)?;
                 }
                 let FunctionBody::Set { columns, .. } = &found.function.body else {
+                    check_age(found.function, &args).map_err(|error| error.at(position))?;
                     return self.collated_call(found.function, args, ty);
                 };
                 let result = match columns {

@@ -55,6 +55,20 @@ impl Binder<'_> {
             .try_fold(value, |value, domain| self.cast_to_domain(value, domain))
     }
 
+    /// Converts an array to `oidvector` or `int2vector`, through their text. The word for a NULL is no number, so
+    /// such an element fails.
+    fn vector_of(
+        &mut self,
+        array: Expr,
+        target: PgType,
+        level: &Level<'_>,
+    ) -> Result<Expr, SqlError> {
+        let text = |text| Expr::Const(Datum::text(text), PgType::new(Oid::TEXT));
+        let args = vec![array, text(" "), text("NULL")];
+        let joined = self.plain_call("array_to_string", args, &[0; 3], false, 0, level)?;
+        self.coerce(joined, target, Context::Explicit, 0)
+    }
+
     /// Binds `expr` and casts it to `target`: the written type `ty` or, if that is a domain, its base type.
     fn cast_operand(
         &mut self,
@@ -68,7 +82,11 @@ impl Binder<'_> {
             && category(target.oid) == 'A'
         {
             let element = PgType::with_typmod(element, target.typmod);
-            return self.array(&array.elem, Some(element), position_of(expr), level);
+            let array = self.array(&array.elem, Some(element), position_of(expr), level)?;
+            return match target.oid.is_vector() {
+                true => self.vector_of(array, target, level),
+                false => Ok(array),
+            };
         }
         match self.expr(expr, level)? {
             Expr::Const(Datum::Text(text), _) if is_stored_constant_cast(ty) => {

@@ -132,7 +132,7 @@ fn pathway(from: Oid, to: Oid, context: Context) -> Option<CastKind> {
     let is_array = |ty| category(ty) == 'A' || ty == Oid::RECORD_ARRAY;
     if is_array(from)
         && is_array(to)
-        && !matches!(to, Oid::OIDVECTOR | Oid::INT2VECTOR)
+        && !to.is_vector()
         && let (Some(f), Some(t)) = (element_of(from), element_of(to))
     {
         return pathway(f, t, context).map(|k| CastKind::Array(Box::new(k)));

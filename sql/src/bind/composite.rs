@@ -16,7 +16,7 @@ use crate::error::{SqlError, SqlState};
 use crate::parse::depth::with_stack;
 use crate::parse::lexer::char_position;
 use crate::types::composite::{Attribute, attributes};
-use crate::types::{Datum, Oid, PgType, format_type};
+use crate::types::{Datum, Oid, PgType, format_type, record_columns};
 
 fn field_of(record: Expr, index: usize, attribute: &Attribute) -> Expr {
     Expr::Field {
@@ -54,6 +54,9 @@ impl Binder<'_> {
             Expr::Call { function, args, .. } if is_user_call(function.name) => {
                 self.output_fields(args)
             }
+            Expr::Call { function, args, .. } => Some(record_columns(function.name))
+                .filter(|columns| !columns.is_empty())
+                .map(|columns| self.result_fields(function, columns, args)),
             _ => None,
         }
     }

@@ -636,7 +636,7 @@ impl Binder<'_> {
 
 /// Rejects arrays of `int2vector` or `oidvector`: the vectors would become an array dimension.
 pub(super) fn refuse_vector(ty: Oid, at: usize) -> Result<(), SqlError> {
-    if !matches!(ty, Oid::INT2VECTOR | Oid::OIDVECTOR) {
+    if !ty.is_vector() {
         return Ok(());
     }
     let name = format_type(PgType::new(ty), &NoUserTypes);

@@ -76,6 +76,7 @@ impl Binder<'_> {
     ) -> Result<BoundFromItem, SqlError> {
         let label = alias_name(alias).unwrap_or(function).to_owned();
         let column = self.output_column(label.as_str(), value.ty(), self.derivation(&value));
+        self.name_fields(&value, column.id);
         let mut columns = vec![NamedColumn::computed(
             Arc::clone(&column.name),
             Expr::Column(column.id, column.ty),

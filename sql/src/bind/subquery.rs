@@ -291,7 +291,7 @@ impl Binder<'_> {
             )
             .at(at));
         };
-        let array = if matches!(array_ty, Oid::INT2VECTOR | Oid::OIDVECTOR) && rt == element {
+        let array = if array_ty.is_vector() && rt == element {
             array
         } else {
             self.coerce(

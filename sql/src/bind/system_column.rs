@@ -11,7 +11,7 @@ use super::tree::{Column, Expr};
 use crate::catalog::desc::RelationKind;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::SqlError;
-use crate::types::registry::{Comparison, registry};
+use crate::types::registry::{Comparison, Function, registry};
 use crate::types::{Datum, Oid, PgType};
 
 /// Lower transaction ids have special meanings.
@@ -38,6 +38,20 @@ pub(super) fn is_system(name: &str) -> bool {
 /// The error for a system column that a relation or clause lacks.
 fn unsupported(name: &str) -> SqlError {
     SqlError::unsupported(format!("system column \"{name}\" here"))
+}
+
+/// Refuses `age(xmin)` of a table's row, by which PostgreSQL's users sort rows by their last change.
+pub(super) fn check_age(function: &Function, args: &[Expr]) -> Result<(), SqlError> {
+    match args {
+        [
+            Expr::Call {
+                function: inner, ..
+            },
+        ] if (function.name, inner.name) == ("age", "pontoon_xmin") => {
+            Err(SqlError::unsupported("the age of a row's xmin"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A call of a built-in function whose name has one signature.

@@ -33,7 +33,7 @@ impl DomainDesc {
 
 impl CatalogSnapshot {
     pub(crate) fn domain(&self, oid: Oid) -> Option<&DomainDesc> {
-        self.types.get(&oid)?.as_domain()
+        self.type_desc(oid)?.as_domain()
     }
 
     pub(crate) fn domains(&self) -> impl Iterator<Item = (&TypeDesc, &DomainDesc)> {

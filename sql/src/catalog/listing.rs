@@ -14,9 +14,9 @@ use crate::types::{Datum, Oid};
 /// What the values of a key column stand for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyKind {
-    /// The OID of a relation, an index, a constraint or a type.
+    /// The OID of a relation, an index, a constraint, a type or a function.
     Object,
-    /// The name of a relation, an index or a type, in any schema.
+    /// The name of a relation, an index, a type or a function, in any schema.
     Name,
     /// The OID of a table or index, of which the children are listed.
     Parent,

@@ -7,6 +7,7 @@
 //! * `named_relations`: relations that a stored expression names, as in `nextval('s')`.
 //! * `stored_only`: descriptor fields that are stored, but omitted from the plans sent to other nodes.
 //! * `type_scope`: finds user-defined types and extensions on a search path.
+//! * `standard_domains`: the domains of information_schema.
 //! * `collation`: finds collations by OID, by name and in stored SQL.
 //! * `role`: roles. `verifier`: their stored passwords. `host_rules`: which clients may log in.
 //! * `securable`: objects with an owner and grants. `rights`: what a role may do with them.
@@ -51,6 +52,7 @@ mod row_type;
 pub(crate) mod rows;
 pub mod securable;
 pub mod shared_map;
+pub(crate) mod standard_domains;
 mod stored_only;
 pub mod temporary;
 pub(crate) mod tuning;

@@ -332,6 +332,12 @@ mod tests {
 
     /// Both forms as PostgreSQL 15 prints them.
     #[test]
+    fn only_a_matching_pair_wraps_an_expression() {
+        assert!(!is_wrapped("(a) > (b)"));
+        assert!(is_wrapped("(a > ')')"));
+    }
+
+    #[test]
     fn matches_postgresql() {
         for (canonical, expected) in [
             ("(quantity >= 0)", "quantity >= 0"),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::desc::{CatalogSnapshot, ColumnDesc, RelationKind, TableDesc};
+use super::standard_domains::STANDARD_DOMAINS;
 use crate::types::composite::Attribute;
 use crate::types::{Oid, TypeDefinition, TypeDesc};
 
@@ -49,11 +50,12 @@ impl TableDesc {
 }
 
 impl CatalogSnapshot {
-    /// A user-defined type or a row type.
+    /// A user-defined type, a row type, or a domain of information_schema.
     pub(crate) fn type_desc(&self, oid: Oid) -> Option<&TypeDesc> {
         match oid.relation_of_row_type() {
             Some(relation) => self.tables.get(&relation)?.row_type(),
-            None => self.types.get(&oid).map(AsRef::as_ref),
+            None => (self.types.get(&oid).map(AsRef::as_ref))
+                .or_else(|| STANDARD_DOMAINS.iter().find(|ty| ty.oid == oid)),
         }
     }
 

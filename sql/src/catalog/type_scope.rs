@@ -10,6 +10,7 @@ use super::collation::{collations_in, user_defined};
 use super::desc::{CatalogSnapshot, ColumnDesc, IndexDesc, PG_CATALOG, TableDesc};
 use super::function::functions_in;
 use super::names::path_schemas;
+use super::standard_domains::STANDARD_DOMAINS;
 use crate::parse::keywords::quoted;
 use crate::parse::lexer::{Lexed, lex_beginning};
 use crate::types::catalog_text::{self, EXTENSION_SCHEMA, TYPE_SCHEMA, VALUE_SCHEMA};
@@ -125,7 +126,11 @@ impl<T: TypeScope> UserTypes for T {
 impl CatalogSnapshot {
     /// The type of that name in that schema; not an array type.
     pub(crate) fn type_in(&self, schema: Oid, name: &str) -> Option<Oid> {
-        let mut types = self.types.values();
+        let mut types = self
+            .types
+            .values()
+            .map(AsRef::as_ref)
+            .chain(&*STANDARD_DOMAINS);
         types
             .find(|ty| ty.schema == schema && ty.name == name)
             .map(|ty| ty.oid)

@@ -9,6 +9,7 @@ use crate::bind::type_named;
 use crate::catalog::desc::{Relation, TableDesc};
 use crate::catalog::names;
 use crate::catalog::securable::Securable;
+use crate::catalog::standard_domains::STANDARD_DOMAINS;
 use crate::catalog::temporary::TEMPORARY;
 use crate::error::{SqlError, SqlState};
 use crate::parse::statement::{Drop, Name, ObjectKind};
@@ -44,6 +45,11 @@ impl Ddl {
             self.schema(&schema)?;
         }
         let oid = type_named(name, self)?;
+        if STANDARD_DOMAINS.iter().any(|ty| ty.oid == oid) {
+            return Err(SqlError::unsupported(
+                "changing a domain of information_schema",
+            ));
+        }
         let found = self.catalog().types.get(&oid);
         found.map(|ty| TypeDesc::clone(ty)).ok_or_else(|| {
             let message = format!("{} is not an enum", format_type(PgType::new(oid), self));
@@ -78,7 +84,7 @@ impl Ddl {
     /// candidate may collide with an existing type.
     pub(super) async fn new_type_oid(&mut self) -> Result<Oid, SqlError> {
         let mut oid = self.new_oid().await?.to_user_type();
-        while self.catalog().types.contains_key(&oid) {
+        while self.catalog().type_desc(oid).is_some() {
             oid = self.new_oid().await?.to_user_type();
         }
         Ok(oid)

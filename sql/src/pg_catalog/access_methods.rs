@@ -1,10 +1,11 @@
-//! pg_am, pg_opclass, pg_opfamily and pg_range.
+//! pg_am, pg_opclass, pg_opfamily, pg_amop, pg_amproc and pg_range.
 
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, PG_CATALOG};
 use crate::error::SqlError;
+use crate::types::load::{cataloged_function, number, rows};
 use crate::types::opclass::{IndexMethod, OperatorClass};
-use crate::types::registry::EvalContext;
+use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, RANGE_TYPES};
 
 pub(super) const PG_OPCLASS: u32 = 2616;
@@ -79,18 +80,42 @@ pub(super) fn pg_opclass(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 pub(super) fn pg_opfamily(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let b_trees = OPFAMILY_TSV.lines().filter_map(|line| {
-        let (oid, name) = line.split_once('\t')?;
-        Some(named_row(
-            Oid(oid.parse().ok()?),
-            IndexMethod::Btree,
-            name,
-            PG_CATALOG,
-        ))
-    });
+    let b_trees = rows(OPFAMILY_TSV)
+        .map(|[oid, name]| named_row(number(oid), IndexMethod::Btree, name, PG_CATALOG));
     let others =
         installed_classes(s).filter_map(|(class, row)| (class.family == class.oid).then_some(row));
     Ok(b_trees.chain(others).collect())
+}
+
+/// The start of a row of pg_amop or pg_amproc, if its family and its types exist.
+fn member_row([oid, family, left, right, position]: [&str; 5]) -> Option<Row> {
+    rows(OPFAMILY_TSV).find(|[own, _]| *own == family)?;
+    registry().type_info(number(left))?;
+    registry().type_info(number(right))?;
+    let mut row = Vec::from([oid, family, left, right].map(number).map(Datum::Oid));
+    row.push(Datum::Int2(position.parse().ok()?));
+    Some(row)
+}
+
+/// The operators of the b-tree families of pg_catalog.
+pub(super) fn pg_amop(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let all = rows::<6>(include_str!("amop.tsv")).filter_map(|[start @ .., operator]| {
+        let (mut row, operator) = (member_row(start)?, registry().operator(number(operator))?);
+        row.push(Datum::text("s"));
+        row.extend([operator.oid, IndexMethod::Btree.oid(), Oid::INVALID].map(Datum::Oid));
+        Some(row)
+    });
+    Ok(all.collect())
+}
+
+/// Their support functions, as far as pg_proc has them.
+pub(super) fn pg_amproc(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let all = rows::<6>(include_str!("amproc.tsv")).filter_map(|[start @ .., function]| {
+        let (mut row, function) = (member_row(start)?, cataloged_function(number(function))?);
+        row.push(Datum::Oid(function.oid));
+        Some(row)
+    });
+    Ok(all.collect())
 }
 
 pub(super) fn pg_range(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {

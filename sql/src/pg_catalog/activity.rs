@@ -1,4 +1,4 @@
-//! pg_stat_activity and pg_stat_ssl: the sessions of all nodes.
+//! pg_stat_activity, pg_stat_ssl and pg_stat_gssapi: the sessions of all nodes.
 
 use num_bigint::BigInt;
 use pontoon_kv::concurrency::LockInfo;
@@ -101,6 +101,21 @@ pub(super) fn pg_stat_ssl(
         .filter(|backend| rights.may_watch(backend.role))
         .map(row)
         .collect()
+}
+
+/// The sessions that the current role may watch. None uses GSSAPI.
+pub(super) fn pg_stat_gssapi(
+    catalog: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Result<Vec<Row>, SqlError> {
+    let (rights, no) = (catalog.rights(cx.current_role()), Datum::Bool(false));
+    let watched = cx
+        .backends()?
+        .into_iter()
+        .filter(|backend| rights.may_watch(backend.role));
+    Ok(watched
+        .map(|backend| vec![Datum::Int4(backend.pid), no.clone(), NULL, no.clone()])
+        .collect())
 }
 
 /// The type and the name of a wait event.

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::collations::PG_COLLATION;
-use super::definitions::{default_text, referenced_columns};
+use super::definitions::{default_text, referenced_columns, with_bind_context};
 use super::extension::{self, PG_EXTENSION};
 use super::functions::PG_PROC;
 use super::registered::PG_TYPE;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_REWRITE, derived_oid};
 use super::row::*;
 use super::system_tables::listed_indexes;
+use crate::bind::view_text;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
@@ -279,11 +280,12 @@ fn edge_row(e: Edge) -> Row {
     ]
 }
 
-pub(super) fn pg_depend(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_depend(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     let member = |(class, oid, extension)| (class, oid, 0, PG_EXTENSION, extension, 0, "e");
     let mut edges: Vec<Edge> = extension::members(s).map(member).collect();
     for table in s.tables.values() {
         table_edges(s, table, &mut edges);
+        view_edges(s, cx, table, &mut edges);
         for (key, parent) in foreign_keys(s, table) {
             edges.push((
                 PG_CONSTRAINT,
@@ -453,8 +455,39 @@ fn type_edges(s: &CatalogSnapshot, edges: &mut Vec<Edge>) {
     }
 }
 
-/// Adds the dependencies of a table or view and of its rule, defaults, indexes, keys and checks. A view's
-/// `depends` lists relations, and the primary key indexes that its GROUP BY relies on.
+/// Adds the dependencies of a view's rule: on the columns that it uses, or else on the whole relation. Its `depends`
+/// lists relations, and the primary key indexes that its GROUP BY relies on.
+fn view_edges(s: &CatalogSnapshot, cx: &dyn EvalContext, view: &TableDesc, edges: &mut Vec<Edge>) {
+    let Some(sql) = &view.view else { return };
+    let text = with_bind_context(s, cx, |cx| view_text(cx, sql));
+    let (rule, columns) = (
+        derived_oid(view.oid, 0),
+        text.map(|text| text.used_columns).unwrap_or_default(),
+    );
+    edges.push((PG_REWRITE, rule, 0, PG_CLASS, view.oid, 0, "i"));
+    for read in &view.depends {
+        let tables = view.depends.iter().filter_map(|oid| s.tables.get(oid));
+        let key = tables
+            .filter_map(|t| t.primary_key())
+            .find(|key| key.oid == *read);
+        if let Some(key) = key.and_then(|key| key.constraint) {
+            edges.push((PG_REWRITE, rule, 0, PG_CONSTRAINT, key, 0, "n"));
+            continue;
+        }
+        let used = columns.range((*read, i16::MIN)..=(*read, i16::MAX));
+        let mut attnums = Vec::from_iter(used.map(|(_, attnum)| i32::from(*attnum)));
+        if attnums.is_empty() {
+            attnums.push(0);
+        }
+        edges.extend(
+            attnums
+                .into_iter()
+                .map(|n| (PG_REWRITE, rule, 0, PG_CLASS, *read, n, "n")),
+        );
+    }
+}
+
+/// Adds the dependencies of a table or view and of its defaults, indexes, keys and checks.
 fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
     let (class, oid) = match table.oid.row_type().filter(|_| table.is_composite()) {
         Some(ty) => (PG_TYPE, ty),
@@ -464,20 +497,6 @@ fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
     let deptype = if table.is_partition() { "a" } else { "n" };
     let parents = table.inheritance.parents.iter();
     edges.extend(parents.map(|parent| (PG_CLASS, table.oid, 0, PG_CLASS, *parent, 0, deptype)));
-    if table.view.is_some() {
-        let rule = derived_oid(table.oid, 0);
-        edges.push((PG_REWRITE, rule, 0, PG_CLASS, table.oid, 0, "i"));
-        for read in &table.depends {
-            let tables = table.depends.iter().filter_map(|oid| s.tables.get(oid));
-            let key = tables
-                .filter_map(|t| t.primary_key())
-                .find(|key| key.oid == *read);
-            edges.push(match key.and_then(|key| key.constraint) {
-                Some(key) => (PG_REWRITE, rule, 0, PG_CONSTRAINT, key, 0, "n"),
-                None => (PG_REWRITE, rule, 0, PG_CLASS, *read, 0, "n"),
-            });
-        }
-    }
     for (_, column) in table.live_columns() {
         if let Some(text) = default_text(column) {
             let oid = derived_oid(table.oid, column.attnum);
@@ -516,9 +535,22 @@ fn table_edges(s: &CatalogSnapshot, table: &TableDesc, edges: &mut Vec<Edge>) {
         )
     });
     for (oid, columns) in keys.chain(checks) {
+        // The expression of a check depends on its columns too.
+        let is_check = table.checks.iter().any(|check| check.oid == oid);
         for attnum in columns {
-            let attnum = i32::from(attnum);
-            edges.push((PG_CONSTRAINT, oid, 0, PG_CLASS, table.oid, attnum, "a"));
+            let edge = |deptype| {
+                (
+                    PG_CONSTRAINT,
+                    oid,
+                    0,
+                    PG_CLASS,
+                    table.oid,
+                    attnum.into(),
+                    deptype,
+                )
+            };
+            edges.push(edge("a"));
+            edges.extend(is_check.then(|| edge("n")));
         }
     }
 }

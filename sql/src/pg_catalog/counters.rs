@@ -1,5 +1,6 @@
-//! The views pg_stat_* and pg_statio_* of tables, indexes and sequences. Tools also use them to list these objects.
-//! Their counters are not tracked, so they are NULL rather than zero. `WIDTH` is the number of a view's columns.
+//! The views pg_stat_* and pg_statio_* of databases, tables, indexes and sequences. Tools also use them to list these
+//! objects. Their counters are not tracked, so they are NULL rather than zero. `WIDTH` is the number of a view's
+//! columns.
 
 use super::relations::stored;
 use super::row::*;
@@ -43,4 +44,32 @@ pub(super) fn of_sequences<const WIDTH: usize>(s: &CatalogSnapshot, _: &dyn Eval
         Some(row(&[sequence.oid], &[&schema.name, &sequence.name], WIDTH))
     });
     Ok(rows.collect())
+}
+
+pub(super) fn of_databases<const WIDTH: usize>(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    let databases = s.databases.0.values();
+    Ok(databases
+        .map(|own| row(&[own.oid], &[&own.name], WIDTH))
+        .collect())
+}
+
+/// The sessions are counted.
+pub(super) fn pg_stat_database(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let (backends, mut rows) = (cx.backends()?, of_databases::<28>(s, cx)?);
+    for row in &mut rows {
+        if let [Datum::Oid(database), _, sessions, ..] = row.as_mut_slice() {
+            *sessions = count_int4(
+                backends
+                    .iter()
+                    .filter(|own| own.database == *database)
+                    .count(),
+            );
+        }
+    }
+    Ok(rows)
+}
+
+/// A view of the whole server, which monitoring tools expect to have one row.
+pub(super) fn of_server<const WIDTH: usize>(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    Ok(vec![row(&[], &[], WIDTH)])
 }

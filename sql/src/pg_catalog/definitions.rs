@@ -2,13 +2,16 @@
 //! expression references. The catalog stores an expression as canonical text: SQL with every operation in
 //! parentheses.
 
+use std::sync::Arc;
+
+use crate::bind::tree::OutputColumn;
 use crate::bind::{BindContext, Binder, laid_out};
 use crate::catalog::desc::Relation;
 use crate::catalog::desc::{
     CatalogSnapshot, CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexKind, TableDesc,
 };
 use crate::catalog::foreign_key::ForeignKeyDesc;
-use crate::catalog::pretty::{is_wrapped, pretty};
+use crate::catalog::pretty::pretty;
 use crate::catalog::type_scope::with_type_names;
 use crate::parse::statement::{Deferral, ReferentialAction};
 use crate::parse::{keywords, parse_query};
@@ -90,6 +93,41 @@ pub(super) fn view_definition(
     text.map_or_else(|| stored_definition(view, catalog, eval), |text| text + ";")
 }
 
+/// The result columns of a view's query.
+fn output_of(
+    sql: &str,
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+) -> Option<Arc<[OutputColumn]>> {
+    with_bind_context(catalog, eval, |cx| {
+        let mut binder = Binder::new(cx).without_policies().without_folding();
+        Some(binder.query(&*parse_query(sql).ok()?).ok()?.output)
+    })
+}
+
+/// `pg_rewrite.ev_action`. Of PostgreSQL's query tree it has the source of each column, from which PostgREST infers
+/// the keys of a view.
+pub(super) fn rule_action(
+    view: &TableDesc,
+    catalog: &CatalogSnapshot,
+    eval: &dyn EvalContext,
+) -> String {
+    let output = view
+        .view
+        .as_deref()
+        .and_then(|sql| output_of(sql, catalog, eval));
+    let entries = (1..)
+        .zip(output.as_deref().unwrap_or_default())
+        .map(|(number, column)| {
+            let (Oid(table), attnum) = column.origin.unwrap_or_default();
+            format!("{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {attnum}}}")
+        });
+    match Vec::from_iter(entries).join(" ") {
+        none if none.is_empty() => "({QUERY :commandType 1 :targetList <>})".to_owned(),
+        entries => format!("({{QUERY :commandType 1 :targetList ({entries})}})"),
+    }
+}
+
 /// The query of a view as it is stored. If the view's column names differ from the query's, an outer SELECT
 /// renames them, because pg_dump writes CREATE VIEW without a column list.
 fn stored_definition(
@@ -99,14 +137,10 @@ fn stored_definition(
 ) -> String {
     let text = view.view.as_deref().unwrap_or("").trim();
     let text = &with_type_names(text.strip_suffix(';').unwrap_or(text), eval);
-    let bound = with_bind_context(catalog, eval, |cx| {
-        Binder::new(cx)
-            .without_policies()
-            .without_folding()
-            .query(&*parse_query(text)?)
-    });
     let names = || view.live_columns().map(|(_, column)| column.name.as_str());
-    if bound.is_ok_and(|bound| !bound.output.iter().map(|c| &*c.name).eq(names())) {
+    if output_of(text, catalog, eval)
+        .is_some_and(|output| !output.iter().map(|c| &*c.name).eq(names()))
+    {
         let (alias, list) = (
             quoted(&view.name),
             names().map(quoted).collect::<Vec<_>>().join(", "),
@@ -330,15 +364,6 @@ pub(super) fn check_constraint(
     format!("CHECK ({expr}){inherit}{valid}")
 }
 
-/// `expr` with parentheses around it, unless they are there.
-pub(super) fn parenthesized(expr: &str) -> String {
-    if is_wrapped(expr) {
-        expr.to_owned()
-    } else {
-        format!("({expr})")
-    }
-}
-
 /// Continuations of multi-word type names.
 const TYPE_WORDS: &[&str] = &[" varying", " precision", " with", " time", " zone"];
 
@@ -406,12 +431,6 @@ pub(super) fn referenced_columns(table: &TableDesc, expr: &str) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parentheses() {
-        assert_eq!(parenthesized("(a) > (b)"), "((a) > (b))");
-        assert_eq!(parenthesized("(a > ')')"), "(a > ')')");
-    }
 
     #[test]
     fn checks() {

@@ -1,33 +1,32 @@
 //! PostgreSQL's catalog information functions: definitions (`pg_get_*`), comments, sizes and other properties
 //! of objects.
 
+use std::sync::Arc;
+
 use sqlparser::ast::Ident;
 
-use super::built_in::COMMENTS;
-use super::constraints::{PG_CONSTRAINT, PG_NAMESPACE, foreign_keys};
+use super::comments;
+use super::constraints::foreign_keys;
 use super::definitions::writable_columns;
 use super::definitions::{
     check_constraint, foreign_key_constraint, index_definition, key_constraint, qualified, quoted,
     view_definition,
 };
-use super::extension::PG_EXTENSION;
-use super::functions::PG_PROC;
 use super::index_property;
-use super::objects::PG_DATABASE;
+use super::object_names;
 use super::partitions;
-use super::policies::{PG_POLICY, policy};
-use super::registered::PG_TYPE;
-use super::relations::PG_CLASS;
 use super::row::*;
 use super::sizes::{SizeParts, database_size, relation_size, tablespace_size};
 use super::system_tables::system_indexes;
-use super::tables::find;
 use crate::catalog::desc::{CatalogSnapshot, IndexDesc, PG_CATALOG, RelationKind, TableDesc};
 use crate::catalog::named_relations::{for_search_path, name_parts, visible_name};
 use crate::catalog::names;
 use crate::catalog::pretty::pretty;
+use crate::catalog::securable::Securable;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::{SqlError, SqlState};
+use crate::types::acl::AclClass;
+use crate::types::regclass::check_name;
 use crate::types::registry::EvalContext;
 use crate::types::{Datum, Oid};
 
@@ -106,7 +105,7 @@ pub fn describe(
             .and_then(|name| s.roles.named(name).ok())
             .map_or(NULL, |role| Datum::Oid(role.oid)),
         name if name.starts_with("has_") || name == "pg_has_role" => {
-            super::inquiry::has_privilege(s, cx, name, args)?
+            super::inquiry::has_privilege(s, cx, search_path, name, args)?
         }
         "row_security_active" => {
             let found = text(0).map_or(Ok(oid(0)), |name| relation_named(s, search_path, name))?;
@@ -135,39 +134,23 @@ pub fn describe(
             let is_pretty = flag(1) || matches!(args.get(1), Some(Datum::Int4(_)));
             text_or_null(view(s, found).map(|view| view_definition(view, is_pretty, s, cx)))
         }
-        "pg_get_ruledef" => text_or_null(ruledef(s, cx, oid(0))),
+        "pg_get_ruledef" => text_or_null(ruledef(s, cx, search_path, oid(0), flag(1))),
         "pg_get_serial_sequence" => {
             let table = relation_named(s, search_path, text(0).unwrap_or(""))?;
             serial_sequence(s, table, text(1).unwrap_or(""))?
         }
-        "obj_description" => {
-            let class = text(1).map(|name| find("pg_catalog", name).map_or(0, |t| t.oid.0));
-            text_or_null(comment(s, oid(0), class))
-        }
-        "col_description" => {
-            let column = s.tables.get(&oid(0)).and_then(|x| {
-                x.live_columns()
-                    .map(|(_, c)| c)
-                    .find(|c| i64::from(c.attnum) == number(1))
-            });
-            text_or_null(column.and_then(|c| c.comment.as_deref()))
-        }
-        "shobj_description" => text_or_null(match text(1) {
-            Some("pg_database") => s
-                .databases
-                .0
-                .get(&oid(0))
-                .and_then(|d| d.comment.as_deref()),
-            Some("pg_authid") => s.roles.get(oid(0)).and_then(|role| role.comment.as_deref()),
-            _ => None,
-        }),
+        "obj_description" => text_or_null(comments::of_object(s, oid(0), text(1))),
+        "col_description" => text_or_null(comments::of_column(s, oid(0), number(1))),
+        "shobj_description" => text_or_null(comments::of_shared(s, oid(0), text(1))),
         "pg_get_function_arg_default" => {
             text_or_null(super::functions::default_text(s, cx, oid(0), args.get(1)))
         }
         name if name.starts_with("pg_get_function") => {
             text_or_null(super::functions::describe(s, cx, name, oid(0)))
         }
-        "pg_describe_object" => text_or_null(object_text(s, cx, oid(0), oid(1))),
+        "pg_describe_object" => object_names::description(s, cx, (oid(0), oid(1), number(2)))?,
+        "pg_identify_object" => object_names::identification(s, cx, (oid(0), oid(1), number(2)))?,
+        "pg_sequence_parameters" => sequence_parameters(s, cx, oid(0))?,
         "pg_tablespace_location" => Datum::text(""),
         "pg_database_size" => database_size(s, cx, (text(0), oid(0)))?,
         "pg_tablespace_size" => tablespace_size(cx, (text(0), oid(0)))?,
@@ -265,7 +248,7 @@ fn view(s: &CatalogSnapshot, oid: Oid) -> Option<&TableDesc> {
         .filter(|x| x.view.is_some())
 }
 
-fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
+pub(super) fn index(s: &CatalogSnapshot, oid: Oid) -> Option<(&TableDesc, &IndexDesc)> {
     let Some(table) = s.owning_table(oid) else {
         return system_indexes().find(|(_, index)| index.oid == oid);
     };
@@ -329,7 +312,7 @@ fn constraintdef(
 }
 
 /// Resolves a relation name given as text.
-fn relation_named(
+pub(super) fn relation_named(
     s: &CatalogSnapshot,
     search_path: &[String],
     text: &str,
@@ -339,31 +322,44 @@ fn relation_named(
     let found = names::find(s, search_path, schema.as_deref(), &name).map(|found| found.oid());
     let found = found
         .or_else(|| super::system_relation_oid(schema.as_deref().unwrap_or("pg_catalog"), &name));
-    found.ok_or_else(|| names::missing(s, "relation", schema.as_deref(), &name))
+    found.ok_or_else(|| {
+        let malformed = check_name(text, "relation", 3).err();
+        malformed.unwrap_or_else(|| names::missing(s, "relation", schema.as_deref(), &name))
+    })
 }
 
-fn ruledef(s: &CatalogSnapshot, cx: &dyn EvalContext, oid: Oid) -> Option<String> {
+fn ruledef(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    search_path: &[String],
+    oid: Oid,
+    is_pretty: bool,
+) -> Option<String> {
     let mut views = s.tables.values().filter(|x| x.view.is_some());
     let view = views.find(|x| super::relations::derived_oid(x.oid, 0) == oid)?;
-    let name = qualified(&view.schema_name, &view.name);
+    let name = match is_pretty {
+        true => visible_name(s, search_path, view.schema, &view.name),
+        false => qualified(&view.schema_name, &view.name),
+    };
     Some(format!(
         "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {}",
-        view_definition(view, false, s, cx)
+        view_definition(view, is_pretty, s, cx)
     ))
+}
+
+pub(super) fn no_column(column: &str, relation: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{column}\" of relation \"{relation}\" does not exist"),
+    )
 }
 
 fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datum, SqlError> {
     let Some(table) = s.tables.get(&table) else {
         return Ok(NULL);
     };
-    let bare = &table.name;
     let found = table.live_columns().find(|(_, c)| c.name == column);
-    let (position, _) = found.ok_or_else(|| {
-        SqlError::new(
-            SqlState::UNDEFINED_COLUMN,
-            format!("column \"{column}\" of relation \"{bare}\" does not exist"),
-        )
-    })?;
+    let (position, _) = found.ok_or_else(|| no_column(column, &table.name))?;
     let sequence = s
         .sequences_owned_by(table.oid)
         .find(|q| q.owned_by == Some((table.oid, position)));
@@ -372,99 +368,32 @@ fn serial_sequence(s: &CatalogSnapshot, table: Oid, column: &str) -> Result<Datu
     ))
 }
 
-/// The comment of an object. `class` is the OID of its catalog, such as pg_class; `None` searches all.
-fn comment(s: &CatalogSnapshot, oid: Oid, class: Option<u32>) -> Option<String> {
-    let of = |wanted: u32| class.is_none_or(|c| c == wanted);
-    let relation = || {
-        let table = s.tables.get(&oid).filter(|x| !x.is_composite());
-        let table = table.and_then(|x| x.comment.clone());
-        let sequence = || s.sequences.get(&oid).and_then(|x| x.comment.clone());
-        table
-            .or_else(sequence)
-            .or_else(|| index(s, oid).and_then(|(_, i)| i.comment.clone()))
+/// The fields of `pg_sequence_parameters`, as an array.
+fn sequence_parameters(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    oid: Oid,
+) -> Result<Datum, SqlError> {
+    let Some(own) = s.sequences.get(&oid) else {
+        return Err(match cx.catalog().relation_name(oid) {
+            Some(_) => SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                format!("cache lookup failed for sequence {}", oid.0),
+            ),
+            None => SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation with OID {} does not exist", oid.0),
+            ),
+        });
     };
-    let schema = || s.schemas.get(&oid).and_then(|x| x.comment.clone());
-    let constraint = || {
-        let mut comments = s.owning_table(oid)?.constraint_comments.iter();
-        comments.find_map(|(of, text)| (*of == oid).then(|| text.clone()))
-    };
-    let built_in = || {
-        COMMENTS
-            .get(&oid)
-            .filter(|(class, _)| of(*class))
-            .map(|(_, text)| text.to_string())
-    };
-    of(PG_CLASS)
-        .then(relation)
-        .flatten()
-        .or_else(|| of(PG_NAMESPACE).then(schema).flatten())
-        .or_else(|| of(PG_CONSTRAINT).then(constraint).flatten())
-        .or_else(|| s.type_desc(oid).filter(|_| of(PG_TYPE))?.comment.clone())
-        .or_else(|| {
-            s.installed_extensions()
-                .find(|(x, _)| x.oid == oid && of(PG_EXTENSION))?
-                .1
-                .comment
-        })
-        .or_else(|| {
-            s.collations
-                .get(&oid)
-                .filter(|_| of(super::collations::PG_COLLATION))?
-                .comment
-                .clone()
-        })
-        .or_else(|| {
-            s.functions
-                .get(&oid)
-                .filter(|_| of(PG_PROC))?
-                .comment
-                .clone()
-        })
-        .or_else(built_in)
-        .or_else(|| {
-            (class == Some(PG_POLICY))
-                .then(|| policy(s, oid))??
-                .1
-                .comment
-                .clone()
-        })
-}
-
-/// The result of `pg_describe_object`. `class` is the OID of the object's catalog.
-fn object_text(s: &CatalogSnapshot, cx: &dyn EvalContext, class: Oid, oid: Oid) -> Option<String> {
-    match class.0 {
-        PG_CLASS => {
-            if let Some(x) = s.tables.get(&oid) {
-                let kind = match x.kind {
-                    RelationKind::Table => "table",
-                    RelationKind::View => "view",
-                    RelationKind::Composite => "composite type",
-                };
-                return Some(format!("{kind} {}", quoted(&x.name)));
-            }
-            if let Some(q) = s.sequences.get(&oid) {
-                return Some(format!("sequence {}", quoted(&q.name)));
-            }
-            index(s, oid).map(|(_, i)| format!("index {}", quoted(&i.name)))
-        }
-        PG_POLICY => policy(s, oid)
-            .map(|(table, own)| format!("policy {} on table {}", own.name, quoted(&table.name))),
-        PG_PROC => s
-            .functions
-            .get(&oid)
-            .map(|f| format!("function {}", f.signature(cx.types()))),
-        PG_NAMESPACE => s
-            .schemas
-            .get(&oid)
-            .map(|x| format!("schema {}", quoted(&x.name))),
-        PG_TYPE => s
-            .type_desc(oid)
-            .map(|ty| format!("type {}", quoted(&ty.name))),
-        PG_DATABASE => s
-            .databases
-            .0
-            .get(&oid)
-            .map(|d| format!("database {}", d.name)),
-        _ => None,
-    }
+    let object = Securable::Sequence(Arc::clone(own));
+    s.rights(cx.current_role())
+        .check(&object, AclClass::Sequence.privileges())?;
+    let mut fields = Vec::from([own.start, own.min, own.max, own.increment].map(Datum::Int8));
+    fields.extend([
+        Datum::Bool(own.cycle),
+        Datum::Int8(own.cache),
+        Datum::Oid(own.ty),
+    ]);
+    Ok(array(Oid::ANYELEMENT, fields))
 }

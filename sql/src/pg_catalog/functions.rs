@@ -8,7 +8,6 @@ use super::definitions::{qualified, quoted};
 use super::domains::full_name;
 use super::grants::acl_array;
 use super::information_schema::catalog;
-use super::registered::arguments;
 use super::row::*;
 use super::tables::sparse_row;
 use super::type_shape::shape;
@@ -341,7 +340,7 @@ fn type_text(ty: Oid) -> String {
 }
 
 fn function_arguments(f: &'static Function) -> String {
-    let args = arguments(f);
+    let args = f.parameter_types();
     let last = args.len().saturating_sub(1);
     let words = args.iter().enumerate().map(|(i, ty)| {
         let variadic = f.variadic.is_some() && i == last;

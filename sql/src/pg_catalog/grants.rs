@@ -196,3 +196,19 @@ pub(super) fn routine_privileges<const OF_PUBLIC: bool>(
     }
     Ok(rows)
 }
+
+/// `udt_privileges` with `OF_PUBLIC`, else `role_udt_grants`, for composite types and the row types of relations.
+pub(super) fn udt_privileges<const OF_PUBLIC: bool>(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+) -> Rows {
+    let types = s.tables.values().filter_map(|table| table.row_type());
+    let grants = types.flat_map(|ty| {
+        let object = Securable::Type(std::sync::Arc::new(ty.clone()));
+        shown(s, cx, &object, None, OF_PUBLIC)
+    });
+    let name = "TYPE USAGE";
+    Ok(grants
+        .map(|grant| ShownGrant { name, ..grant }.row(None))
+        .collect())
+}

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use super::constraints::{attnums, foreign_keys, key_attnums, key_constraints};
 use super::definitions::{
-    check_constraint, is_writable, parenthesized, referenced_columns, view_definition,
-    writable_columns,
+    check_constraint, is_writable, referenced_columns, view_definition, writable_columns,
 };
 use super::domains;
 use super::row::*;
@@ -76,6 +75,9 @@ pub(super) fn rows(name: &str) -> Option<CatalogRowsFn> {
         "role_table_grants" => grants::table_privileges::<false>,
         "column_privileges" => grants::column_privileges::<true>,
         "role_column_grants" => grants::column_privileges::<false>,
+        "udt_privileges" => grants::udt_privileges::<true>,
+        "role_udt_grants" => grants::udt_privileges::<false>,
+        "user_defined_types" => usage::user_defined_types,
         "usage_privileges" => grants::usage_privileges::<true>,
         "role_usage_grants" => grants::usage_privileges::<false>,
         _ => return None,
@@ -598,11 +600,14 @@ fn referential_constraints(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
 }
 
 fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let check_clause = |check, no_inherit| {
+        check_constraint(check, no_inherit, false, cx).replacen("CHECK ", "", 1)
+    };
     let mut rows = Vec::new();
     for (ty, domain) in s.domains() {
         for check in &domain.checks {
             let [database, schema, _] = domains::full_name(s, ty.oid);
-            let clause = check_constraint(check, false, false, cx).replacen("CHECK ", "", 1);
+            let clause = check_clause(check, false);
             rows.push(vec![
                 database,
                 schema,
@@ -614,7 +619,7 @@ fn check_constraints(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     for table in s.tables.values() {
         let schema = table.schema_name.as_str();
         for check in &table.checks {
-            let clause = parenthesized(&with_type_names(&check.expr, cx));
+            let clause = check_clause(check, !table.passes_on_check(&check.name));
             rows.push(vec![
                 catalog(s),
                 Datum::text(schema),

@@ -3,6 +3,8 @@
 //! Their arguments are an optional role, an object, perhaps a column, and a list of privileges, of which one must
 //! be held. A name that does not exist is an error, and an OID that does not exist gives NULL.
 
+use super::describe::{no_column, relation_named};
+use super::relations::attributes_of;
 use super::row::NULL;
 use super::tables::TABLES;
 use crate::catalog::desc::{CatalogSnapshot, Relation};
@@ -42,6 +44,7 @@ fn missing(state: SqlState, kind: &str, name: &str) -> SqlError {
 struct Inquiry<'a> {
     s: &'a CatalogSnapshot,
     cx: &'a dyn EvalContext,
+    search_path: &'a [String],
     rights: Rights<'a>,
     object: &'a Datum,
 }
@@ -61,6 +64,10 @@ impl Inquiry<'_> {
             Datum::Oid(oid) => Ok(oid),
             _ => Ok(Oid::INVALID),
         })
+    }
+
+    fn relation_oid(&self) -> Result<Oid, SqlError> {
+        self.oid(|name| relation_named(self.s, self.search_path, name))
     }
 
     /// What is held on an object without a list: `of_public`, or everything by a superuser.
@@ -90,7 +97,7 @@ impl Inquiry<'_> {
 
     /// What is held on a relation. `on_table` computes that for a table or view.
     fn of_relation(&self, on_table: impl FnOnce(&Securable) -> Found) -> Found {
-        let oid = self.oid_as(Oid::REGCLASS)?;
+        let oid = self.relation_oid()?;
         if let Some(table) = TABLES.iter().find(|table| table.oid == oid) {
             let may_read = self.rights.check_catalog(table).is_ok();
             return Ok(Some(self.of_built_in(if may_read {
@@ -116,34 +123,57 @@ impl Inquiry<'_> {
         }
     }
 
-    fn of_column(&self, relation: &Securable, column: Option<&Datum>) -> Found {
-        let (Securable::Relation(table), whole) = (relation, self.rights.held(relation)) else {
-            return Ok(Some(self.rights.held(relation)));
+    /// The attnum of a column that is given by its name or its number; `None` if the relation has no such number.
+    fn attnum(&self, relation: Oid, column: &Datum) -> Result<Option<i16>, SqlError> {
+        // Tools ask about each column of a table in turn, so the common case lists no others.
+        let mut of_table = self
+            .s
+            .tables
+            .get(&relation)
+            .into_iter()
+            .flat_map(|table| table.live_columns());
+        let is_meant = |attnum: i16, name: &str| {
+            column.as_str() == Some(name) || column.as_i64() == Some(attnum.into())
         };
-        let mut columns = table.live_columns().map(|(_, column)| column);
+        if let Some((_, own)) = of_table.find(|(_, own)| is_meant(own.attnum, &own.name)) {
+            return Ok(Some(own.attnum));
+        }
+        let Some((_, relation_name, _)) = self.cx.catalog().relation_name(relation) else {
+            return Ok(None);
+        };
+        let mut columns = attributes_of(self.s, self.cx, relation)?.into_iter();
+        match (
+            columns.find(|(attnum, name)| is_meant(*attnum, name)),
+            column.as_str(),
+        ) {
+            (None, Some(name)) => Err(no_column(name, &relation_name)),
+            (found, _) => Ok(found.map(|(attnum, _)| attnum)),
+        }
+    }
+
+    /// What is held on a column, or on any.
+    fn of_column(&self, column: Option<&Datum>) -> Found {
         let attnum = match column {
-            None => return Ok(Some(self.rights.held_on_any_column(table))),
-            Some(Datum::Int2(-6..=-1)) => return Ok(Some(whole)),
-            Some(Datum::Int2(attnum)) => columns.find(|c| c.attnum == *attnum).map(|c| c.attnum),
-            Some(name) => {
-                let name = name.as_str().unwrap_or_default();
-                let message = format!(
-                    "column \"{name}\" of relation \"{}\" does not exist",
-                    table.name
-                );
-                Some(
-                    columns
-                        .find(|c| c.name == name)
-                        .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, message))?
-                        .attnum,
-                )
-            }
+            Some(column) => match self.attnum(self.relation_oid()?, column)? {
+                None => return Ok(None),
+                found => found,
+            },
+            None => None,
         };
-        Ok(attnum.map(|attnum| whole | self.rights.held_on_column(table, attnum)))
+        self.of_relation(|relation| {
+            let whole = self.rights.held(relation);
+            Ok(Some(match (relation, attnum) {
+                (Securable::Relation(table), Some(attnum)) => {
+                    whole | self.rights.held_on_column(table, attnum)
+                }
+                (Securable::Relation(table), None) => self.rights.held_on_any_column(table),
+                _ => whole,
+            }))
+        })
     }
 
     fn of_sequence(&self) -> Found {
-        match self.s.relation(self.oid_as(Oid::REGCLASS)?) {
+        match self.s.relation(self.relation_oid()?) {
             Some(sequence @ Relation::Sequence(_)) => Ok(Some(self.rights.held(&sequence.into()))),
             Some(other) => Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -181,10 +211,7 @@ impl Inquiry<'_> {
                 self.of_relation(|table| Ok(Some(self.rights.held(table)))),
                 AclClass::Relation.privileges(),
             ),
-            "column" | "any_column" => (
-                self.of_relation(|table| self.of_column(table, column)),
-                AclClass::Column.privileges(),
-            ),
+            "column" | "any_column" => (self.of_column(column), AclClass::Column.privileges()),
             "sequence" => (self.of_sequence(), AclClass::Sequence.privileges()),
             "schema" => {
                 let oid = self.oid(|name| {
@@ -220,7 +247,7 @@ impl Inquiry<'_> {
             "foreign_data_wrapper" => (self.among("foreign-data wrapper", &[], usage), usage),
             _ => (
                 Ok(Some(self.of_built_in(Privileges::NONE))),
-                Privileges::ALL,
+                Privileges::OF_PARAMETER,
             ),
         }
     }
@@ -246,6 +273,7 @@ impl Inquiry<'_> {
 pub(super) fn has_privilege(
     s: &CatalogSnapshot,
     cx: &dyn EvalContext,
+    search_path: &[String],
     function: &str,
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
@@ -270,6 +298,7 @@ pub(super) fn has_privilege(
         Inquiry {
             s,
             cx,
+            search_path,
             rights: s.rights(role),
             object,
         },
@@ -279,7 +308,12 @@ pub(super) fn has_privilege(
         return inquiry.has_role(list);
     }
     let (found, applicable) = inquiry.held(kind, column.first());
-    let (found, mut has) = (found?, false);
+    // PostgreSQL reads the list before it looks for a sequence, and after it has found any other object.
+    let (found, late_error) = match found {
+        Err(error) if kind == "sequence" => (None, Some(error)),
+        found => (found?, None),
+    };
+    let mut has = false;
     for (item, name, with_option) in listed(list) {
         let privilege = Privileges::named(&name).filter(|one| applicable.has_any(*one));
         // PostgreSQL still takes the privilege RULE, which no role has.
@@ -296,5 +330,5 @@ pub(super) fn has_privilege(
             .unwrap_or_default()
             .has_any(privilege.ok_or_else(|| unrecognized(item))?);
     }
-    Ok(found.map_or(NULL, |_| Datum::Bool(has)))
+    late_error.map_or(Ok(found.map_or(NULL, |_| Datum::Bool(has))), Err)
 }

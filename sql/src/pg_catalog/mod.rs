@@ -10,7 +10,8 @@
 //! This module reads no rows of user tables.
 //!
 //! * `registered`: the rows of types, functions, operators and casts.
-//! * `objects`: the rows of schemas, databases, comments and similar objects.
+//! * `objects`: the rows of schemas, databases, comments and similar objects. `object_names`: the names
+//!   of any object. `comments`: its comment.
 //! * `key_text`, `NamedSpan`: keys and key spans of the key-value store, formatted for display.
 //! * `definitions`: prints views, indexes and constraints as SQL. `statements`: pg_stat_statements.
 //! * `progress`: the pg_stat_progress views. `activity`: pg_stat_activity and pg_stat_ssl.
@@ -26,6 +27,7 @@ mod activity;
 mod built_in;
 mod cluster;
 mod collations;
+mod comments;
 mod constraints;
 mod counters;
 mod definitions;
@@ -39,6 +41,7 @@ mod information_schema;
 mod inquiry;
 mod key_text;
 mod locks;
+mod object_names;
 mod objects;
 mod partitions;
 mod policies;

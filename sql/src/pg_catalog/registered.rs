@@ -8,6 +8,7 @@ use super::collations::effective;
 use super::row::*;
 use crate::catalog::desc::{CatalogSnapshot, INFORMATION_SCHEMA, PONTOON_INTERNAL};
 use crate::catalog::listing::Listing;
+use crate::catalog::standard_domains::STANDARD_DOMAINS;
 use crate::catalog::type_scope::with_type_names;
 use crate::error::SqlError;
 use crate::types::TypeDefinition;
@@ -17,7 +18,7 @@ use crate::types::registry::{
     CastContext, CastMethod, EvalContext, Function, FunctionBody, Operator, TypeInfo, Volatility,
     registry,
 };
-use crate::types::{Datum, Oid};
+use crate::types::{Datum, Oid, record_columns};
 
 /// One line per type, from PostgreSQL 15's pg_type: oid; seven function OIDs (typinput, typoutput,
 /// typreceive, typsend, typmodin, typmodout, typsubscript); typstorage; typcollation.
@@ -119,6 +120,7 @@ pub(super) fn pg_type(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalConte
         .types
         .values()
         .map(AsRef::as_ref)
+        .chain(&*STANDARD_DOMAINS)
         .chain(row_types)
         .flat_map(|ty| {
             let both = [
@@ -230,37 +232,24 @@ fn type_row(
     ]
 }
 
-pub(super) fn pg_proc(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_proc(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
     Ok(registry()
         .functions()
         .chain(&*SUPPORT_FUNCTIONS)
+        .filter(|f| listing.has(f.oid, f.qualified().1))
         .filter(|f| f.qualified().0.is_none() || s.lists_schema(PONTOON_INTERNAL))
         .filter_map(|f| Some(function_row(f, s.schema_of_built_in(f.oid)?)))
         .chain(
             s.functions
                 .values()
+                .filter(|f| listing.has(f.oid, &f.name))
                 .map(|f| super::functions::pg_proc_row(s, f)),
         )
         .collect())
 }
 
-/// The arguments of a function as pg_proc has them, the variadic array included.
-pub(super) fn arguments(f: &Function) -> Vec<Oid> {
-    let mut args = f.args.to_vec();
-    if let Some(element) = f.variadic {
-        args.push(match element {
-            Oid::ANY => Oid::ANY,
-            Oid::ANYELEMENT => Oid::ANYARRAY,
-            other => registry()
-                .type_info(other)
-                .map_or(Oid::INVALID, |t| t.array),
-        });
-    }
-    args
-}
-
 fn function_row(f: &'static Function, schema: Oid) -> Row {
-    let args = arguments(f);
+    let args = f.parameter_types();
     let (kind, returns_set) = match &f.body {
         FunctionBody::Scalar { .. } => ("f", false),
         FunctionBody::Aggregate(_) => ("a", false),
@@ -317,7 +306,7 @@ fn function_row(f: &'static Function, schema: Oid) -> Row {
 fn output_arguments(f: &Function, args: &[Oid]) -> (Datum, Datum, Datum) {
     let columns = match &f.body {
         FunctionBody::Set { columns, .. } if columns.len() > 1 => *columns,
-        _ => &[],
+        _ => record_columns(f.name),
     };
     if columns.is_empty() && f.variadic.is_none() {
         return (NULL, NULL, NULL);

@@ -2,9 +2,11 @@
 //! pg_index, pg_sequence, pg_rewrite), and the system views over them, such as pg_tables and
 //! pg_stat_user_tables.
 
+use std::sync::Arc;
+
 use super::access_methods::default_opclass;
 use super::collations;
-use super::definitions::{default_text, index_definition, qualified, view_definition};
+use super::definitions::{default_text, index_definition, qualified, rule_action, view_definition};
 use super::grants::acl_array;
 use super::registered::{storage_of, type_facts};
 use super::row::*;
@@ -14,7 +16,7 @@ use crate::catalog::desc::{
     CatalogSnapshot, ColumnDesc, Identity, IndexDesc, IndexKind, RelationKind, SequenceDesc,
     TableDesc,
 };
-use crate::catalog::listing::Listing;
+use crate::catalog::listing::{KeyKind, Listing};
 use crate::catalog::temporary::TEMPORARY;
 use crate::catalog::tuning::{ColumnTuning, TableTuning};
 use crate::catalog::virtual_tables::VirtualTable;
@@ -444,11 +446,16 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalC
         .map(|v| v.oid);
     let tables = listing.tables(s).into_iter();
     let tables = tables.filter(|t| t.kind == RelationKind::Table);
-    for relation in catalogs.chain(tables.map(|t| t.oid)) {
+    let sequences = listing
+        .sequences(s)
+        .into_iter()
+        .map(|sequence| sequence.oid);
+    for relation in catalogs.chain(tables.map(|t| t.oid)).chain(sequences) {
         for (attnum, name, ty) in SYSTEM_COLUMNS {
             let ty = PgType::new(Oid(*ty));
             let mut column = Attribute::plain(relation, name, ty, *attnum);
             column.not_null = true;
+            column.tuning.statistics_target = Some(0);
             rows.push(column.row());
         }
     }
@@ -474,6 +481,30 @@ pub(super) fn pg_attribute(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalC
         }
     }
     Ok(rows)
+}
+
+/// The attnum and the name of each column of any relation, without dropped ones.
+pub(super) fn attributes_of(
+    s: &CatalogSnapshot,
+    cx: &dyn EvalContext,
+    relation: Oid,
+) -> Result<Vec<(i16, Arc<str>)>, SqlError> {
+    let listing = Listing::of(s, KeyKind::Object, &[Datum::Oid(relation)]);
+    let rows = pg_attribute(s, &listing, cx)?.into_iter();
+    // A dropped column has no type.
+    let live = rows.filter_map(|row| match row.as_slice() {
+        [
+            Datum::Oid(of),
+            Datum::Text(name),
+            Datum::Oid(ty),
+            _,
+            _,
+            Datum::Int2(attnum),
+            ..,
+        ] if *of == relation && *ty != Oid::INVALID => Some((*attnum, Arc::clone(name))),
+        _ => None,
+    });
+    Ok(live.collect())
 }
 
 pub(super) fn pg_attrdef(s: &CatalogSnapshot, listing: &Listing, _: &dyn EvalContext) -> Rows {
@@ -596,7 +627,7 @@ pub(super) fn stored(s: &CatalogSnapshot) -> impl Iterator<Item = &TableDesc> {
         .filter(|t| t.kind == RelationKind::Table)
 }
 
-pub(super) fn pg_rewrite(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+pub(super) fn pg_rewrite(s: &CatalogSnapshot, listing: &Listing, cx: &dyn EvalContext) -> Rows {
     let row = |v: &TableDesc| {
         vec![
             Datum::Oid(derived_oid(v.oid, 0)),
@@ -606,11 +637,13 @@ pub(super) fn pg_rewrite(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
             Datum::text("O"),
             Datum::Bool(true),
             Datum::text("<>"),
-            text_or_null(v.view.as_deref()),
+            Datum::text(rule_action(v, s, cx)),
         ]
     };
-    let materialized = stored(s).filter(|x| x.is_materialized());
-    Ok(views(s).chain(materialized).map(row).collect())
+    let all = views(s).chain(stored(s).filter(|x| x.is_materialized()));
+    let is_listed =
+        |v: &&TableDesc| listing.has(v.oid, "") || listing.has(derived_oid(v.oid, 0), "");
+    Ok(all.filter(is_listed).map(row).collect())
 }
 
 pub(super) fn pg_matviews(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {

@@ -1,4 +1,4 @@
-//! The rows of pg_settings, pg_prepared_statements, pg_cursors, pg_stat_database and pg_timezone_names.
+//! The rows of pg_settings, pg_prepared_statements, pg_cursors and the views of time zones.
 
 use std::sync::atomic::Ordering;
 
@@ -140,19 +140,10 @@ fn bare_value(v: &Variable, shown: &str) -> Option<String> {
     Some((number.checked_mul(factor)? / scale(v.unit)?).to_string())
 }
 
-/// The counters are not tracked, so they are NULL rather than zero.
-pub(super) fn pg_stat_database(s: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
-    let rows = s.databases.0.values().map(|database| {
-        let mut row = vec![
-            Datum::Oid(database.oid),
-            Datum::text(database.name.as_str()),
-        ];
-        row.resize(28, NULL);
-        row
-    });
-    Ok(rows.collect())
-}
-
 pub(super) fn pg_timezone_names(_: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
     Ok(Zone::catalog_rows(cx.transaction_time()))
+}
+
+pub(super) fn pg_timezone_abbrevs(_: &CatalogSnapshot, _: &dyn EvalContext) -> Rows {
+    Ok(Zone::abbreviation_rows())
 }

@@ -15,7 +15,7 @@ use crate::catalog::desc::{CatalogSnapshot, RelationKind, TableDesc};
 use crate::catalog::listing::Listing;
 use crate::catalog::type_scope::types_in;
 use crate::error::SqlError;
-use crate::types::acl::POSTGRES_ROLE;
+use crate::types::acl::{POSTGRES_ROLE, Privileges};
 use crate::types::registry::{EvalContext, registry};
 use crate::types::{Datum, Oid, PgType};
 
@@ -163,4 +163,27 @@ pub(super) fn element_types(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
         }
     }
     Ok(rows)
+}
+
+/// The composite types that the current role may use.
+pub(super) fn user_defined_types(s: &CatalogSnapshot, cx: &dyn EvalContext) -> Rows {
+    let rights = s.rights(cx.current_role());
+    let composites = s.tables.values().filter(|table| table.is_composite());
+    let rows = composites.filter_map(|table| {
+        let ty = table.oid.row_type()?;
+        let values = [
+            &full_name(s, ty)[..],
+            &["STRUCTURED", "YES"].map(Datum::text),
+        ]
+        .concat();
+        rights
+            .has(&s.securable_of_type(ty)?, Privileges::USAGE)
+            .then(|| {
+                sparse_row(
+                    ("information_schema", "user_defined_types"),
+                    &[("user_defined_type_catalog", &values)],
+                )
+            })
+    });
+    Ok(rows.collect())
 }

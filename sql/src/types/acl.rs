@@ -57,6 +57,8 @@ impl Privileges {
     pub(crate) const CREATE: Self = Self(1 << 9);
     pub(crate) const TEMPORARY: Self = Self(1 << 10);
     pub(crate) const CONNECT: Self = Self(1 << 11);
+    /// SET and ALTER SYSTEM.
+    pub(crate) const OF_PARAMETER: Self = Self(3 << 12);
     pub(crate) const ALL: Self = Self(u16::MAX);
 
     /// The privilege of that name, in any case.

@@ -81,10 +81,10 @@ pub fn wrong_argument(function: &str) -> SqlError {
     SqlError::internal(format!("{function} called with a value of another type"))
 }
 
-/// The types of PostgreSQL 15 with fixed OIDs that the registry lacks, such as `xml`.
+/// The types of PostgreSQL 15 with fixed OIDs that the registry lacks, such as `refcursor`.
 const LACKING_TYPES: &[u32] = &[
-    32, 71, 75, 81, 83, 142, 143, 210, 270, 271, 272, 273, 1248, 1263, 1790, 2201, 2842, 2843,
-    2949, 2970, 3361, 3402, 3642, 3644, 4066, 4538, 4600, 4601, 5017, 5038, 5039, 5069, 5080, 6101,
+    32, 71, 75, 81, 83, 210, 270, 271, 272, 273, 1248, 1263, 1790, 2201, 2842, 2843, 2949, 2970,
+    3361, 3402, 3642, 3644, 4066, 4538, 4600, 4601, 5017, 5038, 5039, 5069, 5080, 6101,
 ];
 
 /// Fails as PostgreSQL does for a parameter whose type OID, which the client chooses, is that of no type.

@@ -15,7 +15,7 @@ pub fn format_type(ty: PgType, types: &dyn UserTypes) -> String {
             "???".to_owned()
         };
     };
-    if info.category == 'A' && info.element != Oid::INVALID {
+    if info.category == 'A' && info.element != Oid::INVALID && !ty.oid.is_vector() {
         return format!(
             "{}[]",
             format_type(PgType::with_typmod(info.element, ty.typmod), types)

@@ -15,6 +15,11 @@ pub struct Oid(pub u32);
 impl Oid {
     /// No object: PostgreSQL's `InvalidOid`.
     pub const INVALID: Self = Self(0);
+
+    /// Whether it is `int2vector` or `oidvector`: a type with elements that is not their array type.
+    pub(crate) fn is_vector(self) -> bool {
+        matches!(self, Self::INT2VECTOR | Self::OIDVECTOR)
+    }
 }
 
 /// A type with its modifier (length of varchar, precision and scale of numeric, ...).

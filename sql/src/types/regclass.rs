@@ -4,10 +4,11 @@ use super::datum::Datum;
 use super::extension::unaccent;
 use super::io::quote_identifier;
 use super::load::{SUPPORT_FUNCTIONS, cataloged_function};
-use super::oid::{Oid, PgType};
-use super::registry::{EvalContext, registry};
+use super::oid::Oid;
+use super::registry::{EvalContext, Operator, registry};
 use super::search::Configuration;
 use crate::error::{SqlError, SqlState};
+use crate::parse::keywords::quoted;
 
 /// Splits "schema.name" with quoted parts, folding what is not quoted.
 pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
@@ -42,12 +43,33 @@ pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
             return Err(bad());
         }
         parts.push(part);
-        match chars.next() {
+        match chars.find(|c| !c.is_whitespace()) {
             None => return Ok(parts),
-            Some('.') => {}
+            Some('.') => while chars.next_if(|c| c.is_whitespace()).is_some() {},
             Some(_) => return Err(bad()),
         }
     }
+}
+
+/// Explains why no object has a name, if that is malformed or has more than `parts_max` parts. `kind` is
+/// "relation" or "qualified".
+pub(crate) fn check_name(text: &str, kind: &str, parts_max: usize) -> Result<(), SqlError> {
+    let parts = split_name(text)?;
+    let unquoted = Vec::from_iter(text.split('"').step_by(2)).join("x");
+    let has_blank = unquoted
+        .split('.')
+        .any(|part| part.trim().contains(char::is_whitespace));
+    if has_blank || (parts_max == 1 && parts.len() > 1) {
+        return Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"));
+    }
+    if parts.len() > parts_max {
+        let message = format!(
+            "improper {kind} name (too many dotted names): {}",
+            parts.join(".")
+        );
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    Ok(())
 }
 
 /// The relation of a possibly qualified name.
@@ -131,6 +153,14 @@ pub(super) fn input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, 
             format!("collation \"{text}\" for encoding \"UTF8\" does not exist"),
         ),
         Oid::REGROLE => missing(SqlState::UNDEFINED_OBJECT, "role"),
+        Oid::REGPROC if functions(text, cx).is_ok_and(|all| all.len() > 1) => SqlError::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("more than one function named \"{text}\""),
+        ),
+        Oid::REGOPER if operators(text, cx).len() > 1 => SqlError::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("more than one operator named {text}"),
+        ),
         Oid::REGOPER | Oid::REGOPERATOR => SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
             format!("operator does not exist: {text}"),
@@ -140,24 +170,42 @@ pub(super) fn input(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Datum, 
 }
 
 /// The OID and the parameter types of each function that a possibly qualified name can mean.
-fn functions<'a>(text: &str, cx: &'a dyn EvalContext) -> Result<Vec<(Oid, &'a [Oid])>, SqlError> {
+fn functions(text: &str, cx: &dyn EvalContext) -> Result<Vec<(Oid, Vec<Oid>)>, SqlError> {
     let mut parts = split_name(text)?;
     let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
     let own = cx.types().user_functions_named(schema.as_deref(), &name);
+    let supporting = SUPPORT_FUNCTIONS.iter().filter(|f| f.name == name);
     let of_catalog = registry()
         .functions_named(&name)
         .iter()
+        .copied()
+        .chain(supporting)
         .filter(|_| schema.is_none() || own.is_empty());
-    let members = registry().extension_functions_named(&name).iter();
+    let members = registry().extension_functions_named(&name).iter().copied();
     let members = members.filter(|f| cx.types().finds_built_in(f.oid, schema.as_deref()));
-    let built_in = of_catalog.chain(members).map(|f| (f.oid, f.args));
+    let built_in = of_catalog
+        .chain(members)
+        .map(|f| (f.oid, f.parameter_types()));
     Ok(built_in
-        .chain(own.iter().map(|f| (f.oid, &*f.parameter_types)))
+        .chain(own.iter().map(|f| (f.oid, f.parameter_types.to_vec())))
         .collect())
 }
 
 /// The OID of the object that `text` names, if any. The reg type `ty` selects the kind of object.
 pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlError> {
+    let found = find(text, ty, cx)?;
+    match ty {
+        _ if found.is_some() => {}
+        Oid::REGCLASS => check_name(text, "relation", 3)?,
+        Oid::REGROLE | Oid::REGNAMESPACE => check_name(text, "qualified", 1)?,
+        Oid::REGPROC | Oid::REGOPER | Oid::REGCOLLATION => check_name(text, "qualified", 3)?,
+        Oid::REGPROCEDURE => drop(name_and_types(text, cx)?),
+        _ => {}
+    }
+    Ok(found)
+}
+
+fn find(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlError> {
     let last = |text: &str| -> Result<String, SqlError> {
         Ok(split_name(text)?.pop().unwrap_or_default())
     };
@@ -179,42 +227,94 @@ pub(super) fn lookup(text: &str, ty: Oid, cx: &dyn EvalContext) -> Result<Option
         Oid::REGCOLLATION => by_catalog("to_regcollation", text)?,
         Oid::REGTYPE => type_oid(text, cx),
         Oid::REGNAMESPACE => cx.catalog().schema_oid(&last(text)?),
-        Oid::REGPROC => {
-            let name = last(text)?;
-            match functions(text, cx)?.as_slice() {
-                [(oid, _)] => Some(*oid),
-                [] => SUPPORT_FUNCTIONS
-                    .iter()
-                    .find(|f| f.name == name)
-                    .map(|f| f.oid),
-                _ => {
-                    return Err(SqlError::new(
-                        SqlState::AMBIGUOUS_FUNCTION,
-                        format!("more than one function named \"{name}\""),
-                    ));
-                }
-            }
-        }
+        Oid::REGPROC => match functions(text, cx)?.as_slice() {
+            [(oid, _)] => Some(*oid),
+            _ => None,
+        },
         Oid::REGPROCEDURE => {
-            let (name, args) = text.split_once('(').unwrap_or((text, ")"));
-            let args = args.trim_end().trim_end_matches(')');
-            let wanted: Option<Vec<Oid>> = if args.trim().is_empty() {
-                Some(Vec::new())
-            } else {
-                args.split(',').map(|ty| type_oid(ty, cx)).collect()
+            // A name alone finds the function without parameters.
+            let (name, wanted) = match text.contains('(') {
+                true => name_and_types(text, cx)?,
+                false => (text, Vec::new()),
             };
-            let mut overloads = functions(name, cx)?.into_iter();
-            overloads.find_map(|(oid, types)| (Some(types) == wanted.as_deref()).then_some(oid))
+            let mut overloads = functions(name, cx).unwrap_or_default().into_iter();
+            overloads.find_map(|(oid, types)| (types == wanted).then_some(oid))
         }
         Oid::REGROLE => by_catalog("to_regrole", &last(text)?)?,
-        _ => {
-            let name = text.trim().rsplit('.').next().unwrap_or("");
-            match registry().operators_named(name) {
-                [one] => Some(one.oid),
-                _ => None,
-            }
-        }
+        Oid::REGOPERATOR => operator_with_types(text, cx)?,
+        _ => match operators(text, cx).as_slice() {
+            [one] => Some(one.oid),
+            _ => None,
+        },
     })
+}
+
+/// The operators that a possibly qualified name can mean.
+fn operators(text: &str, cx: &dyn EvalContext) -> Vec<&'static Operator> {
+    let (schema, name) = match text.trim().rsplit_once('.') {
+        Some((schema, name)) => (split_name(schema).unwrap_or_default().pop(), name),
+        None => (None, text.trim()),
+    };
+    let all = registry().operators_named(name).iter();
+    let all = all.chain(registry().extension_operators_named(name));
+    all.copied()
+        .filter(|own| cx.types().finds_built_in(own.oid, schema.as_deref()))
+        .collect()
+}
+
+/// Splits `name(type, ...)`. NONE stands for no type.
+fn name_and_types<'t>(
+    text: &'t str,
+    cx: &dyn EvalContext,
+) -> Result<(&'t str, Vec<Oid>), SqlError> {
+    let malformed = |side| {
+        SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            format!("expected a {side} parenthesis"),
+        )
+    };
+    let (name, types) = text.split_once('(').ok_or_else(|| malformed("left"))?;
+    let types = types
+        .trim_end()
+        .strip_suffix(')')
+        .ok_or_else(|| malformed("right"))?;
+    // A comma within parentheses belongs to a modifier, as in `numeric(8,2)`.
+    let mut depth = 0;
+    let types = types.trim().split_terminator(|c| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        c == ',' && depth == 0
+    });
+    let types = types.map(|ty| match ty.trim() {
+        none if none.eq_ignore_ascii_case("none") => Ok(Oid::INVALID),
+        ty => type_oid(ty, cx).ok_or_else(|| {
+            SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("type \"{ty}\" does not exist"),
+            )
+        }),
+    });
+    Ok((name, types.collect::<Result<_, _>>()?))
+}
+
+/// The operator that is written as `name(left, right)`.
+fn operator_with_types(text: &str, cx: &dyn EvalContext) -> Result<Option<Oid>, SqlError> {
+    let (name, types) = name_and_types(text, cx)?;
+    match *types {
+        [left, right] => {
+            let mut named = operators(name, cx).into_iter();
+            Ok(named
+                .find(|own| (own.left, own.right) == (left, right))
+                .map(|own| own.oid))
+        }
+        [_] => Err(
+            SqlError::new(SqlState::UNDEFINED_PARAMETER, "missing argument")
+                .with_hint("Use NONE to denote the missing argument of a unary operator."),
+        ),
+        _ => Err(
+            SqlError::new(SqlState::TOO_MANY_ARGUMENTS, "too many arguments")
+                .with_hint("Provide two argument types for operator."),
+        ),
+    }
 }
 
 /// Output of the reg types.
@@ -271,8 +371,8 @@ pub(super) fn output(oid: Oid, ty: Oid, cx: &dyn EvalContext, out: &mut String) 
             }
         }
         _ => {
-            if let Some(operator) = registry().operators().find(|o| o.oid == oid) {
-                return out.push_str(operator.name);
+            if let Some(operator) = registry().operator(oid) {
+                return out.push_str(&operator_text(operator, ty == Oid::REGOPERATOR, cx));
             }
         }
     }
@@ -291,18 +391,50 @@ fn dictionaries(cx: &dyn EvalContext) -> impl Iterator<Item = (Oid, String)> {
 
 fn function_text(oid: Oid, with_types: bool, cx: &dyn EvalContext) -> Option<String> {
     let (name, types) = match cx.types().user_function(oid) {
-        Some(own) => (own.visible_name(cx.types()), &*own.parameter_types),
-        None => cataloged_function(oid).map(|f| (f.name.to_owned(), f.args))?,
+        Some(own) => (own.visible_name(cx.types()), own.parameter_types.to_vec()),
+        None => {
+            let built_in = cataloged_function(oid)?;
+            let name = match built_in.qualified() {
+                (Some(_), _) => built_in.name.to_owned(),
+                (None, name) => qualified(cx.types().member_qualifier(oid), &quoted(name)),
+            };
+            (name, built_in.parameter_types())
+        }
     };
     Some(if with_types {
-        name + &argument_list(types, cx)
+        name + &argument_list(&types, cx)
     } else {
         name
     })
 }
 
-/// The argument types of a function, as regprocedure prints them.
+fn qualified(schema: Option<&str>, name: &str) -> String {
+    schema.map_or_else(
+        || name.to_owned(),
+        |schema| format!("{}.{name}", quoted(schema)),
+    )
+}
+
+/// Without its types, an overloaded operator of pg_catalog is qualified, as in PostgreSQL.
+fn operator_text(operator: &Operator, with_types: bool, cx: &dyn EvalContext) -> String {
+    let schema = cx.types().member_qualifier(operator.oid);
+    if with_types {
+        return qualified(schema, operator.name)
+            + &argument_list(&[operator.left, operator.right], cx);
+    }
+    let is_overloaded =
+        operator.oid.extension().is_none() && operators(operator.name, cx).len() > 1;
+    qualified(
+        schema.or(is_overloaded.then_some("pg_catalog")),
+        operator.name,
+    )
+}
+
+/// The argument types of a function or an operator, as regprocedure and regoperator print them.
 fn argument_list(types: &[Oid], cx: &dyn EvalContext) -> String {
-    let name = |ty: &Oid| super::format_type(PgType::new(*ty), cx.types());
+    let name = |ty: &Oid| match *ty {
+        Oid::INVALID => "NONE".to_owned(),
+        ty => super::format_type::without_typmod(ty, cx.types()),
+    };
     format!("({})", types.iter().map(name).collect::<Vec<_>>().join(","))
 }

@@ -426,6 +426,16 @@ impl Function {
         }
     }
 
+    /// The types of its parameters as pg_proc has them, the variadic array included.
+    pub(crate) fn parameter_types(&self) -> Vec<Oid> {
+        let variadic = self.variadic.map(|element| match element {
+            Oid::ANY => Oid::ANY,
+            Oid::ANYELEMENT => Oid::ANYARRAY,
+            other => registry().array_of(other).unwrap_or_default(),
+        });
+        self.args.iter().copied().chain(variadic).collect()
+    }
+
     /// Its schema, if that is not pg_catalog, and its name within it.
     pub fn qualified(&self) -> (Option<&'static str>, &'static str) {
         match self.name.split_once('.') {

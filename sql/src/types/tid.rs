@@ -118,5 +118,8 @@ const FUNCTIONS: &[Scalar] = &[
     ("tidsend", send_function),
     ("pontoon_ctid", ctid),
     ("pontoon_xmin", xmin),
+    // An age is the distance covered towards wraparound, which does not occur here.
+    ("xid_age", |_, _| Ok(Datum::Int4(0))),
+    ("mxid_age", |_, _| Ok(Datum::Int4(0))),
     ("pontoon_xid", |cx, _| cx.transaction_id().map(xid)),
 ];

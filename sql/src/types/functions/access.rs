@@ -2,10 +2,11 @@
 //! each privilege is a letter, and a following `*` is its grant option.
 
 use crate::error::{SqlError, SqlState};
-use crate::types::acl::{Privileges, quoted_role};
+use crate::types::acl::{PUBLIC_ROLE, Privileges, quoted_role};
 use crate::types::array::ArrayValue;
 use crate::types::body::{Args, DatumResult, Scalar, SetReturning};
 use crate::types::datum::Datum;
+use crate::types::errors::invalid_parameter;
 use crate::types::oid::Oid;
 use crate::types::registry::EvalContext;
 
@@ -112,6 +113,23 @@ fn aclexplode(cx: &dyn EvalContext, a: &[Datum]) -> Rows {
     Ok(rows)
 }
 
+/// `makeaclitem(grantee, grantor, privilege, is_grantable)`.
+fn makeaclitem(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let name = a.text(2)?;
+    let privilege = Privileges::named(name)
+        .ok_or_else(|| invalid_parameter(format!("unrecognized privilege type: \"{name}\"")))?;
+    let grantee = match a.oid(0)? {
+        PUBLIC_ROLE => String::new(),
+        role => role_name(role, cx)?,
+    };
+    let letters = String::from_iter(privilege.each().map(|(_, letter, _)| letter));
+    let option = if a.bool(3)? { "*" } else { "" };
+    Ok(Datum::text(format!(
+        "{grantee}={letters}{option}/{}",
+        role_name(a.oid(1)?, cx)?
+    )))
+}
+
 /// PostgreSQL still has the operators `+` and `-` on lists, and refuses them.
 fn withdrawn(function: &str) -> DatumResult {
     Err(SqlError::new(
@@ -123,6 +141,7 @@ fn withdrawn(function: &str) -> DatumResult {
 /// Implementations by `pg_proc.prosrc`.
 pub(super) const SCALARS: &[Scalar] = &[
     ("acldefault_sql", acldefault),
+    ("makeaclitem", makeaclitem),
     ("aclinsert", |_, _| withdrawn("aclinsert")),
     ("aclremove", |_, _| withdrawn("aclremove")),
 ];

@@ -6,7 +6,7 @@
 //! * `assignment`: assignment through subscripts, as in `SET a[1] = x`.
 //! * `clause`: WITH CHECK OPTION, TABLESAMPLE and WHERE CURRENT OF.
 //! * `formatting`: `to_char` and its family, `date_bin`, OVERLAPS.
-//! * `cluster`: Pontoon's functions that query the cluster.
+//! * `cluster`: Pontoon's functions that query the cluster. `counters`: `pg_stat_get_*`.
 //! * `number_read`, `number_write`: `to_number`, and `to_char` for numbers.
 //! * `locale`: rejects format strings and amounts of money that depend on a locale other than `C`.
 //! * `SEQUENCE_COLUMNS`: the columns of a sequence that is read as a table.
@@ -20,6 +20,7 @@ mod cast;
 mod clause;
 mod cluster;
 pub(super) mod comparison;
+mod counters;
 mod datetime;
 mod float;
 mod formatting;
@@ -40,6 +41,7 @@ pub(super) use cluster::cluster;
 pub(super) use comparison::comparison;
 pub(super) use locale::check_monetary;
 pub(crate) use sequence::SEQUENCE_COLUMNS;
+pub(crate) use system_catalog::record_columns;
 
 use super::body::{Scalar, SetReturning};
 
@@ -100,5 +102,5 @@ pub(super) fn window(prosrc: &str) -> Option<&'static str> {
 
 /// The body of `has_*_privilege` and of other functions whose variants are matched by name pattern.
 pub(super) fn by_name_pattern(prosrc: &str) -> Option<super::registry::ScalarFn> {
-    system_catalog::by_prefix(prosrc)
+    system_catalog::by_prefix(prosrc).or_else(|| counters::body(prosrc))
 }

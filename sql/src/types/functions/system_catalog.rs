@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{SqlError, SqlState};
-use crate::types::ArrayValue;
 use crate::types::backend::Signal;
 use crate::types::body::{Args, DatumResult, Scalar};
 use crate::types::datum::Datum;
@@ -14,6 +13,7 @@ use crate::types::oid::Oid;
 use crate::types::regclass;
 use crate::types::registry::{EvalContext, Function, ScalarFn, registry};
 use crate::types::statistics::StatementFilter;
+use crate::types::{ArrayValue, RecordValue};
 
 macro_rules! delegate_to_catalog {
     ($($body:ident $name:literal;)*) => {$(
@@ -61,11 +61,44 @@ delegate_to_catalog! {
     index_property "pg_index_has_property";
     index_column_property "pg_index_column_has_property";
     indexam_property "pg_indexam_has_property";
-    sequence_parameters "pg_sequence_parameters";
     xact_id_assigned "txid_current_if_assigned";
     current_query "current_query";
     collation_for "pg_collation_for";
     partition_root "pg_partition_root";
+}
+
+/// The OUT parameters of a function that returns one row; none for any other function.
+pub(crate) fn record_columns(function: &str) -> &'static [(&'static str, Oid)] {
+    match function {
+        "pg_identify_object" => &[
+            ("type", Oid::TEXT),
+            ("schema", Oid::TEXT),
+            ("name", Oid::TEXT),
+            ("identity", Oid::TEXT),
+        ],
+        "pg_sequence_parameters" => &[
+            ("start_value", Oid::INT8),
+            ("minimum_value", Oid::INT8),
+            ("maximum_value", Oid::INT8),
+            ("increment", Oid::INT8),
+            ("cycle_option", Oid::BOOL),
+            ("cache_size", Oid::INT8),
+            ("data_type", Oid::OID),
+        ],
+        _ => &[],
+    }
+}
+
+/// Calls a function with [`record_columns`], whose values the catalog returns as an array.
+fn record(function: &str, cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let (columns, values) = (
+        record_columns(function),
+        [cx.catalog().describe(function, a)?],
+    );
+    let types = columns.iter().map(|(_, ty)| *ty);
+    let fields = types.zip(values.array(0)?.items.iter().cloned()).collect();
+    let names = columns.iter().map(|(name, _)| Arc::from(*name)).collect();
+    Ok(Datum::Record(Arc::new(RecordValue::named(fields, names))))
 }
 
 fn indexdef(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -128,6 +161,15 @@ fn table_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
 /// Whether the search path finds an object of pg_catalog, which it always does, or a member of an extension.
 fn is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
     Ok(Datum::Bool(cx.types().finds_built_in(a.oid(0)?, None)))
+}
+
+/// [`is_visible`] for an object of the catalog with the OID `CLASS`; NULL if that does not list it.
+fn is_visible_in<const CLASS: u32>(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
+    let address = [Datum::Oid(Oid(CLASS)), a.datum(0).clone()];
+    match cx.catalog().describe("pg_describe_object", &address)? {
+        Datum::Null => Ok(Datum::Null),
+        _ => is_visible(cx, a),
+    }
 }
 
 fn function_is_visible(cx: &dyn EvalContext, a: &[Datum]) -> DatumResult {
@@ -245,7 +287,12 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_index_has_property", index_property),
     ("pg_index_column_has_property", index_column_property),
     ("pg_indexam_has_property", indexam_property),
-    ("pg_sequence_parameters", sequence_parameters),
+    ("pg_identify_object", |cx, a| {
+        record("pg_identify_object", cx, a)
+    }),
+    ("pg_sequence_parameters", |cx, a| {
+        record("pg_sequence_parameters", cx, a)
+    }),
     ("pg_current_xact_id", |cx, _| {
         cx.transaction_id().map(Datum::Int8)
     }),
@@ -261,15 +308,15 @@ pub(super) const SCALARS: &[Scalar] = &[
     ("pg_type_is_visible", type_is_visible),
     ("pg_function_is_visible", function_is_visible),
     ("pg_operator_is_visible", operator_is_visible),
-    ("pg_opclass_is_visible", is_visible),
-    ("pg_opfamily_is_visible", is_visible),
-    ("pg_conversion_is_visible", is_visible),
+    ("pg_opclass_is_visible", is_visible_in::<2616>),
+    ("pg_opfamily_is_visible", is_visible_in::<2753>),
+    ("pg_conversion_is_visible", is_visible_in::<2607>),
     ("pg_collation_is_visible", collation_is_visible),
-    ("pg_ts_config_is_visible", is_visible),
-    ("pg_ts_dict_is_visible", is_visible),
-    ("pg_ts_parser_is_visible", is_visible),
-    ("pg_ts_template_is_visible", is_visible),
-    ("pg_statistics_obj_is_visible", is_visible),
+    ("pg_ts_config_is_visible", is_visible_in::<3602>),
+    ("pg_ts_dict_is_visible", is_visible_in::<3600>),
+    ("pg_ts_parser_is_visible", is_visible_in::<3601>),
+    ("pg_ts_template_is_visible", is_visible_in::<3764>),
+    ("pg_statistics_obj_is_visible", is_visible_in::<3381>),
     ("to_regclass", to_regclass),
     ("to_regtype", to_regtype),
     ("to_regnamespace", to_regnamespace),

@@ -76,7 +76,7 @@ pub(in crate::types) fn output_with(
         Datum::Other(v) if geometry::is_geometric(v.ty()) => geometry::write(v, extra, out),
         Datum::Other(v) => v.output(cx, out),
         Datum::Array(v) => {
-            if matches!(ty.oid, Oid::INT2VECTOR | Oid::OIDVECTOR) {
+            if ty.oid.is_vector() {
                 array_io::write_vector(v, cx, out);
             } else {
                 let element = PgType::with_typmod(v.element_type(ty.oid), ty.typmod);
