@@ -6,6 +6,7 @@
 use super::describe::{no_column, relation_named};
 use super::relations::attributes_of;
 use super::row::NULL;
+use super::system_tables::system_relation_name;
 use super::tables::TABLES;
 use crate::catalog::desc::{CatalogSnapshot, Relation};
 use crate::catalog::rights::Rights;
@@ -119,7 +120,7 @@ impl Inquiry<'_> {
                 )))
             }
             Some(relation) => on_table(&relation.into()),
-            None => Ok(None),
+            None => Ok(system_relation_name(oid).map(|_| self.of_built_in(Privileges::NONE))),
         }
     }
 

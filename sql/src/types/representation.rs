@@ -101,6 +101,7 @@ impl Representation {
             | Oid::CHAR
             | Oid::ACLITEM
             | Oid::PG_NODE_TREE
+            | Oid::XML
             | Oid::TSVECTOR
             | Oid::TSQUERY => Self::Text,
             Oid::INT2VECTOR | Oid::OIDVECTOR | Oid::ANYARRAY | Oid::RECORD_ARRAY => Self::Array,
