@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::alter_passes::ColumnChanges;
 use super::change::CatalogChange;
 use super::index_build::IndexBuild;
 use super::temporary::changes_only_temporary;
@@ -37,6 +38,8 @@ pub(crate) struct Ddl {
     /// The statement is the whole transaction, which commits as soon as it returns.
     pub(super) is_whole_txn: bool,
     pub(super) index_build: Option<IndexBuild>,
+    /// Set while ALTER TABLE changes columns.
+    pub(super) column_changes: Option<ColumnChanges>,
 }
 
 /// Takes the lock that serializes schema changes, unless the statement changes only temporary objects.
@@ -69,6 +72,7 @@ pub(crate) async fn execute(
         notices: Vec::new(),
         is_whole_txn,
         index_build: None,
+        column_changes: None,
     };
     ddl.authorize(statement)?;
     let own_name = |()| statement.name().to_owned();

@@ -6,6 +6,7 @@
 //!
 //! * `change`: the catalog writes of one statement. `options`: storage parameters.
 //! * `inherit`, `partition`: link a table to a parent. `alter_tree`: carries a change down to its children.
+//! * `alter_passes`: the order in which the actions of one ALTER TABLE run.
 //! * `authorize`: whether the current role may run a statement. `role`, `grant`, `ownership`: change that.
 //! * `policy`: row-level security.
 //! * `undrop`: UNDROP TABLE, which restores a dropped table from its MVCC history.
@@ -20,6 +21,7 @@
 
 pub(crate) mod alter;
 mod alter_column;
+mod alter_passes;
 mod alter_tree;
 mod authorize;
 mod change;

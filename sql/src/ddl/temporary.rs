@@ -147,6 +147,7 @@ pub(crate) fn apply_on_commit(runner: Runner, catalog: &CatalogSnapshot) -> Resu
         notices: Vec::new(),
         is_whole_txn: false,
         index_build: None,
+        column_changes: None,
     };
     ddl.drop_relations(&dropped, true)
 }
